@@ -79,7 +79,7 @@ async fn accepts_chunked_bodies() {
     let answer = exchange(&put("Transfer-Encoding: chunked", &endless.repeat(33))).await;
     assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
     let answer = exchange(&put("Transfer-Encoding: chunked", "zz\r\n{}\r\n")).await;
-    assert!(answer.contains("400"), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
 }
 
 #[tokio::test(start_paused = true)]

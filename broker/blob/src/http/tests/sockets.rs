@@ -93,7 +93,7 @@ async fn who_asks_before_sending_hears_yes_or_why_not() {
 async fn a_body_that_ends_before_its_announced_length_leaves_nothing() {
     let endpoint = Endpoint::new();
     let answer = exchange(&endpoint, put(&endpoint, "Content-Length: 10") + "short").await;
-    assert!(!answer.contains("201"), "{answer}");
+    assert!(!answer.starts_with("HTTP/1.1 201"), "{answer}");
     no_files(&endpoint).await;
     // The connection is closed in both directions, not only for sending.
     let mut client = connect(&endpoint);
@@ -103,7 +103,7 @@ async fn a_body_that_ends_before_its_announced_length_leaves_nothing() {
     no_files(&endpoint).await;
     let broken = put(&endpoint, "Transfer-Encoding: chunked") + "5\r\nhello\r\nzz\r\n";
     let answer = exchange(&endpoint, broken).await;
-    assert!(!answer.contains("201"), "{answer}");
+    assert!(!answer.starts_with("HTTP/1.1 201"), "{answer}");
     no_files(&endpoint).await;
 }
 
