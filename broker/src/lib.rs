@@ -1,44 +1,31 @@
-//! The hub: protocol frontends, device actors and partitions. Start reading in [`node`], which runs the program, and [`hub`], which connects
-//! all modules.
+//! The hub. Its modules are layers, and each one imports only those below it:
 //!
-//! `docs/ARCHITECTURE.md` defines which module may import which, and `cargo test -p ironhub-tidy` checks it.
+//! | layer | purpose |
+//! | --- | --- |
+//! | [`node`] | the process: its storage, its replicas and its place in the cluster |
+//! | `hub` | starts and stops all layers below, on the node that leads |
+//! | [`frontends`], `tasks` | the protocols of clients; jobs, imports and exports |
+//! | [`router`] | passes each request to the leader of its partition |
+//! | [`leader`] | answers requests: device actors, queries, event logs, deliveries |
+//! | [`partition`] | the replicated state machine and its records |
+//! | [`config`], `clock`, [`metrics`] | used by all layers |
+//!
+//! To follow a message, start in `frontends/mqtt`. `docs/ARCHITECTURE.md` describes its path, and
+//! `cargo test -p ironhub-tidy` checks the imports.
 //!
 //! Some parts are separate crates, so that a change does not compile everything again. They are re-exported as modules:
 //! `crate::net` is the crate `ironhub-net`.
 
-pub(crate) mod actor;
-pub mod amqp;
-pub(crate) mod blob_state;
-pub(crate) mod bootstrap;
 pub(crate) mod clock;
 pub mod config;
-pub(crate) mod data_dir;
-pub mod delivery;
-pub(crate) mod disk_levels;
-pub mod event_source;
-pub(crate) mod frontends;
-pub mod gateway;
-pub(crate) mod guard;
-pub mod http;
+pub mod frontends;
 pub(crate) mod hub;
-pub(crate) mod hub_changes;
-pub mod hub_settings;
-pub(crate) mod jobs;
 pub mod leader;
-pub mod logging;
-#[cfg(test)]
-mod message_costs;
 pub mod metrics;
-pub mod mqtt;
 pub mod node;
 pub mod partition;
-pub mod query;
 pub mod router;
-pub mod shutdown;
-pub(crate) mod system;
-pub(crate) mod transfer;
-pub(crate) mod trimming;
-pub mod websocket;
+pub(crate) mod tasks;
 
 pub use ironhub_blob as blob;
 pub use ironhub_client as client;

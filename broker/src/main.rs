@@ -59,7 +59,7 @@ fn main() -> ExitCode {
         Command::Serve(args) => match ironhub::node::run(*args) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
-                match ironhub::logging::is_json() {
+                match ironhub::node::logging::is_json() {
                     true => tracing::error!("{error:#}"),
                     false => complain(&format!("{error:#}")),
                 }

@@ -40,16 +40,17 @@ pub fn named_paths(path: &str, code: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// `super::super::actor` in `broker/src/mqtt/session.rs` is `crate::actor`.
+/// `super::super::amqp` in `broker/src/frontends/mqtt/session.rs` is `crate::frontends::amqp`.
 fn resolve_super(path: &str, name: &str) -> String {
     let ups = name.split("::").take_while(|part| *part == "super").count();
     let inside = path.split_once("src/").map_or("", |(_, inside)| inside);
     let module = inside.trim_end_matches(".rs").trim_end_matches("/mod");
-    if ups == 0 || ups < module.split('/').count() {
+    if ups == 0 {
         return name.to_owned();
     }
-    let rest: Vec<&str> = name.split("::").skip(ups).collect();
-    format!("crate::{}", rest.join("::"))
+    let parents = module.split('/').take(module.split('/').count().saturating_sub(ups));
+    let parts = ["crate"].into_iter().chain(parents).chain(name.split("::").skip(ups));
+    parts.collect::<Vec<_>>().join("::")
 }
 
 /// Replaces comments and the contents of strings with spaces, and keeps line breaks.

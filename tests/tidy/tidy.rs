@@ -42,30 +42,15 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("proto/src/", &["ironhub_"]),
     ("cluster/", &["ironhub_domain", "ironhub_wire", "actix", "ironhub"]),
     ("loadtest/", &["ironhub_", "ironhub"]),
-    ("broker/src/mqtt/", &["crate::amqp", "crate::http", "crate::websocket", "crate::gateway"]),
-    ("broker/src/mqtt/", HUB_MODULES),
-    ("broker/src/amqp/", &["crate::mqtt", "crate::http", "crate::websocket", "crate::gateway"]),
-    ("broker/src/amqp/", HUB_MODULES),
-    ("broker/src/http/", &["crate::mqtt", "crate::amqp", "crate::websocket", "crate::gateway"]),
-    ("broker/src/http/", HUB_MODULES),
-    ("broker/src/gateway/", &["crate::mqtt", "crate::amqp", "crate::http", "crate::websocket"]),
-    ("broker/src/gateway/", HUB_MODULES),
-    ("broker/src/websocket/", HUB_MODULES),
-    ("broker/src/websocket/", &["crate::router"]),
-    ("broker/src/router/", FRONTENDS),
+    // Frontends and tasks reach devices and records only through the router.
+    ("broker/src/frontends/", BEHIND_ROUTER),
+    ("broker/src/tasks/", BEHIND_ROUTER),
     ("broker/src/router/", STORE),
-    ("broker/src/leader/", FRONTENDS),
-    ("broker/src/leader/", &["crate::router"]),
-    ("broker/src/actor/", FRONTENDS),
-    ("broker/src/query/", FRONTENDS),
-    ("broker/src/jobs/", FRONTENDS),
-    ("broker/src/jobs/", HUB_MODULES),
-    ("broker/src/delivery/", FRONTENDS),
-    ("broker/src/delivery/", &["crate::router"]),
-    ("broker/src/transfer/", FRONTENDS),
-    ("broker/src/transfer/", HUB_MODULES),
-    ("broker/src/partition/", FRONTENDS),
-    ("broker/src/partition/", &["crate::actor", "crate::leader", "crate::router"]),
+    ("broker/src/frontends/mqtt/", &[AMQP, HTTP, WEBSOCKET, ADAPTERS]),
+    ("broker/src/frontends/amqp/", &[MQTT, HTTP, WEBSOCKET, ADAPTERS]),
+    ("broker/src/frontends/http/", &[MQTT, AMQP, WEBSOCKET, ADAPTERS]),
+    ("broker/src/frontends/adapters/", &[MQTT, AMQP, HTTP, WEBSOCKET]),
+    ("broker/src/frontends/websocket/", &["crate::router"]),
     // Cargo prevents these crates from importing the hub, and these rows prevent imports of the remaining server side.
     ("broker/blob/", &["ironhub_cluster", "ironhub_proto"]),
     ("broker/cli/", &["ironhub_cluster", "ironhub_proto"]),
@@ -73,12 +58,17 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("broker/net/", &["ironhub_cluster", "ironhub_proto"]),
 ];
 
-const FRONTENDS: &[&str] =
-    &["crate::mqtt", "crate::amqp", "crate::http", "crate::websocket", "crate::gateway"];
+const MQTT: &str = "crate::frontends::mqtt";
+const AMQP: &str = "crate::frontends::amqp";
+const HTTP: &str = "crate::frontends::http";
+const WEBSOCKET: &str = "crate::frontends::websocket";
+const ADAPTERS: &str = "crate::frontends::adapters";
 
-/// Modules that frontends and tasks of the hub can reach only through the router.
-const HUB_MODULES: &[&str] =
-    &["crate::actor", "crate::leader", "crate::partition", "ironhub_cluster", "ironhub_proto"];
+/// The layers of `broker/src`, from the top. A layer must not import one above it.
+const LAYERS: &[&str] = &["node", "hub", "frontends", "tasks", "router", "leader", "partition"];
+
+const BEHIND_ROUTER: &[&str] =
+    &["crate::leader::actor", "crate::partition", "ironhub_cluster::storage", "ironhub_proto"];
 
 /// The state of partitions. Only code that runs on their leader may read it.
 const STORE: &[&str] = &["crate::partition", "ironhub_cluster", "ironhub_proto"];
@@ -86,16 +76,6 @@ const STORE: &[&str] = &["crate::partition", "ironhub_cluster", "ironhub_proto"]
 /// Only these paths may use protobuf types. All other code uses domain types.
 const PROTOBUF_USERS: &[&str] =
     &["broker/api/src/wire", "broker/src/partition/encode", "broker/tests/", "cluster/", "proto/"];
-
-/// `node` and `hub` connect all modules, so only these paths may import them.
-const CONNECTING: &[&str] = &["crate::node", "crate::hub"];
-const CONNECTING_USERS: &[&str] = &[
-    "broker/src/main.rs",
-    "broker/src/lib.rs",
-    "broker/src/node/",
-    "broker/src/hub/",
-    "broker/tests/",
-];
 
 /// File names without a meaning.
 const MEANINGLESS_NAMES: &[&str] =
@@ -128,7 +108,7 @@ fn the_repository_follows_its_conventions() {
             let code = code_only(&text);
             violations.extend(imports(&path, &code));
             violations.extend(prost(&path, &code));
-            violations.extend(connecting(&path, &code));
+            violations.extend(layers(&path, &code));
             violations.extend(calls(&path, &code));
         }
     }
@@ -255,17 +235,20 @@ fn prost(path: &str, code: &str) -> Vec<String> {
     .collect()
 }
 
-fn connecting(path: &str, code: &str) -> Vec<String> {
-    let may = CONNECTING_USERS.iter().any(|user| path.starts_with(user));
-    if !path.starts_with("broker/src/") || may {
-        return Vec::new();
-    }
-    let found = named_paths(path, code);
-    let bad = found.iter().filter(|(_, name)| CONNECTING.iter().any(|it| is_below(name, it)));
-    bad.map(|(number, name)| {
-        format!("{path}:{number}: uses `{name}`, which only main.rs, `node` and tests may import")
-    })
-    .collect()
+/// Imports of a higher layer. Tests may import any layer, because they run a whole hub.
+fn layers(path: &str, code: &str) -> Vec<String> {
+    let folder = path.strip_prefix("broker/src/").and_then(|rest| rest.split_once('/'));
+    let Some((folder, _)) = folder.filter(|_| !path.contains("/tests")) else { return Vec::new() };
+    let higher = match LAYERS.iter().position(|layer| *layer == folder) {
+        Some(position) => &LAYERS[..position],
+        // `config`, `clock` and `metrics` are below all layers.
+        None => LAYERS,
+    };
+    named_paths(path, code)
+        .iter()
+        .filter(|(_, name)| higher.iter().any(|layer| is_below(name, &format!("crate::{layer}"))))
+        .map(|(number, name)| format!("{path}:{number}: uses `{name}`, which is in a higher layer"))
+        .collect()
 }
 
 fn calls(path: &str, code: &str) -> Vec<String> {
@@ -337,19 +320,17 @@ fn imports_are_found_in_all_notations() {
     let check = |path: &str, code: &str, expected: usize| {
         assert_eq!(imports(path, &code_only(code)).len(), expected, "{path}: {code}");
     };
-    let mqtt = "broker/src/mqtt/session.rs";
-    check(mqtt, "use crate::actor::handle::Handle;", 1);
-    check(mqtt, "use crate::{router::Router, actor::{handle, directory}};", 2);
-    check(mqtt, "use crate::{\n    auth,\n    amqp::x,\n};", 1);
+    let mqtt = "broker/src/frontends/mqtt/session.rs";
+    check(mqtt, "use crate::leader::actor::handle::Handle;", 1);
+    check(mqtt, "use crate::{router::Router, partition::{records, keys}};", 2);
+    check(mqtt, "use crate::{\n    auth,\n    frontends::amqp::x,\n};", 1);
     check(mqtt, "fn f() { crate::partition::propose() }", 1);
-    check(mqtt, "use super::super::actor::Handle;", 1);
-    check(mqtt, "use super::actor::Handle;", 0);
+    check(mqtt, "use super::super::amqp::serve;", 1);
+    check(mqtt, "use super::amqp::serve;", 0);
     check(mqtt, "use ironhub_cluster::storage;", 1);
-    check(mqtt, "// crate::actor is not for us\nlet s = \"crate::actor\";", 0);
+    check(mqtt, "// crate::partition is not for us\nlet s = \"crate::partition\";", 0);
     check(mqtt, "use crate::{router, auth}; use ironhub_domain::limits;", 0);
-    check("broker/src/mqtt.rs", "use crate::amqp;", 1);
-    check("broker/src/actor/device.rs", "use crate::mqtt::session;", 1);
-    check("broker/src/actor/device.rs", "use crate::partition::propose;", 0);
+    check("broker/src/frontends/mqtt.rs", "use crate::frontends::amqp;", 1);
     check("broker/domain/src/ids.rs", "use ironhub_wire::mqtt;", 1);
     check("broker/domain/src/ids.rs", "let t = std::time::SystemTime::now();", 1);
     check("broker/domain/src/ids.rs", "use std::time::Duration;", 0);
@@ -358,14 +339,14 @@ fn imports_are_found_in_all_notations() {
 }
 
 #[test]
-fn protobuf_types_and_the_connecting_modules_are_restricted() {
+fn protobuf_types_and_higher_layers_are_restricted() {
     let encode = "broker/src/partition/encode/event.rs";
     let code = code_only("use ironhub_proto::event; use prost::Message;");
     assert!(prost(encode, &code).is_empty());
-    assert_eq!(prost("broker/src/actor/device.rs", &code).len(), 2);
+    assert_eq!(prost("broker/src/leader/actor/device.rs", &code).len(), 2);
     let code = code_only("use crate::hub::Hub;");
-    assert!(connecting("broker/src/main.rs", &code).is_empty());
-    assert_eq!(connecting("broker/src/frontends.rs", &code).len(), 1);
+    assert!(layers("broker/src/node/runner.rs", &code).is_empty());
+    assert_eq!(layers("broker/src/frontends/listeners.rs", &code).len(), 1);
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod connections;
 mod file;
 mod hub;
 mod listeners;
+mod live_settings;
 mod memory;
 mod traces;
 mod upload;
@@ -21,6 +22,7 @@ pub use cluster::{ClusterConfig, Leaders};
 pub use connections::files as connection_files;
 pub use hub::HubOptions;
 pub use listeners::{ListenAddr, ListenAddresses};
+pub use live_settings::LiveSettings;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -7,12 +7,15 @@ use std::time::{Duration, Instant};
 use ironhub_cluster::storage::StorageError;
 
 use super::{Environment, Figures};
-use crate::actor::{Directory, NodeFacts, PartitionContext, reset_stale_connections, sweep};
+use crate::leader::actor::{
+    Directory, NodeFacts, PartitionContext, reset_stale_connections, sweep,
+};
+use crate::leader::trimming::trim;
+use crate::metrics;
 use crate::net::admission::Gate;
 use crate::partition::records;
 use crate::router::{HubState, Router};
-use crate::trimming::trim;
-use crate::{jobs, metrics};
+use crate::tasks::jobs;
 
 /// Interval between checks for idle actors.
 const PASSIVATE_EVERY: Duration = Duration::from_secs(5);

@@ -7,7 +7,15 @@
 //! A device partition without a leader refuses everything, and the hub works without it. When it has a leader again, the hub
 //! starts anew.
 
+mod changes;
+mod disk_levels;
+pub(crate) mod guard;
 mod housekeeping;
+pub(crate) mod hub_env;
+mod initial_state;
+#[cfg(test)]
+mod message_costs;
+pub(crate) mod shutdown;
 mod start;
 
 use std::collections::BTreeMap;
@@ -22,10 +30,10 @@ use anyhow::Context;
 use ironhub_cluster::storage::StateStore;
 use tokio::sync::{oneshot, watch};
 
-use crate::actor::NodeCondition;
 use crate::config::Config;
+use crate::frontends::http::ClusterControl;
 use crate::frontends::{Entry, Listeners};
-use crate::http::ClusterControl;
+use crate::leader::actor::NodeCondition;
 use crate::net::GradualClose;
 use crate::partition::{Partition, Watermarks};
 

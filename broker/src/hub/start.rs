@@ -8,28 +8,31 @@ use actix_rt::Arbiter;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+use super::initial_state::bootstrap_hub;
 use super::{Environment, Goodbye, housekeeping};
-use crate::actor::{Directory, NodeFacts, PartitionContext};
-use crate::amqp::{AmqpContext, AmqpOptions};
+use super::{changes, guard, hub_env, shutdown};
 use crate::blob::{Storage, warn_about_large_files};
-use crate::blob_state::PartitionBlobs;
 use crate::clock;
-use crate::delivery::{Deliveries, Health};
-use crate::event_source::{EndpointLogs, HubEvents};
+use crate::config::LiveSettings;
+use crate::frontends::adapters::AdapterContext;
+use crate::frontends::amqp::{AmqpContext, AmqpOptions};
+use crate::frontends::http::HttpContext;
+use crate::frontends::mqtt::MqttContext;
+use crate::frontends::websocket::WebSockets;
 use crate::frontends::{Frontends, https_host, tls_entrance};
-use crate::gateway::GatewayContext;
-use crate::http::HttpContext;
-use crate::hub_settings::LiveSettings;
-use crate::mqtt::MqttContext;
+use crate::leader::actor::{Directory, NodeFacts, PartitionContext};
+use crate::leader::delivery::{Deliveries, Health};
+use crate::leader::event_source::{EndpointLogs, HubEvents};
+use crate::leader::stored_settings::{self, index_tags};
+use crate::metrics;
 use crate::net::accept::AcceptOptions;
 use crate::net::admission::Gate;
 use crate::net::gradual_close::{self, Leaving};
 use crate::net::{authorities, certificates, tls};
+use crate::partition::blob_state::PartitionBlobs;
 use crate::router::request::CloseReason;
 use crate::router::{HubState, Router};
-use crate::system::{bootstrap_hub, index_tags};
-use crate::websocket::WebSockets;
-use crate::{bootstrap, guard, hub_changes, hub_settings, metrics, shutdown, transfer};
+use crate::tasks::transfer;
 
 /// Runs the hub until it is told to stop.
 pub(super) async fn run(
@@ -108,8 +111,13 @@ pub(super) async fn run(
     if partitions[0].has_peers() {
         warn_about_large_files();
     }
-    hub_changes::follow_uploads(&router, blob.endpoint());
-    hub_settings::follow(settings.clone(), partitions[1..].to_vec(), store.clone(), blob.clone());
+    changes::follow_uploads(&router, blob.endpoint());
+    stored_settings::follow(
+        settings.clone(),
+        partitions[1..].to_vec(),
+        store.clone(),
+        blob.clone(),
+    );
     actix_rt::spawn(blob.clone().watch(clock::cautious_now));
     let health = Health::default();
     let (handshake_timeout, verify_chain) = (config.handshake_timeout, facts.chain_check());
@@ -129,7 +137,7 @@ pub(super) async fn run(
             draining: draining.clone(),
             login: Default::default(),
         }),
-        gateway: GatewayContext::new(router.clone(), draining),
+        gateway: AdapterContext::new(router.clone(), draining),
         plain_alpn: tls(&[])?,
         http_alpn: tls(&[b"h2", b"http/1.1"])?,
         grpc_alpn: tls(&[b"h2"])?,
@@ -137,10 +145,10 @@ pub(super) async fn run(
     };
     let (host, endpoint) = (https_host(&hostname, &environment.addresses), blob.endpoint().clone());
     let storage = move || endpoint.connection_strings(&host);
-    let write = bootstrap::hub_env_writer(&config.data_dir, &hostname, &hub.info.entity, storage);
+    let write = hub_env::hub_env_writer(&config.data_dir, &hostname, &hub.info.entity, storage);
     write(&hub.policies)?;
     let applied = watermarks.subscribe_system();
-    hub_changes::follow(&router, applied, &frontends.amqp, write);
+    changes::follow(&router, applied, &frontends.amqp, write);
     let handles: Vec<_> = workers.iter().map(Arbiter::handle).collect();
     environment.listeners.serve(&handles, &frontends)?;
     environment.entry.open(handles, frontends);

@@ -13,8 +13,8 @@ use ironhub_domain::registry::{
 };
 
 use super::{Leader, fresh};
-use crate::actor::{Ctx, DeviceActor, Reply};
 use crate::clock;
+use crate::leader::actor::{Ctx, DeviceActor, Reply};
 
 /// Maximum attempts to replace a key if the identity is changed concurrently.
 const ROTATE_ATTEMPTS_MAX: usize = 3;

@@ -10,7 +10,7 @@ use ironhub_domain::upload::{UploadResult, UploadTicket};
 use tokio::time::Instant;
 
 use super::Leader;
-use crate::actor::{Ctx, D2cReply, DeviceActor, Reply, is_valid};
+use crate::leader::actor::{Ctx, D2cReply, DeviceActor, Reply, is_valid};
 use ironhub_api::views::{Connected, Credentials};
 
 impl Leader {

@@ -10,7 +10,7 @@ use ironhub_domain::twin::Twin;
 use ironhub_domain::twin::size::json_bytes;
 
 use super::Leader;
-use crate::actor::Directory;
+use crate::leader::actor::Directory;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 

@@ -8,7 +8,15 @@ use ironhub_domain::registry::Fresh;
 use ironhub_domain::time::UnixMs;
 use rand::RngCore;
 
-use crate::bootstrap::new_key;
+/// Bytes of a generated key.
+const KEY_BYTES: usize = 32;
+
+/// Generates a random key in base64.
+pub(crate) fn new_key() -> String {
+    let mut key = [0u8; KEY_BYTES];
+    rand::rng().fill_bytes(&mut key);
+    STANDARD.encode(key)
+}
 
 /// Random keys, a random ETag, and a generation id in the form of Azure IoT Hub: the time in units of 100 ns since the
 /// year 1. The digits below a millisecond are random, which makes it unique.

@@ -4,24 +4,30 @@
 //! Currently one node leads all partitions. A request about several devices therefore calls the functions of this module
 //! for each of them, and not the router.
 
+pub(crate) mod actor;
 pub mod answers;
 mod bulk;
 mod configurations;
+pub mod delivery;
 mod device;
 mod edge;
 mod entries;
+pub mod event_source;
 mod fresh;
 mod hub;
+mod hub_state;
 mod jobs;
-mod local;
 mod notice_queue;
 mod notices;
+pub mod query;
 mod refusal;
 mod routing;
 mod service;
 mod session;
 mod settings;
+pub(crate) mod stored_settings;
 mod transfers;
+pub(crate) mod trimming;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,15 +41,16 @@ use ironhub_domain::limits::DEVICE_LIST_MAX;
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutDevice, PutMode};
 use tokio::time::Instant;
 
-use crate::actor::{
+use crate::clock;
+use crate::leader::actor::{
     ConnectRequest, DeviceHandle, Directory, GatewayLogin, NodeFacts, SessionHandle,
 };
-use crate::clock;
+use crate::leader::query::Queries;
 use crate::metrics::device as meters;
-use crate::query::Queries;
 
 pub use answers::Answer;
-pub use local::HubState;
+pub(crate) use fresh::new_key;
+pub use hub_state::HubState;
 pub use notices::NoticeQueues;
 pub use session::LocalSession;
 

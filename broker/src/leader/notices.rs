@@ -17,9 +17,9 @@ use ironhub_domain::time::UnixMs;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::notice_queue::{Item, Queue};
-use crate::actor::PartitionContext;
 use crate::clock;
-use crate::hub_settings::LiveSettings;
+use crate::config::LiveSettings;
+use crate::leader::actor::PartitionContext;
 use crate::partition::records;
 
 /// Maximum number of notices that are read from a partition in advance.

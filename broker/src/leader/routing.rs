@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::Leader;
-use super::local::HubState;
-use crate::actor::Routes;
+use super::hub_state::HubState;
+use crate::leader::actor::Routes;
 use crate::partition::{reader::hub_error, records};
 
 /// The id of the only document of this kind.

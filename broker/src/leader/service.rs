@@ -12,8 +12,8 @@ use ironhub_domain::registry::{IfMatch, ModuleRequest, PutMode, PutModule};
 use ironhub_domain::twin::TwinUpdate;
 
 use super::{Leader, fresh};
-use crate::actor::{Ctx, DeviceActor, Reply};
 use crate::clock;
+use crate::leader::actor::{Ctx, DeviceActor, Reply};
 use crate::partition::records;
 use ironhub_api::views::{ModuleView, TwinView};
 

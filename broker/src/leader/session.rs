@@ -6,7 +6,7 @@ use ironhub_domain::event::D2cMessage;
 use ironhub_domain::ids::IdentityId;
 
 use super::Leader;
-use crate::actor::{D2cReply, Pending, SessionHandle};
+use crate::leader::actor::{D2cReply, Pending, SessionHandle};
 
 /// A live session of an identity. Dropping it ends the session.
 pub struct LocalSession {

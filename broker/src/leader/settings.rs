@@ -7,8 +7,9 @@ use ironhub_domain::registry::{IfMatch, PutMode};
 use serde_json::Value;
 
 use super::Leader;
-use super::local::HubState;
-use crate::hub_settings::{self, LiveSettings};
+use super::hub_state::HubState;
+use super::stored_settings;
+use crate::config::LiveSettings;
 
 /// Maximum attempts to change the settings if they are changed concurrently.
 const ATTEMPTS_MAX: usize = 16;
@@ -17,7 +18,7 @@ impl HubState {
     /// Puts the stored settings into force, if this node has applied a change.
     pub(super) fn refresh_settings(&self) -> Result<(), HubError> {
         let _one_at_a_time = self.refreshing();
-        if let Some((settings, _)) = hub_settings::stored(self.store())? {
+        if let Some((settings, _)) = stored_settings::stored(self.store())? {
             self.facts().settings.replace(settings);
         }
         Ok(())
@@ -32,7 +33,7 @@ impl Leader {
 
     /// The stored settings and their ETag.
     pub fn settings(&self) -> Result<(HubSettings, String), HubError> {
-        let stored = hub_settings::stored(self.state.store())?;
+        let stored = stored_settings::stored(self.state.store())?;
         stored.ok_or_else(|| HubError::Internal("the hub has no settings".into()))
     }
 
@@ -57,7 +58,8 @@ impl Leader {
             }
             let mode = PutMode::Update(IfMatch::Tags(vec![etag]));
             let body = updated.to_json().to_string().into();
-            let put = self.put_document(DocumentKind::Settings, hub_settings::ID, body, mode).await;
+            let put =
+                self.put_document(DocumentKind::Settings, stored_settings::ID, body, mode).await;
             match put {
                 Ok(document) => {
                     for changed in settings.differences(&updated) {

@@ -27,8 +27,5 @@ pub fn install() -> anyhow::Result<PrometheusHandle> {
     partitions::describe();
     process::describe();
     ironhub_traces::describe();
-    crate::amqp::metrics::describe();
-    crate::gateway::metrics::describe();
-    crate::mqtt::metrics::describe();
     Ok(handle)
 }

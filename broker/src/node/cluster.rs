@@ -36,7 +36,7 @@ use super::status;
 use crate::clock;
 use crate::frontends::Entry;
 use crate::hub::Figures;
-use crate::hub_settings;
+use crate::leader::stored_settings;
 use crate::partition::{Partition, PartitionMachine, Watermarks};
 
 /// How long a client waits for a hub that starts on this node.
@@ -273,7 +273,7 @@ impl Cluster {
         let membership =
             self.change::<AdmitError>(|membership| Ok(membership.admit(request, is_up)?)).await?;
         let starting = || Refusal::Retry("the hub is starting".into());
-        let (settings, _) = hub_settings::stored(&*self.store)?.ok_or_else(starting)?;
+        let (settings, _) = stored_settings::stored(&*self.store)?.ok_or_else(starting)?;
         let files = SharedFiles::stored(&*self.store).map_err(|_| starting())?;
         if !files.is_complete() {
             return Err(starting().into());

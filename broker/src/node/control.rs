@@ -11,7 +11,7 @@ use super::calls::{self, SetDraining};
 use super::cluster::Cluster;
 use super::comparison::{self, Pace};
 use super::status;
-use crate::http::{ClusterCommand, ClusterControl, ClusterReply};
+use crate::frontends::http::{ClusterCommand, ClusterControl, ClusterReply};
 
 /// Time for the response before the hub moves to another node, which closes all connections.
 const RESPONSE_TIME: Duration = Duration::from_millis(100);

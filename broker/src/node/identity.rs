@@ -15,9 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::first_step::{FirstStep, first_step};
 use super::membership::{Membership, NODES_MAX, hex, hub_id};
 use super::shared_files::{self, JOIN_TOKEN, OLD_JOIN_TOKEN};
-use crate::bootstrap::{connection_host, new_key};
 use crate::client::atomic_file::{write_secret, write_with_mode};
 use crate::config::{ClusterConfig, Config};
+use crate::hub::hub_env::connection_host;
+use crate::leader::new_key;
 
 pub(super) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory. Version 1 had no identity of the hub, and another log format.

@@ -14,12 +14,13 @@ use sha2::{Digest, Sha256};
 use super::cluster::Cluster;
 use super::secrets;
 use super::shared_files::{JOIN_TOKEN, KEY_AGES, OLD_JOIN_TOKEN};
-use crate::bootstrap::new_key;
 use crate::client::atomic_file::write_secret;
-use crate::http::{HubKey, KeyStep};
+use crate::frontends::http::{HubKey, KeyStep};
+use crate::leader::new_key;
+use crate::leader::stored_settings;
 use crate::net::certificates::renewal::{self, Renewal};
 use crate::partition::records;
-use crate::{clock, hub_settings, metrics};
+use crate::{clock, metrics};
 
 /// A valid key.
 struct KnownKey {
@@ -208,7 +209,7 @@ impl Cluster {
                 secrets::write_authorities(dir, &authorities)
             }
             HubKey::HubAuthority => {
-                let settings = hub_settings::stored(&*self.store)?;
+                let settings = stored_settings::stored(&*self.store)?;
                 let (settings, _) = settings.context("the hub has no settings yet")?;
                 match step {
                     KeyStep::Renew => renewal::start(dir, &settings.hostname, clock::now()),

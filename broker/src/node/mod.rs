@@ -5,6 +5,7 @@ mod calls;
 mod cluster;
 mod comparison;
 mod control;
+mod data_dir;
 mod digest;
 mod first_step;
 mod forwarding;
@@ -12,6 +13,7 @@ mod identity;
 mod keys;
 mod leadership;
 mod links;
+pub mod logging;
 mod membership;
 mod placement;
 mod recover;
@@ -37,9 +39,9 @@ use ironhub_domain::auth::accept_names;
 
 use crate::config::{Config, ServeArgs};
 use crate::frontends::Listeners;
-use crate::http::AdminContext;
-use crate::shutdown;
-use crate::{data_dir, logging, metrics};
+use crate::frontends::http::AdminContext;
+use crate::hub::shutdown;
+use crate::metrics;
 pub use recover::recover;
 use start::Admin;
 
@@ -69,6 +71,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     data_dir::open(&config.data_dir)?;
     let _lock = storage::lock(&config.data_dir)?;
     let prometheus = metrics::install()?;
+    crate::frontends::describe_metrics();
     if let Some(collector) = &config.traces {
         ironhub_traces::install(collector, &config.outbound)?;
     }

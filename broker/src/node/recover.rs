@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::identity::NodeFile;
 use super::membership::{Membership, store_membership, stored_membership};
 use super::storage;
-use crate::data_dir;
+use crate::node::data_dir;
 use crate::partition::{Partition, PartitionMachine, Watermarks};
 
 /// Makes the copies in `dir` the only ones of their partitions, if `carry_out` is set. Returns the position of each copy.

@@ -25,14 +25,15 @@ use super::membership::Membership;
 use super::runner::Runner;
 use super::shared_files::SharedFiles;
 use super::{comparison, secrets, status, storage, tasks};
-use crate::actor::NodeCondition;
 use crate::config::{ClusterConfig, Config, Leaders, ListenAddr, connection_files};
 use crate::frontends::Listeners;
 use crate::hub::Environment;
+use crate::hub::guard;
+use crate::leader::actor::NodeCondition;
+use crate::metrics;
 use crate::net::admission::Gate;
 use crate::net::{ClientMemory, GradualClose, accept};
 use crate::partition::{PartitionMachine, Watermarks};
-use crate::{guard, metrics};
 
 /// A node after its start.
 pub(super) struct Started {

@@ -11,7 +11,7 @@ use ironhub_cluster::storage::{RocksOptions, RocksStore, StateStore};
 
 use super::identity::NodeFile;
 use crate::config::Config;
-use crate::guard;
+use crate::hub::guard;
 
 /// Prevents a second process from using the data directory. The lock is released when the process ends.
 pub(super) fn lock(dir: &Path) -> anyhow::Result<fs::File> {

@@ -20,7 +20,7 @@ use super::shared_files::SharedFiles;
 use super::{placement, status};
 use crate::clock::{self, NodeClock};
 use crate::config::HubOptions;
-use crate::hub_settings;
+use crate::leader::stored_settings;
 
 /// Interval in which the leader looks after the replicas, and in which the other nodes ask it for the state of the cluster.
 const ROUND: Duration = Duration::from_millis(500);
@@ -162,7 +162,7 @@ pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions)
             && statuses
                 .first()
                 .is_some_and(|(_, it)| it.failure.is_none() && status::has_caught_up(it))
-            && let Err(error) = hub_settings::compare(&*cluster.store, &options)
+            && let Err(error) = stored_settings::compare(&*cluster.store, &options)
         {
             return tracing::error!(%error, "failed to read the settings of the hub");
         }

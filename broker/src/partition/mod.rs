@@ -5,6 +5,7 @@
 //! applied state from any thread. `keys` defines all keys, and `row` the format of event rows. Protobuf is used only in
 //! `encode`.
 
+pub(crate) mod blob_state;
 pub mod commands;
 mod encode;
 pub mod index;

@@ -18,7 +18,7 @@ use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::IdentityId;
 use tokio::sync::watch;
 
-use crate::hub_settings::LiveSettings;
+use crate::config::LiveSettings;
 use crate::leader::{Answer, Leader};
 use remote::Caller;
 use request::{ConnectRequest, EdgeDeviceLogin};

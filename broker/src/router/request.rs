@@ -7,4 +7,4 @@ pub use ironhub_api::views::{
     Connected, Credentials, DeviceView, EdgeDeviceLogin, ModuleView, TwinView,
 };
 
-pub use crate::actor::{ConnectRequest, D2cReply, Pending, SessionSink};
+pub use crate::leader::actor::{ConnectRequest, D2cReply, Pending, SessionSink};

@@ -14,7 +14,7 @@ settings: {}
 nodeSettings: {}
 
 log:
-  # Log level and filters, such as `debug` or `info,ironhub::mqtt=debug`
+  # Log level and filters, such as `debug` or `info,ironhub::frontends::mqtt=debug`
   level: "info"
   # `json` or `text`
   format: "json"

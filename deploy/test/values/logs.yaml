@@ -1,1 +1,1 @@
-log: {level: "info,ironhub::mqtt=debug", format: text}
+log: {level: "info,ironhub::frontends::mqtt=debug", format: text}

@@ -20,9 +20,9 @@ use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
 
 use super::Leader;
-use super::local::HubState;
-use crate::actor::{Configurations, configuration_target};
+use super::hub_state::HubState;
 use crate::clock;
+use crate::leader::actor::{Configurations, configuration_target};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 use stored::StoredConfiguration;

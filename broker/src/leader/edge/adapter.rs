@@ -6,8 +6,8 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use super::Leader;
-use crate::actor::{ConnectRequest, GatewayKey, GatewayLogin};
 use crate::leader::LocalSession;
+use crate::leader::actor::{ConnectRequest, GatewayKey, GatewayLogin};
 use crate::metrics::device as meters;
 
 impl Leader {

@@ -18,7 +18,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use tokio::time::Instant;
 
 use super::Leader;
-use crate::actor::{GatewayKey, GatewayLogin};
+use crate::leader::actor::{GatewayKey, GatewayLogin};
 use ironhub_api::views::{Connected, Credentials};
 
 /// The login of a gateway on behalf of another identity.

@@ -19,8 +19,8 @@ use ironhub_domain::query::{Source, Target};
 use ironhub_domain::registry::{IfMatch, PutMode};
 
 use super::Leader;
-use crate::actor::{Ctx, DeviceActor, Directory, Reply};
 use crate::clock;
+use crate::leader::actor::{Ctx, DeviceActor, Directory, Reply};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::session::{RemoteSession, SessionLink};
 use super::{ToCaller, ToLeader, encoded};
-use crate::actor::{ConnectRequest, SessionSink};
+use crate::leader::actor::{ConnectRequest, SessionSink};
 
 /// Decodes a reply for its caller.
 type OnReply = Box<dyn FnOnce(Bytes) + Send>;

@@ -19,8 +19,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{ToCaller, ToLeader, encoded};
-use crate::actor::{ConnectRequest, Pending, SessionSink};
 use crate::leader::Leader;
+use crate::leader::actor::{ConnectRequest, Pending, SessionSink};
 use crate::router::DeviceSession;
 
 /// Pause before a request to a busy device actor is repeated.

@@ -11,7 +11,7 @@ use ironhub_domain::event::D2cMessage;
 use tokio::sync::oneshot;
 
 use super::{Caller, ToLeader};
-use crate::actor::{D2cReply, Pending, SessionSink};
+use crate::leader::actor::{D2cReply, Pending, SessionSink};
 
 /// Maximum number of telemetry batches without a reply. The session then stops reading from its client, as if the
 /// mailbox of the actor were full.

@@ -25,8 +25,8 @@ use tokio::sync::mpsc;
 use super::server::Server;
 use super::transport::Endpoint;
 use super::{Caller, simulated};
-use crate::actor::ConnectRequest;
-use crate::actor::tests::rig::*;
+use crate::leader::actor::ConnectRequest;
+use crate::leader::actor::tests::rig::*;
 use crate::router::DeviceSession;
 
 /// Set for the process that only sends requests.

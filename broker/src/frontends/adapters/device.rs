@@ -1,0 +1,383 @@
+//! The task of an attached device. It sends the requests of the device to its actor, in order, and the responses and the
+//! messages of the hub to the adapter.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesUnordered;
+use ironhub_domain::HubError;
+use ironhub_domain::event::D2cMessage;
+use ironhub_domain::time::UnixMs;
+use ironhub_gateway_proto::v1::{self, event, response};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+
+use super::AdapterContext;
+use super::c2d_window::C2dWindow;
+use super::deadline::{deadline, instant};
+use super::errors::Refusal;
+use super::inbox::{FromHub, Inbox};
+use super::operation::{self, Call, DeviceRequest};
+use super::outbox::{Answer, Outbox};
+use super::replies::{Replies, answer, respond};
+use super::weight::Weight;
+use crate::clock;
+use crate::router::DeviceSession;
+use crate::router::request::{Features, Push};
+
+/// Maximum number of requests that the actor has received and not answered. Fewer than its mailbox holds.
+const PENDING_MAX: usize = 16;
+/// Size up to which waiting telemetry requests are combined to one command.
+const COMBINED_BYTES_MAX: usize = 64 * 1024;
+/// First pause before a busy actor is asked again. It doubles each time.
+const BUSY_PAUSE: Duration = Duration::from_millis(5);
+const BUSY_PAUSE_MAX: Duration = Duration::from_millis(500);
+/// Time for which a request is repeated before the adapter receives `Busy`.
+const BUSY_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// A request and its share of the memory limits.
+pub(super) struct Queued {
+    pub(super) id: u64,
+    pub(super) request: DeviceRequest,
+    /// `None` for Detach, which is always accepted.
+    pub(super) weight: Option<Weight>,
+}
+
+/// A request that a busy actor did not accept.
+struct Held {
+    replies: Replies,
+    call: Call,
+    pause: Duration,
+    retry_at: Instant,
+    give_up: Instant,
+}
+
+type Answered = (Replies, Answer);
+
+/// An attached device.
+pub(super) struct Device {
+    name: Rc<str>,
+    context: Arc<AdapterContext>,
+    outbox: Outbox,
+    session: DeviceSession,
+    inbox: Arc<Inbox>,
+    requests: mpsc::Receiver<Queued>,
+    /// Was received with telemetry, and follows it.
+    next: Option<Queued>,
+    pending: FuturesUnordered<LocalBoxFuture<'static, Answered>>,
+    held: Option<Held>,
+    c2d: C2dWindow,
+    expires: Instant,
+    detached_by: Option<u64>,
+}
+
+/// The reason for which the hub ended the session.
+type Ended = Option<v1::detached::Reason>;
+
+impl Device {
+    /// `expires` is whether the session ends after the credentials have expired.
+    pub(super) fn new(
+        name: Rc<str>,
+        context: Arc<AdapterContext>,
+        outbox: Outbox,
+        (session, inbox): (DeviceSession, Arc<Inbox>),
+        requests: mpsc::Receiver<Queued>,
+        expires: bool,
+    ) -> Self {
+        let expiry = session.info().token_expires.filter(|_| expires);
+        let expires = deadline(expiry, &context);
+        Self {
+            name,
+            context,
+            outbox,
+            session,
+            inbox,
+            requests,
+            next: None,
+            pending: FuturesUnordered::new(),
+            held: None,
+            c2d: C2dWindow::default(),
+            expires,
+            detached_by: None,
+        }
+    }
+
+    /// Serves the device until the adapter or the hub detaches it.
+    pub(super) async fn run(mut self) {
+        let ended = self.serve().await;
+        let Self {
+            name,
+            outbox,
+            session,
+            mut requests,
+            next,
+            mut pending,
+            held,
+            mut detached_by,
+            ..
+        } = self;
+        // The actor has received all requests. The session ends after them, and a newer one can start.
+        drop(session);
+        let answers = async {
+            while let Some((replies, answer)) = pending.next().await {
+                respond(&name, &outbox, replies, answer).await;
+            }
+            // Only if the hub has ended the session.
+            requests.close();
+            let waiting = std::iter::from_fn(|| requests.try_recv().ok());
+            let mut refused: Vec<u64> =
+                held.into_iter().flat_map(|held| held.replies).map(|(id, _)| id).collect();
+            for Queued { id, request, .. } in next.into_iter().chain(waiting) {
+                match request {
+                    DeviceRequest::Detach => detached_by = Some(id),
+                    _ => refused.push(id),
+                }
+            }
+            for id in refused {
+                outbox.respond(&name, id, Err(Refusal::NotAttached(name.to_string()))).await;
+            }
+        };
+        answers.await;
+        match (detached_by, ended) {
+            // The adapter may have attached the device again, and would take `Detached` for the end of the new session.
+            (Some(id), _) => outbox.respond(&name, id, Ok(None)).await,
+            (None, Some(reason)) => {
+                let detached = v1::Detached { reason: reason.into() };
+                outbox.send(&name, event::Event::Detached(detached), 0).await;
+            }
+            (None, None) => {}
+        }
+    }
+
+    async fn serve(&mut self) -> Ended {
+        let mut finishing = None;
+        loop {
+            let retry_at = self.held.as_ref().map_or(self.expires, |held| held.retry_at);
+            let lock_ends = self.c2d.next_expiry().map_or(self.expires, instant);
+            let takes = self.held.is_none() && self.pending.len() < PENDING_MAX;
+            tokio::select! {
+                biased;
+                next = self.inbox.next() => match next {
+                    FromHub::Push(push) => self.push(push).await,
+                    FromHub::Finish(reason) => {
+                        finishing = Some(operation::detached(reason));
+                        self.requests.close();
+                    }
+                    FromHub::Closed(reason) => return Some(operation::detached(reason)),
+                },
+                Some((replies, answer)) = self.pending.next(), if !self.pending.is_empty() => {
+                    self.answered(replies, answer).await;
+                }
+                queued = receive(&mut self.next, &mut self.requests), if takes => match queued {
+                    Some(queued) => self.take(queued).await,
+                    None => return finishing,
+                },
+                () = sleep_until(retry_at.min(lock_ends).min(self.expires)) => {
+                    if self.expires <= Instant::now() {
+                        return Some(v1::detached::Reason::TokenExpired);
+                    }
+                    self.add_c2d_credit();
+                    if let Some(held) = self.held.take_if(|held| held.retry_at <= Instant::now()) {
+                        self.call(held).await;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn take(&mut self, Queued { id, request, weight }: Queued) {
+        match request {
+            DeviceRequest::Call(mut call) => {
+                let mut replies = vec![(id, weight)];
+                if let Call::Telemetry(messages) = &mut call {
+                    self.combine(messages, &mut replies);
+                }
+                let now = Instant::now();
+                let give_up = now + BUSY_TIME_MAX;
+                let held = Held { replies, call, pause: BUSY_PAUSE, retry_at: now, give_up };
+                return self.call(held).await;
+            }
+            DeviceRequest::Subscribe(subscribe) => self.subscribe(&subscribe),
+            DeviceRequest::MethodResponse { call, answer } => {
+                self.session.answer_method(call, answer);
+            }
+            DeviceRequest::ConfirmDesired { version } => self.session.saw_desired(version),
+            DeviceRequest::Detach => {
+                self.detached_by = Some(id);
+                return;
+            }
+        }
+        drop(weight);
+        self.outbox.respond(&self.name, id, Ok(None)).await;
+    }
+
+    /// Adds the telemetry that waits behind `messages`. One command for many messages costs much less than many commands.
+    fn combine(&mut self, messages: &mut Vec<D2cMessage>, replies: &mut Replies) {
+        let size = |messages: &[D2cMessage]| messages.iter().map(|it| it.body.len()).sum::<usize>();
+        let mut bytes = size(messages);
+        while self.next.is_none()
+            && let Ok(Queued { id, request, weight }) = self.requests.try_recv()
+        {
+            match request {
+                DeviceRequest::Call(Call::Telemetry(more))
+                    if bytes + size(&more) <= COMBINED_BYTES_MAX =>
+                {
+                    bytes += size(&more);
+                    messages.extend(more);
+                    replies.push((id, weight));
+                }
+                request => self.next = Some(Queued { id, request, weight }),
+            }
+        }
+    }
+
+    /// Sends a request to the actor, or keeps it if the actor is busy.
+    async fn call(&mut self, mut held: Held) {
+        match self.start(held.call) {
+            Ok(pending) => {
+                let replies = held.replies;
+                self.pending.push(Box::pin(async move { (replies, pending.await) }));
+            }
+            Err((Refusal::Hub(HubError::Busy), Some(call))) if Instant::now() < held.give_up => {
+                held.call = call;
+                held.retry_at = Instant::now() + held.pause;
+                held.pause = (held.pause * 2).min(BUSY_PAUSE_MAX);
+                self.held = Some(held);
+            }
+            Err((refusal, _)) => {
+                respond(&self.name, &self.outbox, held.replies, Err(refusal)).await;
+            }
+        }
+    }
+
+    /// Returns the future response. If the actor is busy, returns the request.
+    fn start(
+        &mut self,
+        call: Call,
+    ) -> Result<LocalBoxFuture<'static, Answer>, (Refusal, Option<Call>)> {
+        match call {
+            Call::Telemetry(messages) => match self.session.send_d2c(messages) {
+                Ok(stored) => Ok(Box::pin(answer(stored, |()| None))),
+                Err((error, messages)) => Err((error.into(), Some(Call::Telemetry(messages)))),
+            },
+            Call::Twin => match self.session.twin() {
+                Ok(twin) => Ok(Box::pin(answer(twin, |twin| {
+                    let (json, desired_version) = (twin.body, twin.desired_version);
+                    Some(response::Result::Twin(v1::Twin { json, desired_version }))
+                }))),
+                Err(error) => Err((error.into(), Some(Call::Twin))),
+            },
+            Call::UpdateReported { patch, if_version } => {
+                match self.session.patch_reported(patch.clone(), if_version) {
+                    Ok(version) => Ok(Box::pin(answer(version, |version| {
+                        Some(response::Result::ReportedVersion(version))
+                    }))),
+                    Err(error) => {
+                        Err((error.into(), Some(Call::UpdateReported { patch, if_version })))
+                    }
+                }
+            }
+            Call::Settle { sequence, how } => {
+                let Some(lock) = self.c2d.lock(sequence) else {
+                    return Err((HubError::LockLost.into(), None));
+                };
+                match self.session.settle_c2d(lock, how) {
+                    Ok(settled) => {
+                        self.c2d.settle(sequence);
+                        self.add_c2d_credit();
+                        Ok(Box::pin(answer(settled, |()| None)))
+                    }
+                    Err(error) => Err((error.into(), Some(Call::Settle { sequence, how }))),
+                }
+            }
+            Call::Renew { credentials, expires } => match self.session.renew(credentials.clone()) {
+                Ok(renewed) => Ok(Box::pin(answer(renewed, move |connected| {
+                    let expiry = connected.token_expires.filter(|_| expires);
+                    let expires_ms = expiry.map_or(0, operation::ms);
+                    Some(response::Result::Renewed(v1::Renewed { expires_ms }))
+                }))),
+                Err(error) => Err((error.into(), Some(Call::Renew { credentials, expires }))),
+            },
+        }
+    }
+
+    async fn answered(&mut self, replies: Replies, answer: Answer) {
+        if let Ok(Some(response::Result::Renewed(renewed))) = &answer {
+            let expiry = u64::try_from(renewed.expires_ms).ok().filter(|expiry| *expiry != 0);
+            self.expires = deadline(expiry.map(UnixMs), &self.context);
+        }
+        respond(&self.name, &self.outbox, replies, answer).await;
+    }
+
+    /// Lets the actor send as many messages as the window has room for.
+    fn add_c2d_credit(&mut self) {
+        let more = self.c2d.take_credit(clock::now());
+        if more > 0 {
+            self.session.add_c2d_credit(more);
+        }
+    }
+
+    fn subscribe(&mut self, subscribe: &v1::Subscribe) {
+        let was_open = self.c2d.is_open();
+        self.c2d.resize(subscribe.messages);
+        if was_open {
+            self.session.clear_c2d_credit();
+        }
+        self.add_c2d_credit();
+        let features = Features {
+            c2d: self.c2d.is_open(),
+            methods: subscribe.methods,
+            desired: subscribe.desired,
+        };
+        self.session.set_features(features);
+        if was_open && !self.c2d.is_open() {
+            self.c2d = C2dWindow::default();
+            self.session.release_c2d();
+        }
+    }
+
+    async fn push(&mut self, push: Push) {
+        match push {
+            // Sent before the actor knew that the device takes no more messages. It releases them.
+            Push::C2d(_) if !self.c2d.is_open() => {}
+            Push::C2d(messages) => {
+                for delivery in messages {
+                    self.c2d.deliver(&delivery);
+                    let bytes = delivery.message.body.len();
+                    let message = event::Event::Message(operation::message(delivery));
+                    self.outbox.send(&self.name, message, bytes).await;
+                }
+                self.add_c2d_credit();
+            }
+            Push::Desired(notice) => {
+                let bytes = notice.body.len();
+                let desired = v1::DesiredProperties { version: notice.version, json: notice.body };
+                self.outbox.send(&self.name, event::Event::Desired(desired), bytes).await;
+            }
+            Push::Method(call) => {
+                let bytes = call.payload.len();
+                let method = v1::MethodCall {
+                    id: call.id,
+                    name: call.name,
+                    json: call.payload,
+                    timeout_ms: call.timeout_ms,
+                };
+                self.outbox.send(&self.name, event::Event::Method(method), bytes).await;
+            }
+        }
+    }
+}
+
+/// Returns the next request. Cancel safe.
+async fn receive(
+    next: &mut Option<Queued>,
+    requests: &mut mpsc::Receiver<Queued>,
+) -> Option<Queued> {
+    match next.take() {
+        Some(queued) => Some(queued),
+        None => requests.recv().await,
+    }
+}

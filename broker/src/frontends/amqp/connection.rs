@@ -1,0 +1,368 @@
+//! The main loop of a connection: process input, let receivers send, write output, wait.
+//!
+//! An iteration ends when the socket makes no progress, no receiver has new events and no deadline has passed. The
+//! connection stops reading while its output buffer is full, so a client that does not read slows down only itself.
+
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use ironhub_domain::auth::PeerCertificate;
+use ironhub_domain::time::UnixMs;
+use ironhub_wire::amqp::limits::OUTPUT_BYTES_HIGH;
+use ironhub_wire::amqp::{Connection, Error, condition};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::{Instant, Sleep, sleep_until};
+
+use super::device::Devices;
+use super::grants::Grants;
+use super::link_map::LinkMap;
+use super::links::{Link, Replies};
+use super::service::Services;
+use super::socket::{Socket, SocketEnd};
+use super::token_validator::TokenValidator;
+use super::tokens::Revocations;
+use super::{AmqpContext, OPEN_TIME_FACTOR};
+use crate::clock;
+use crate::net::{Login, Peer, RawSocket, budget, turns};
+
+/// Maximum sleep, because the AMQP engine may return "never" as its deadline.
+const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// Limit for events that the receivers of a connection have read but not sent. Receivers above it discard their events
+/// and read them again later.
+const READ_AHEAD_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The reason for the end of a connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CloseCause {
+    /// Closed by the AMQP protocol.
+    #[error("{0}")]
+    Closed(String),
+    /// The socket was closed or failed.
+    #[error("{0}")]
+    Socket(#[from] SocketEnd),
+    /// Closed by fault injection.
+    #[error("fault injection")]
+    Dropped,
+}
+
+/// An open connection.
+pub(super) struct ClientConnection<S> {
+    socket: Socket<S>,
+    pub(super) connection: Connection,
+    pub(super) context: Arc<AmqpContext>,
+    /// The client certificate of the TLS handshake.
+    pub(super) certificate: Option<Arc<PeerCertificate>>,
+    raw_socket: RawSocket,
+    pub(super) login: Login,
+    pub(super) grants: Grants,
+    pub(super) token_validator: TokenValidator,
+    pub(super) devices: Devices,
+    /// `None` until a service attaches a link.
+    pub(super) services: Option<Box<Services>>,
+    pub(super) is_python_event_sdk: bool,
+    /// All links except those of devices and services.
+    pub(super) links: LinkMap<Link>,
+    pub(super) replies: Replies,
+    /// Bytes that receivers have read but not sent.
+    read_ahead: usize,
+    /// The client logged in with SASL PLAIN, so it cannot send other tokens.
+    pub(super) plain: bool,
+    /// Deadline for the first valid token; `None` before `open` and after login.
+    pub(super) token_due: Option<Instant>,
+    /// When to check the tokens of devices without links again.
+    pub(super) review_due: Option<Instant>,
+    /// When to detach redirected receivers that have not granted credit.
+    pub(super) redirect_due: Option<Instant>,
+    /// When the next token expires.
+    pub(super) tokens_end: Option<UnixMs>,
+    /// Exists after the first token of a policy.
+    pub(super) revocations: Option<Revocations>,
+    pub(super) close_reason: Option<String>,
+    /// Close the TCP connection without AMQP frames.
+    pub(super) is_dropped: bool,
+    started: Instant,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
+    pub(super) fn new(stream: S, peer: Peer, context: Arc<AmqpContext>) -> Self {
+        peer.login.allow(context.options.handshake_timeout * (OPEN_TIME_FACTOR + 1));
+        let actors = &context.options.devices;
+        let settings = context.options.settings.load();
+        let devices = Devices::new(actors.clone(), settings.fault_injection);
+        let mut connection = Connection::new(context.connection.clone(), 0);
+        connection.set_budget(budget::ANONYMOUS_BYTES, 0);
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let device_grace_ms = settings.amqp_sas_grace_seconds.saturating_mul(1000);
+        Self {
+            socket: Socket::new(stream),
+            connection,
+            certificate: peer.certificate,
+            raw_socket: peer.raw_socket,
+            login: peer.login,
+            grants: Grants::new(ms(context.options.token_grace), device_grace_ms),
+            token_validator: TokenValidator::new(actors.clone(), devices.wake_queue().clone()),
+            devices,
+            context,
+            services: None,
+            is_python_event_sdk: false,
+            links: LinkMap::default(),
+            replies: Replies::default(),
+            read_ahead: 0,
+            plain: false,
+            token_due: None,
+            review_due: None,
+            redirect_due: None,
+            tokens_end: None,
+            revocations: None,
+            close_reason: None,
+            is_dropped: false,
+            started: Instant::now(),
+        }
+    }
+
+    /// Runs until the connection ends.
+    pub(super) async fn run(&mut self) -> CloseCause {
+        let mut draining = self.context.options.draining.clone();
+        let mut draining = pin!(async move {
+            // Without a sender, the hub never drains.
+            if draining.wait_for(|draining| *draining).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        });
+        let mut timer = pin!(sleep_until(self.deadline()));
+        let (mut is_closing, mut must_leave) = (false, false);
+        loop {
+            self.work();
+            if self.is_dropped {
+                // Accept the request for the fault first.
+                self.write_once().await;
+                return CloseCause::Dropped;
+            }
+            if self.connection.is_closed() && self.connection.output().is_empty() {
+                let why = self.close_reason.take();
+                return CloseCause::Closed(why.unwrap_or_else(|| "closed".to_owned()));
+            }
+            let turn = poll_fn(|cx| {
+                if !is_closing && draining.as_mut().poll(cx).is_ready() {
+                    (is_closing, must_leave) = (true, true);
+                    return Poll::Ready(Ok(()));
+                }
+                self.poll_turn(cx, timer.as_mut())
+            });
+            if let Err(end) = turn.await {
+                if end.is_end_of_stream() && !self.connection.is_closed() {
+                    // A node that stops ends the data of its clients first, and still passes data on to them.
+                    let text = "the client's data has ended";
+                    self.close_with(Error::new(condition::CONNECTION_FORCED, text));
+                    self.write_once().await;
+                }
+                return end.into();
+            }
+            if std::mem::take(&mut must_leave) {
+                Box::pin(self.leave()).await;
+            }
+        }
+    }
+
+    /// Writes what the client takes now.
+    async fn write_once(&mut self) {
+        let now = self.now();
+        let (socket, connection) = (&mut self.socket, &mut self.connection);
+        let _ = poll_fn(|cx| Poll::Ready(socket.poll_write(cx, connection, now))).await;
+    }
+
+    /// Closes the connection because the hub ends. A connection that only devices use may stay open for a while.
+    async fn leave(&mut self) {
+        let is_receiver = |link: &Link| matches!(link, Link::Receiver(_));
+        let is_for_devices = self.services.is_none() && !self.links.values().any(is_receiver);
+        if let Some(gradual) = self.context.options.leaving.get().filter(|_| is_for_devices) {
+            self.devices.clear();
+            gradual.wait(self.socket.stream(), self.raw_socket).await;
+        }
+        let text = "the hub is shutting down";
+        self.close_with(Error::new(condition::CONNECTION_FORCED, text));
+    }
+
+    /// Closes the stream after the receivers have released their registrations.
+    pub(super) async fn close(mut self) {
+        self.clear_services();
+        self.devices.clear();
+        drop((self.links, self.devices, self.connection));
+        if !self.is_dropped {
+            self.socket.close().await;
+        }
+    }
+
+    /// Processes everything that does not have to wait.
+    fn work(&mut self) {
+        // Before any input is processed, because it may end the connection.
+        let flushed = self.connection.output().is_empty() && self.socket.is_flushed();
+        self.devices.confirm_desired(flushed, self.raw_socket);
+        let now = self.now();
+        while let Some(event) = self.connection.poll(&mut self.socket.input, now) {
+            self.on_event(event);
+        }
+        self.check_deadlines();
+        self.work_tokens();
+        self.work_devices();
+        self.work_faults();
+        self.send_replies();
+        self.pump();
+        self.socket.shrink();
+        self.check_budget();
+    }
+
+    /// Closes the connection if it exceeds its memory limit.
+    fn check_budget(&mut self) {
+        let logged_in = self.plain || (self.connection.is_open() && self.token_due.is_none());
+        let limit = match logged_in {
+            true => budget::after_login(self.devices.len()),
+            false => budget::ANONYMOUS_BYTES,
+        };
+        let services = self.services.as_ref().map_or(0, |services| services.bytes());
+        let held = self.socket.input.len()
+            + self.grants.bytes()
+            + self.token_validator.bytes()
+            + self.replies.bytes()
+            + self.devices.bytes()
+            + services;
+        let is_within = self.connection.set_budget(limit, held);
+        self.login.set_memory(self.connection.memory_bytes() + held + self.read_ahead);
+        let text = match self.login.must_close() {
+            true => "memory limit of the device or policy exceeded",
+            false if is_within => return,
+            false => "memory limit of the connection exceeded",
+        };
+        if self.connection.is_open() {
+            self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
+        }
+    }
+
+    /// Lets each receiver send in turn, and detaches those that fail.
+    fn pump(&mut self) {
+        let now = clock::now();
+        let mut failed = Vec::new();
+        let mut buffered_bytes = 0;
+        for (id, link) in self.links.iter_mut() {
+            let Link::Receiver(receiver) = link else { continue };
+            if let Err(error) = receiver.pump(id, &mut self.connection, now) {
+                failed.push((id, error));
+            }
+            buffered_bytes += receiver.buffered_bytes();
+            if buffered_bytes > READ_AHEAD_BYTES_MAX {
+                buffered_bytes -= receiver.buffered_bytes();
+                receiver.discard_buffer();
+            }
+        }
+        self.read_ahead = buffered_bytes;
+        for (id, error) in failed {
+            self.detach(id, error);
+        }
+    }
+
+    /// Returns ready if there is something to process.
+    fn poll_turn(
+        &mut self,
+        cx: &mut Context<'_>,
+        timer: Pin<&mut Sleep>,
+    ) -> Poll<Result<(), SocketEnd>> {
+        match self.try_turn(cx, timer) {
+            Ok(true) => Poll::Ready(Ok(())),
+            Ok(false) => Poll::Pending,
+            Err(end) => Poll::Ready(Err(end)),
+        }
+    }
+
+    fn try_turn(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut timer: Pin<&mut Sleep>,
+    ) -> Result<bool, SocketEnd> {
+        if turns::is_over() {
+            cx.waker().wake_by_ref();
+            return Ok(false);
+        }
+        let now = self.now();
+        let mut moved = self.socket.poll_write(cx, &mut self.connection, now)?;
+        let full = self.connection.output_len() >= OUTPUT_BYTES_HIGH
+            || self.devices.is_full()
+            || self.services.as_ref().is_some_and(|services| services.is_full());
+        self.devices.reading = false;
+        if !full && !self.connection.is_closed() {
+            self.devices.reading = self.socket.poll_read(cx)?;
+            moved |= self.devices.reading;
+            // There may be more data.
+            self.devices.reading |= turns::is_over();
+        }
+        moved |= self.devices.wake_queue().poll(cx);
+        moved |= self.poll_receivers(cx) | self.poll_revocations(cx);
+        moved |= self.login.must_close() && self.connection.is_open();
+        if let (Some(services), Some(router)) = (&mut self.services, &self.context.options.services)
+        {
+            moved |= services.poll(cx, &mut self.connection, router);
+        }
+        if moved {
+            return Ok(true);
+        }
+        self.connection.shrink();
+        // Poll the timer before it is reset. Otherwise a deadline that is always "now" would never fire.
+        let mut due = timer.as_mut().poll(cx).is_ready();
+        if !due {
+            timer.as_mut().reset(self.deadline());
+            due = timer.as_mut().poll(cx).is_ready();
+        }
+        if due {
+            timer.reset(Instant::now() + SLEEP_MAX);
+            self.connection.tick(now);
+        }
+        Ok(due)
+    }
+
+    fn poll_receivers(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut moved = false;
+        let mut failed = Vec::new();
+        for (id, link) in self.links.iter_mut() {
+            if let Link::Receiver(receiver) = link {
+                match receiver.poll(cx) {
+                    Ok(news) => moved |= news,
+                    Err(error) => failed.push((id, error)),
+                }
+            }
+        }
+        moved |= !failed.is_empty();
+        for (id, error) in failed {
+            self.detach(id, error);
+        }
+        moved
+    }
+
+    /// The earliest deadline of the connection.
+    fn deadline(&self) -> Instant {
+        let now = Instant::now();
+        let engine = Duration::from_millis(self.connection.next_deadline());
+        let mut deadline = (self.started + engine.min(SLEEP_MAX)).min(now + SLEEP_MAX);
+        if let Some(due) = self.token_due {
+            deadline = deadline.min(due);
+        }
+        let services = self.services.as_ref().and_then(|services| services.due());
+        let (devices, own) = (self.devices.deadline(), [self.review_due, self.redirect_due]);
+        let dues = [self.socket.stalls_at(), devices, services].into_iter().chain(own);
+        for due in dues.flatten() {
+            deadline = deadline.min(due);
+        }
+        if let Some(end) = self.tokens_end {
+            let left = Duration::from_millis(end.0.saturating_sub(clock::now().0));
+            deadline = deadline.min(now + left.min(SLEEP_MAX));
+        }
+        deadline
+    }
+
+    /// Milliseconds since the connection was accepted.
+    fn now(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}

@@ -1,0 +1,390 @@
+//! Device and module links (device-protocols.md 3): telemetry, cloud-to-device messages, twins and direct methods.
+//!
+//! A connection can carry thousands of identities. [`Devices`] stores all of them and processes only those that a
+//! [`session_waker`] reports. [`session`] is the state of one identity, [`link`] defines the purposes of links,
+//! [`transfers`] handles their messages, and [`telemetry`] holds D2C messages until they are stored. [`handover`]
+//! passes on the remaining messages of disconnected clients. [`d2c`], [`c2d`], [`twin`] and [`methods`] encode and
+//! decode messages.
+
+mod actors;
+pub(crate) mod address;
+mod c2d;
+mod credentials;
+mod d2c;
+mod faults;
+mod handover;
+mod link;
+mod methods;
+mod operation;
+mod session;
+pub(crate) mod session_waker;
+mod telemetry;
+mod transfers;
+mod twin;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ironhub_domain::ids::IdentityId;
+use ironhub_wire::amqp::{Attach, Connection, DeliveryState, Error, LinkId, condition};
+use tokio::time::Instant;
+
+use super::link_map::LinkMap;
+use crate::net::{DeliveryTracker, RawSocket};
+use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionStart};
+use address::Node;
+use link::{DeviceLink, purpose};
+use session::{Device, LINKS_MAX, RemovalReason};
+use session_waker::{SessionWaker, WakeQueue};
+use telemetry::IncomingDelivery;
+
+pub use actors::{DeviceActors, LiveSession};
+pub(crate) use faults::DueFault;
+
+/// Output buffer size above which devices wait until the client has read data.
+const OUTPUT_BYTES_MAX: usize = 64 * 1024;
+/// Size of the D2C messages of a connection that are not stored yet. Above it, the hub stops reading from the
+/// connection.
+const HELD_BYTES_MAX: usize = 1024 * 1024;
+/// Memory for each identity, in addition to links and messages: its state, and the request that opens its session.
+const DEVICE_BYTES: usize = 2 * 1024;
+
+/// The devices and modules of a connection.
+pub(crate) struct Devices {
+    actors: Arc<dyn DeviceActors>,
+    wake_queue: Arc<WakeQueue>,
+    /// The index is the number of the identity's [`SessionWaker`].
+    devices: Vec<Option<Box<Device>>>,
+    links: LinkMap<u32>,
+    /// Identities to process.
+    touched: Vec<u32>,
+    /// Identities that wait until the client has read data.
+    stuck: Vec<u32>,
+    /// Identities to process at a given time.
+    timers: Vec<(Instant, u32)>,
+    held: usize,
+    /// Desired properties that were sent to the client and may not have arrived.
+    desired: DeliveryTracker,
+    taken_over: bool,
+    /// The last read returned data, so there may be more.
+    pub(crate) reading: bool,
+    revoked: bool,
+    fault_injection: bool,
+    /// Faults to inject now.
+    faults: Vec<DueFault>,
+}
+
+impl Devices {
+    /// `fault_injection` allows devices to request faults.
+    pub(crate) fn new(actors: Arc<dyn DeviceActors>, fault_injection: bool) -> Self {
+        Self {
+            actors,
+            wake_queue: Arc::default(),
+            devices: Vec::new(),
+            links: LinkMap::default(),
+            touched: Vec::new(),
+            stuck: Vec::new(),
+            timers: Vec::new(),
+            held: 0,
+            desired: DeliveryTracker::default(),
+            taken_over: false,
+            reading: false,
+            revoked: false,
+            fault_injection,
+            faults: Vec::new(),
+        }
+    }
+
+    pub(crate) fn wake_queue(&self) -> &Arc<WakeQueue> {
+        &self.wake_queue
+    }
+
+    /// Whether the connection must stop reading until telemetry is stored.
+    pub(crate) fn is_full(&self) -> bool {
+        self.held >= HELD_BYTES_MAX
+    }
+
+    /// Number of identities that have links.
+    pub(crate) fn len(&self) -> usize {
+        self.devices.iter().flatten().count()
+    }
+
+    /// Whether no identity has a link, or waits for one.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.devices.iter().all(Option::is_none)
+    }
+
+    /// Memory of the identities and of telemetry that is not stored yet.
+    pub(crate) fn bytes(&self) -> usize {
+        self.devices.len() * DEVICE_BYTES + self.held
+    }
+
+    /// Whether any identity is logged in.
+    pub(crate) fn any_open(&self) -> bool {
+        self.devices.iter().flatten().any(|device| device.session().is_some())
+    }
+
+    /// Returns an identity that is logged in.
+    pub(crate) fn first_open(&self) -> Option<&IdentityId> {
+        let open = self.devices.iter().flatten().find(|device| device.session().is_some());
+        open.map(|device| &device.identity)
+    }
+
+    /// Whether the last identity was removed because another connection replaced it. Returns true only once.
+    pub(crate) fn was_taken_over(&mut self) -> bool {
+        std::mem::take(&mut self.taken_over) && self.devices.iter().all(Option::is_none)
+    }
+
+    /// Whether the last identity was removed because its credentials were revoked. Returns true only once.
+    pub(crate) fn was_revoked(&mut self) -> bool {
+        std::mem::take(&mut self.revoked) && self.devices.iter().all(Option::is_none)
+    }
+
+    /// The time of the next timer.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.timers.iter().map(|(at, _)| *at).chain(self.desired.due()).min()
+    }
+
+    /// Reports to the device actors which desired properties have reached the client. Pre-settled messages are not
+    /// acknowledged, so this depends on the state of the socket.
+    pub(crate) fn confirm_desired(&mut self, flushed: bool, socket: RawSocket) {
+        if self.desired.arrived(flushed, socket, Instant::now()).is_some() {
+            self.devices.iter_mut().flatten().for_each(|device| device.desired_arrived());
+        }
+    }
+
+    /// Attaches a link of an identity. The credentials are verified asynchronously; `Err` refuses the link immediately.
+    pub(crate) fn attach(
+        &mut self,
+        id: LinkId,
+        attach: &Attach,
+        identity: IdentityId,
+        node: Node,
+        credentials: Credentials,
+        connection: &mut Connection,
+    ) -> Result<(), Error> {
+        let purpose = purpose(&identity, node, id, attach)?;
+        let link = DeviceLink::new(id, purpose, attach);
+        let number = match self.find(&identity) {
+            Some(number) => number,
+            None => self.open(identity, attach, credentials),
+        };
+        let Some(device) = self.devices.get_mut(number as usize).and_then(Option::as_mut) else {
+            return Err(Error::new(
+                condition::INTERNAL_ERROR,
+                "the identity was removed from the connection",
+            ));
+        };
+        if device.link_ids().count() >= LINKS_MAX {
+            let text =
+                format!("too many links, the maximum is {LINKS_MAX} per identity and connection");
+            return Err(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
+        }
+        self.links.insert(id, number);
+        device.attach(link, Box::new(attach.clone()), connection);
+        self.touched.push(number);
+        Ok(())
+    }
+
+    fn open(&mut self, identity: IdentityId, attach: &Attach, credentials: Credentials) -> u32 {
+        let free = self.devices.iter().position(Option::is_none);
+        let at = free.unwrap_or_else(|| {
+            if self.devices.is_empty() {
+                // Most connections have one identity.
+                self.devices.reserve_exact(1);
+            }
+            self.devices.push(None);
+            self.devices.len() - 1
+        });
+        // The number of identities cannot exceed the number of links, which the AMQP engine limits.
+        let number = at as u32;
+        let waker = SessionWaker::new(self.wake_queue.clone(), number);
+        let model_id =
+            attach.properties.as_ref().and_then(|map| map.text("com.microsoft:model-id"));
+        let request = ConnectRequest {
+            identity: identity.clone(),
+            credentials,
+            start: SessionStart::None,
+            model_id: model_id.map(str::to_owned),
+            protocol: "amqp",
+            sink: waker.clone(),
+        };
+        let task = tokio::task::spawn_local(self.actors.connect(request));
+        let mut device = Box::new(Device::new(identity, waker, task));
+        device.faults = self.fault_injection.then(Box::default);
+        self.devices[at] = Some(device);
+        number
+    }
+
+    fn find(&self, identity: &IdentityId) -> Option<u32> {
+        let is = |device: &Option<Box<Device>>| {
+            device.as_ref().is_some_and(|device| device.identity == *identity)
+        };
+        self.devices.iter().position(is).map(|at| at as u32)
+    }
+
+    /// Returns the identity of a link and marks it for processing.
+    fn touch(&mut self, link: LinkId) -> Option<&mut Device> {
+        let number = *self.links.get(link)?;
+        if self.touched.last() != Some(&number) {
+            self.touched.push(number);
+        }
+        self.devices.get_mut(number as usize)?.as_deref_mut()
+    }
+
+    /// Handles a message. Returns false if it is not on a device link.
+    pub(crate) fn on_transfer(
+        &mut self,
+        link: LinkId,
+        (delivery, settled): (u32, bool),
+        format: u32,
+        message: &Bytes,
+        connection: &mut Connection,
+    ) -> bool {
+        let Some(device) = self.touch(link) else { return false };
+        let incoming = IncomingDelivery { link, delivery, settled };
+        self.held += device.on_transfer(incoming, format, message, connection);
+        true
+    }
+
+    /// Handles new credit. Returns false if the link is not a device link.
+    pub(crate) fn on_sendable(
+        &mut self,
+        link: LinkId,
+        drain: bool,
+        connection: &mut Connection,
+    ) -> bool {
+        let Some(&number) = self.links.get(link) else { return false };
+        if drain {
+            // Sends the queued messages. Messages that the device actor has not sent yet wait for the next credit.
+            self.work_on(number, connection, Instant::now());
+            connection.finish_drain(link);
+        }
+        self.touch(link);
+        true
+    }
+
+    /// Handles the delivery state that the client sent.
+    pub(crate) fn on_disposition(
+        &mut self,
+        link: LinkId,
+        delivery: u32,
+        settled: bool,
+        state: Option<DeliveryState>,
+        connection: &mut Connection,
+    ) {
+        if let Some(device) = self.touch(link) {
+            device.on_disposition(link, delivery, settled, state, connection);
+        }
+    }
+
+    /// Removes a link, and the identity if this was its last link.
+    pub(crate) fn on_detached(&mut self, link: LinkId) {
+        let Some(device) = self.touch(link) else { return };
+        device.detached(link);
+        if let Some(number) = self.links.remove(link) {
+            self.remove_if_unused(number);
+        }
+    }
+
+    fn remove_if_unused(&mut self, number: u32) {
+        let slot = self.devices.get_mut(number as usize);
+        if let Some(slot) =
+            slot.filter(|slot| slot.as_ref().is_some_and(|device| device.is_unused()))
+            && let Some(device) = slot.take()
+        {
+            self.held -= device.telemetry.bytes();
+            self.timers.retain(|(_, other)| *other != number);
+            self.stuck.retain(|other| *other != number);
+            device.leave();
+        }
+    }
+
+    /// Processes all identities that were woken, or that have a timer or output to write.
+    pub(crate) fn work(&mut self, connection: &mut Connection) {
+        let now = Instant::now();
+        let mut numbers = self.wake_queue.take();
+        numbers.append(&mut self.touched);
+        if connection.output_len() < OUTPUT_BYTES_MAX {
+            numbers.append(&mut self.stuck);
+        }
+        let due = self.timers.extract_if(.., |(at, _)| *at <= now);
+        numbers.extend(due.map(|(_, number)| number));
+        numbers.sort_unstable();
+        numbers.dedup();
+        for number in numbers {
+            self.work_on(number, connection, now);
+        }
+        self.shrink();
+    }
+
+    fn work_on(&mut self, number: u32, connection: &mut Connection, now: Instant) {
+        let Some(Some(device)) = self.devices.get_mut(number as usize) else { return };
+        let result = device.work(connection, now);
+        self.held -= result.freed;
+        if result.sent_desired {
+            self.desired.send(0, now);
+        }
+        self.timers.retain(|(_, other)| *other != number);
+        self.timers.extend(result.wake_at.map(|at| (at, number)));
+        if let Some(faults) = &mut device.faults {
+            self.faults.extend(faults.due(now));
+            self.timers.extend(faults.next().map(|at| (at, number)));
+        }
+        if result.stuck {
+            self.stuck.push(number);
+        }
+        match result.removal {
+            None => {}
+            Some(RemovalReason::Refused) => self.remove(number, None, connection),
+            Some(RemovalReason::Closed(reason)) if self.reading && device.finishes(reason) => {
+                self.timers.push((now, number));
+            }
+            Some(RemovalReason::Closed(reason)) => {
+                self.taken_over |= reason == CloseReason::TakenOver;
+                self.revoked |= matches!(
+                    reason,
+                    CloseReason::Disabled | CloseReason::Deleted | CloseReason::Rekeyed
+                );
+                self.remove(number, Some(&handover::close_error(reason)), connection);
+            }
+        }
+    }
+
+    /// Removes an identity, and detaches its links if there is an `error` to report.
+    fn remove(&mut self, number: u32, error: Option<&Error>, connection: &mut Connection) {
+        let Some(device) = self.devices.get_mut(number as usize).and_then(Option::take) else {
+            return;
+        };
+        tracing::debug!(identity = %device.identity, ?error, "device detached from its connection");
+        if let Some(error) = error {
+            device.link_ids().for_each(|link| connection.detach(link, Some(error.clone())));
+        }
+        self.links.retain(|other| *other != number);
+        self.timers.retain(|(_, other)| *other != number);
+        self.stuck.retain(|other| *other != number);
+        self.held -= device.telemetry.bytes();
+        device.leave();
+    }
+
+    /// Ends all sessions, because the connection has ended.
+    pub(crate) fn clear(&mut self) {
+        self.devices.drain(..).flatten().for_each(|device| device.leave());
+        self.links.clear();
+        self.held = 0;
+        self.timers.clear();
+    }
+
+    /// Frees memory that only busy connections need.
+    fn shrink(&mut self) {
+        if self.stuck.is_empty() {
+            self.stuck = Vec::new();
+        }
+        if self.touched.is_empty() {
+            self.touched = Vec::new();
+        }
+        if self.timers.is_empty() {
+            self.timers = Vec::new();
+        }
+    }
+}

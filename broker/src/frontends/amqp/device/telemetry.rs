@@ -1,0 +1,242 @@
+//! Holds the telemetry of an identity until it is stored. Messages are sent to the device actor in batches, and settled
+//! when they are stored.
+//!
+//! While the maximum number of batches is in flight, new messages are collected for the next batch. A busy device
+//! therefore sends few large batches. The connection stops reading when it holds too much telemetry.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use ironhub_domain::HubError;
+use ironhub_domain::error::ErrorClass;
+use ironhub_domain::event::{AppProperty, D2cMessage};
+use ironhub_wire::amqp::{Connection, DeliveryState, Error, LinkId, condition};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::actors::LiveSession;
+use crate::frontends::amqp::errors;
+use crate::router::request::D2cReply;
+
+/// Batches of one identity that are in flight. Fewer than the mailbox of the device actor holds, so that one client
+/// cannot fill it.
+const BATCHES_MAX: usize = 8;
+/// Size of a full batch, measured by [`footprint`].
+const BATCH_BYTES: usize = 256 * 1024;
+/// Time for which a batch is sent again to a busy device actor before its messages are released. It is long, because
+/// devices that exceed their share of a nearly full disk wait here.
+const BUSY_TIME_MAX: Duration = Duration::from_secs(60);
+/// First pause before a busy device actor is asked again. The pause doubles each time, up to [`BUSY_PAUSE_MAX`].
+const BUSY_PAUSE: Duration = Duration::from_millis(5);
+const BUSY_PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// A delivery from the client that is not settled yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IncomingDelivery {
+    pub(super) link: LinkId,
+    pub(super) delivery: u32,
+    /// The client sent it pre-settled.
+    pub(super) settled: bool,
+}
+
+impl IncomingDelivery {
+    /// Settles the delivery, or only returns the credit if it was pre-settled.
+    pub(super) fn settle(self, state: &DeliveryState, connection: &mut Connection) {
+        match self.settled {
+            true => connection.return_credit(self.link),
+            false => connection.settle(self.link, self.delivery, state.clone()),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Batch {
+    messages: Vec<D2cMessage>,
+    incoming: Vec<IncomingDelivery>,
+    bytes: usize,
+}
+
+struct SentBatch {
+    reply: oneshot::Receiver<D2cReply>,
+    incoming: Vec<IncomingDelivery>,
+    bytes: usize,
+}
+
+struct Busy {
+    pause: Duration,
+    retry_at: Instant,
+    give_up: Instant,
+}
+
+/// Uses no memory while it is empty.
+#[derive(Default)]
+pub(super) struct TelemetryQueue {
+    queued: VecDeque<Batch>,
+    in_flight: VecDeque<SentBatch>,
+    busy: Option<Box<Busy>>,
+}
+
+impl TelemetryQueue {
+    /// Adds the messages of one delivery and returns their size in memory.
+    pub(super) fn add(&mut self, messages: Vec<D2cMessage>, incoming: IncomingDelivery) -> usize {
+        let bytes = messages.iter().map(footprint).sum();
+        match self.queued.back_mut() {
+            Some(batch) if batch.bytes + bytes <= BATCH_BYTES => {
+                batch.messages.extend(messages);
+                batch.incoming.push(incoming);
+                batch.bytes += bytes;
+            }
+            _ => self.queued.push_back(Batch { messages, incoming: vec![incoming], bytes }),
+        }
+        bytes
+    }
+
+    /// Size of all messages in memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.queued.iter().map(|batch| batch.bytes).sum::<usize>()
+            + self.in_flight.iter().map(|batch| batch.bytes).sum::<usize>()
+    }
+
+    /// When to send to a busy device actor again.
+    pub(super) fn retry_at(&self) -> Option<Instant> {
+        self.busy.as_ref().map(|busy| busy.retry_at)
+    }
+
+    /// Settles stored messages and sends new batches. Returns the number of bytes that were freed.
+    pub(super) fn work(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &dyn LiveSession,
+        connection: &mut Connection,
+        now: Instant,
+    ) -> usize {
+        let before = self.bytes();
+        loop {
+            let settled = self.settle(cx, connection);
+            let sent = self.send_batches(session, connection, now);
+            // Poll the new batches once, otherwise they cannot wake this task.
+            if !settled && !sent {
+                break;
+            }
+        }
+        if self.in_flight.is_empty() {
+            self.in_flight = VecDeque::new();
+        }
+        if self.queued.is_empty() {
+            self.queued = VecDeque::new();
+        }
+        before - self.bytes()
+    }
+
+    /// Sends the remaining messages of a disconnected client. Their results are ignored. Returns `false` if the device
+    /// actor is too busy to accept all of them.
+    pub(super) fn send_rest(&mut self, session: &dyn LiveSession) -> bool {
+        while let Some(mut batch) = self.queued.pop_front() {
+            match session.send_d2c(std::mem::take(&mut batch.messages)) {
+                Ok(_) => {}
+                Err((HubError::Busy, messages)) => {
+                    self.queued.push_front(Batch { messages, ..batch });
+                    return false;
+                }
+                Err((error, messages)) => {
+                    tracing::debug!(%error, messages = messages.len(), "messages of a disconnected client not stored");
+                }
+            }
+        }
+        true
+    }
+
+    fn settle(&mut self, cx: &mut Context<'_>, connection: &mut Connection) -> bool {
+        let mut any = false;
+        while let Some(batch) = self.in_flight.front_mut() {
+            let Poll::Ready(reply) = Pin::new(&mut batch.reply).poll(cx) else { break };
+            // The channel closes without a result only when the node stops.
+            let state = match reply.unwrap_or(Err(HubError::ShuttingDown)) {
+                Ok(()) => DeliveryState::Accepted,
+                Err(error) => outcome(&error),
+            };
+            batch.incoming.iter().for_each(|incoming| incoming.settle(&state, connection));
+            self.in_flight.pop_front();
+            any = true;
+        }
+        any
+    }
+
+    fn send_batches(
+        &mut self,
+        session: &dyn LiveSession,
+        connection: &mut Connection,
+        now: Instant,
+    ) -> bool {
+        if self.busy.as_ref().is_some_and(|busy| now < busy.retry_at) {
+            return false;
+        }
+        let mut any = false;
+        while self.in_flight.len() < BATCHES_MAX
+            && let Some(Batch { messages, incoming, bytes }) = self.queued.pop_front()
+        {
+            match session.send_d2c(messages) {
+                Ok(reply) => {
+                    self.busy = None;
+                    self.in_flight.push_back(SentBatch { reply, incoming, bytes });
+                    any = true;
+                }
+                Err((error, messages)) => {
+                    let batch = Batch { messages, incoming, bytes };
+                    if self.keep(batch, &error, connection, now) {
+                        break;
+                    }
+                    any = true;
+                }
+            }
+        }
+        any
+    }
+
+    /// Returns a batch to the queue if the device actor is busy. Otherwise settles its messages and returns false.
+    fn keep(
+        &mut self,
+        batch: Batch,
+        error: &HubError,
+        connection: &mut Connection,
+        now: Instant,
+    ) -> bool {
+        let first = Busy { pause: BUSY_PAUSE, retry_at: now, give_up: now + BUSY_TIME_MAX };
+        let mut busy = self.busy.take().unwrap_or_else(|| Box::new(first));
+        if *error == HubError::Busy && now < busy.give_up {
+            busy.retry_at = now + busy.pause;
+            busy.pause = (busy.pause * 2).min(BUSY_PAUSE_MAX);
+            self.busy = Some(busy);
+            self.queued.push_front(batch);
+            return true;
+        }
+        let state = outcome(error);
+        batch.incoming.iter().for_each(|incoming| incoming.settle(&state, connection));
+        false
+    }
+}
+
+/// The delivery state of a message that was not stored. If the device should send it again, the condition is one that all SDKs
+/// retry. The state `released` would be correct AMQP, but the Node SDK reports it to the application as success
+/// (device-protocols.md 3.7).
+pub(super) fn outcome(error: &HubError) -> DeliveryState {
+    match error.class() {
+        class if class.is_temporary() => refused_for_now(error),
+        ErrorClass::Fenced | ErrorClass::Internal => refused_for_now(error),
+        _ => DeliveryState::rejected(errors::error(error)),
+    }
+}
+
+fn refused_for_now(error: &HubError) -> DeliveryState {
+    tracing::debug!(%error, "device messages refused for now");
+    let reason = "the message was not stored; send it again";
+    DeliveryState::rejected(Error::new(condition::DEVICE_THROTTLED, reason))
+}
+
+/// Memory that a message uses until it is stored. Properties need more memory than their text.
+fn footprint(message: &D2cMessage) -> usize {
+    let entries = message.properties.len() * 2 * size_of::<AppProperty>();
+    size_of::<D2cMessage>() + message.counted_size() + entries
+}

@@ -1,0 +1,48 @@
+//! Maps the errors of the hub to AMQP errors: a condition and a description (service-protocols.md 3.4, 3.7).
+
+use ironhub_domain::HubError;
+use ironhub_domain::error::ErrorClass;
+use ironhub_wire::amqp::{Error, condition};
+
+use crate::leader::event_source::ReceiverError;
+
+/// The AMQP error condition.
+pub(super) fn condition(error: &HubError) -> &'static str {
+    match error.class() {
+        ErrorClass::Invalid => condition::ARGUMENT_ERROR,
+        ErrorClass::Unauthorized => condition::UNAUTHORIZED_ACCESS,
+        ErrorClass::NotFound => condition::NOT_FOUND,
+        ErrorClass::AlreadyExists => condition::ALREADY_EXISTS,
+        ErrorClass::PreconditionFailed => condition::PRECONDITION_FAILED,
+        ErrorClass::LockLost => condition::LOCK_LOST,
+        ErrorClass::TooLarge => condition::MESSAGE_SIZE_EXCEEDED,
+        ErrorClass::LimitReached | ErrorClass::StorageFull => condition::RESOURCE_LIMIT_EXCEEDED,
+        ErrorClass::Fenced => condition::STOLEN,
+        ErrorClass::Busy => condition::SERVER_BUSY,
+        ErrorClass::NoLeader | ErrorClass::Timeout => condition::TIMEOUT,
+        ErrorClass::ShuttingDown => condition::CONNECTION_FORCED,
+        ErrorClass::Internal => condition::INTERNAL_ERROR,
+    }
+}
+
+/// The AMQP error. Details of internal errors are only written to the log.
+pub(super) fn error(error: &HubError) -> Error {
+    let text = match error {
+        HubError::Internal(detail) => {
+            tracing::warn!(%detail, "internal error sent to AMQP client");
+            "internal error".to_owned()
+        }
+        other => other.to_string(),
+    };
+    Error::new(condition(error), text)
+}
+
+impl From<ReceiverError> for Error {
+    fn from(error: ReceiverError) -> Self {
+        match error {
+            ReceiverError::TooMany(text) => Self::new(condition::RESOURCE_LIMIT_EXCEEDED, text),
+            ReceiverError::Replaced(text) => Self::new(condition::STOLEN, text),
+            ReceiverError::Deleted(text) => Self::new(condition::NOT_FOUND, text),
+        }
+    }
+}

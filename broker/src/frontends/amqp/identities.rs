@@ -1,0 +1,72 @@
+//! Attaches device links, and closes the connection when its only device was removed.
+
+use ironhub_domain::ids::IdentityId;
+use ironhub_wire::amqp::{Attach, Error, LinkId, condition};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::connection::ClientConnection;
+use super::device::address::DeviceAddress;
+use super::links::Link;
+use crate::clock;
+use crate::router::request::Credentials;
+
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
+    /// Attaches a link of a device or module, if the client has credentials for it.
+    pub(super) fn attach_device(
+        &mut self,
+        link: LinkId,
+        attach: &Attach,
+        address: DeviceAddress,
+    ) -> Result<(), Error> {
+        let DeviceAddress { identities, node } = address;
+        let (identity, credentials) = self.credentials(identities).ok_or_else(|| {
+            let text = "no token or certificate of this connection is valid for this identity";
+            Error::new(condition::UNAUTHORIZED_ACCESS, text)
+        })?;
+        self.devices.attach(link, attach, identity, node, credentials, &mut self.connection)
+    }
+
+    /// Returns the identity among these candidates for which the client has a token or certificate. The device actor
+    /// verifies the credentials.
+    fn credentials(&self, identities: Vec<IdentityId>) -> Option<(IdentityId, Credentials)> {
+        let (now, certificate) = (clock::now(), &self.certificate);
+        let token = |identity: &IdentityId| self.grants.token_of(identity, now);
+        let at = identities.iter().position(|identity| token(identity).is_some());
+        // The certificate does not replace an expired token: it was not verified for the open session.
+        let has_expired = || identities.iter().any(|id| self.grants.keep_links_of(id, now));
+        if at.is_none() && (certificate.is_none() || has_expired()) {
+            return None;
+        }
+        let identity = identities.into_iter().nth(at.unwrap_or(0))?;
+        let credentials = Credentials {
+            token: token(&identity).map(str::to_owned),
+            certificate: certificate.clone(),
+        };
+        Some((identity, credentials))
+    }
+
+    /// Processes the devices of the connection. If the only device was replaced by a newer connection
+    /// (device-protocols.md 3.12), or its credentials were revoked, the connection closes as well.
+    pub(super) fn work_devices(&mut self) {
+        self.devices.work(&mut self.connection);
+        if self.token_due.is_some()
+            && let Some(identity) = self.devices.first_open()
+        {
+            self.token_due = None;
+            if self.login.succeeded(identity.into()).is_err() {
+                let text = format!("too many connections of {identity}");
+                return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
+            }
+        }
+        let (taken_over, revoked) = (self.devices.was_taken_over(), self.devices.was_revoked());
+        let cbs = |link: &Link| matches!(link, Link::CbsRequests | Link::CbsReplies);
+        if !(taken_over || revoked) || self.grants.len() > 1 || !self.links.values().all(cbs) {
+            return;
+        }
+        let (condition, text) = match taken_over {
+            true => (condition::STOLEN, "replaced by a newer connection of this device"),
+            false => (condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked"),
+        };
+        self.close_with(Error::new(condition, text));
+    }
+}

@@ -1,0 +1,365 @@
+//! Attaches links, and handles their events and permissions.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use ironhub_domain::auth::Permissions;
+use ironhub_wire::amqp::{
+    Attach, AttachReply, DeliveryState, Error, Event, LinkId, Role, Text, condition,
+};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
+
+use super::address::{self, Address};
+use super::connection::ClientConnection;
+use super::event_sdk;
+use super::eventhub::Receiver;
+use super::metrics;
+use super::requests::{Request, Response};
+use super::token_validator::PutToken;
+use crate::clock;
+
+/// Link credit for requests.
+const REQUEST_CREDIT: u32 = 50;
+/// Maximum size of a request.
+pub(super) const REQUEST_BYTES_MAX: u64 = 64 * 1024;
+/// Maximum number of responses that wait for link credit, over the whole connection.
+const REPLIES_MAX: usize = 100;
+
+/// Purpose of a link. The request and response links of a pair belong to the same AMQP session.
+pub(super) enum Link {
+    CbsRequests,
+    CbsReplies,
+    ManagementRequests,
+    ManagementReplies {
+        /// The address of the client's end.
+        target: Option<Box<str>>,
+    },
+    Receiver(Box<Receiver>),
+    /// Detached with a redirect error as soon as the client grants credit.
+    Redirected(Box<Error>),
+}
+
+/// Responses that wait for link credit, oldest first.
+#[derive(Default)]
+pub(super) struct Replies(VecDeque<(LinkId, Bytes)>);
+
+impl Replies {
+    pub(super) fn bytes(&self) -> usize {
+        self.0.iter().map(|(_, answer)| answer.len()).sum()
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
+    pub(super) fn on_event(&mut self, event: Event) {
+        match event {
+            Event::SaslPlain { user, password } => self.on_plain(&user, &password),
+            Event::Opened(open) => {
+                metrics::opened();
+                self.is_python_event_sdk = event_sdk::is_python(&open);
+                tracing::debug!(container = %open.container_id, hostname = ?open.hostname, "AMQP connection opened");
+                if !self.grants.any(clock::now()) {
+                    self.token_due = Some(Instant::now() + self.context.options.handshake_timeout);
+                }
+            }
+            Event::Attach { link, attach } => self.on_attach(link, &attach),
+            Event::Transfer { link, delivery, settled, format, message, .. } => {
+                let (how, connection) = ((delivery, settled), &mut self.connection);
+                if !self.devices.on_transfer(link, how, format, &message, connection)
+                    && !self.service_transfer(link, how, &message)
+                {
+                    self.on_transfer(link, delivery, settled, &message);
+                }
+            }
+            Event::Sendable { link, drain } => {
+                if !self.devices.on_sendable(link, drain, &mut self.connection)
+                    && !self.service_sendable(link, drain)
+                {
+                    self.on_sendable(link, drain);
+                }
+            }
+            // Events are sent pre-settled, but some clients send a disposition nevertheless.
+            Event::Disposition { link, delivery, settled, state } => {
+                if let Some(router) = &self.context.options.services
+                    && let Some(services) = &mut self.services
+                    && services.on_disposition(link, delivery, settled, state.as_ref(), router)
+                {
+                    return;
+                }
+                let connection = &mut self.connection;
+                self.devices.on_disposition(link, delivery, settled, state, connection);
+            }
+            Event::Detached { link, .. } => {
+                self.devices.on_detached(link);
+                self.service_detached(link);
+                self.links.remove(link);
+            }
+            Event::Closed { error } => {
+                self.links.clear();
+                self.devices.clear();
+                self.clear_services();
+                self.close_reason = error.map(|error| error.to_string());
+            }
+        }
+    }
+
+    fn on_sendable(&mut self, link: LinkId, drain: bool) {
+        match self.links.get_mut(link) {
+            Some(Link::Receiver(receiver)) => receiver.drain(drain),
+            Some(Link::CbsReplies | Link::ManagementReplies { .. }) if drain => {
+                self.send_replies();
+                self.connection.finish_drain(link);
+            }
+            Some(Link::Redirected(error)) => {
+                let error = (**error).clone();
+                self.detach(link, error);
+            }
+            Some(_) | None => {}
+        }
+    }
+
+    fn on_attach(&mut self, link: LinkId, attach: &Attach) {
+        let text = address_of(attach);
+        let address = Address::parse(text);
+        // The event hub itself is not a node. The Go SDK attaches to it to learn the address of its partitions.
+        let is_whole = attach.role == Role::Receiver && address::is_exactly_built_in(text);
+        // After a login with `$cbs`, clients can read events here. They ask for `$management` only to be redirected.
+        let is_part = match address {
+            Address::Management { built_in } => built_in,
+            Address::Unknown => false,
+            _ => self.plain && address::is_built_in(text),
+        };
+        if is_whole || is_part {
+            // Only clients with read access are redirected.
+            if self.authorize(&[address::relative(text).to_owned()]).is_ok() {
+                return self.redirect(link, attach, text);
+            }
+        }
+        let opened = match address {
+            Address::Partition { .. } | Address::Unknown
+                if attach.role == Role::Sender
+                    && self.grants.any(clock::now())
+                    && self.is_event_hub(text) =>
+            {
+                // Clients do not retry after this condition.
+                let text = "only devices can send events; this address accepts only receiver links";
+                Err(Error::new(condition::UNAUTHORIZED_ACCESS, text))
+            }
+            Address::Device(address) => self.attach_device(link, attach, address),
+            Address::Service(node) => self.attach_service(link, attach, node),
+            Address::Partition { entity, group, partition } if attach.role == Role::Receiver => {
+                self.open_receiver(link, &entity, &group, &partition, attach)
+            }
+            address => self.open_link(&address, attach).map(|(kind, reply)| {
+                self.connection.accept(link, attach, reply);
+                self.links.insert(link, kind);
+            }),
+        };
+        if let Err(error) = opened {
+            self.refuse(link, attach, error);
+        }
+    }
+
+    fn refuse(&mut self, link: LinkId, attach: &Attach, error: Error) {
+        metrics::refused(condition_label(&error));
+        let address = address_of(attach);
+        tracing::debug!(address, %error, "AMQP link refused");
+        let is_receiver = matches!(Address::parse(address), Address::Partition { .. });
+        let must_report = is_receiver && self.is_python_event_sdk;
+        let error = if must_report { event_sdk::reported(error) } else { error };
+        self.connection.refuse(link, attach, error);
+    }
+
+    fn open_link(
+        &mut self,
+        address: &Address,
+        attach: &Attach,
+    ) -> Result<(Link, AttachReply), Error> {
+        let requests = AttachReply {
+            max_message_size: REQUEST_BYTES_MAX,
+            credit: REQUEST_CREDIT,
+            ..AttachReply::default()
+        };
+        let replies = AttachReply { credit: 0, ..requests.clone() };
+        match (address, attach.role) {
+            (Address::Cbs, Role::Sender) => Ok((Link::CbsRequests, requests)),
+            (Address::Cbs, Role::Receiver) => Ok((Link::CbsReplies, replies)),
+            // Unless the client logged in with SASL PLAIN, each request is authorized separately.
+            (Address::Management { .. }, role) => {
+                if self.plain {
+                    self.authorize_management()?;
+                }
+                let target = attach.target.as_ref().and_then(|target| target.address.as_ref());
+                let target = target.map(|target| target.as_str().into());
+                Ok(match role {
+                    Role::Sender => (Link::ManagementRequests, requests),
+                    Role::Receiver => (Link::ManagementReplies { target }, replies),
+                })
+            }
+            (Address::Unknown | Address::Partition { .. }, _) if !self.grants.any(clock::now()) => {
+                Err(unauthorized())
+            }
+            // Other functions attach the links of devices and services.
+            (
+                Address::Device(_)
+                | Address::Service(_)
+                | Address::Partition { .. }
+                | Address::Unknown,
+                _,
+            ) => Err(Error::new(condition::NOT_FOUND, "address not found")),
+        }
+    }
+
+    fn on_transfer(&mut self, link: LinkId, delivery: u32, settled: bool, message: &Bytes) {
+        let request = Request::read(message);
+        let request = match (self.links.get(link), request) {
+            (Some(Link::CbsRequests), Ok(request)) => {
+                return self.on_put_token(PutToken { link, delivery, settled, request });
+            }
+            (_, request) => request,
+        };
+        // A request is settled before the response is sent (service-protocols.md 3.1 E12).
+        match (&request, settled) {
+            (_, true) => self.connection.return_credit(link),
+            (Ok(_), false) => self.connection.settle(link, delivery, DeliveryState::Accepted),
+            (Err(error), false) => {
+                let state = DeliveryState::rejected(error.clone().into());
+                self.connection.settle(link, delivery, state);
+            }
+        }
+        let Ok(request) = request else { return };
+        let answer = match self.links.get(link) {
+            Some(Link::ManagementRequests) => self.answer_management(&request),
+            Some(
+                Link::CbsRequests
+                | Link::CbsReplies
+                | Link::ManagementReplies { .. }
+                | Link::Receiver(_)
+                | Link::Redirected(_),
+            )
+            | None => {
+                return;
+            }
+        };
+        self.reply(link, &request, &answer);
+    }
+
+    /// Sends the response to a request that arrived on `link`, or queues it until there is credit.
+    pub(super) fn reply(&mut self, link: LinkId, request: &Request, answer: &Response) {
+        let Some(to) = self.reply_link(link, request) else {
+            tracing::debug!("request without a link for the response");
+            return;
+        };
+        if self.replies.0.len() >= REPLIES_MAX {
+            let text = "too many responses are waiting for link credit";
+            return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
+        }
+        self.replies.0.push_back((to, request.answer(answer)));
+        self.send_replies();
+    }
+
+    /// Returns the response link in the same session as the request. If there are several, the request names one.
+    fn reply_link(&self, requests: LinkId, request: &Request) -> Option<LinkId> {
+        let management = matches!(self.links.get(requests), Some(Link::ManagementRequests));
+        let named = request.reply_to.as_ref().map(Text::as_str);
+        let mut fallback = None;
+        for (id, link) in self.links.iter() {
+            match link {
+                Link::CbsReplies if !management && id.channel() == requests.channel() => {
+                    return Some(id);
+                }
+                Link::ManagementReplies { target } if management => {
+                    if named.is_some() && target.as_deref() == named {
+                        return Some(id);
+                    }
+                    if id.channel() == requests.channel() {
+                        fallback = Some(id);
+                    }
+                }
+                _ => {}
+            }
+        }
+        fallback
+    }
+
+    /// Sends responses as far as the links have credit, in the order of their requests.
+    pub(super) fn send_replies(&mut self) {
+        if self.replies.0.is_empty() {
+            return;
+        }
+        let (connection, links) = (&mut self.connection, &self.links);
+        self.replies.0.retain(|(link, answer)| {
+            if !links.contains(*link) {
+                return false;
+            }
+            // Keep responses that cannot be sent yet.
+            !connection.can_send(*link)
+                || connection.send(*link, Bytes::from_static(b"\0"), true, answer.clone()).is_err()
+        });
+        if self.replies.0.is_empty() {
+            self.replies = Replies::default();
+        }
+    }
+
+    /// Detaches a link, or refuses it if the hub has not replied to its attach yet.
+    pub(super) fn detach(&mut self, link: LinkId, error: Error) {
+        if let Some(Link::Receiver(receiver)) = self.links.remove(link)
+            && let Some(attach) = receiver.attaching()
+        {
+            return self.refuse(link, attach, error);
+        }
+        tracing::debug!(%error, "AMQP link detached");
+        self.connection.detach(link, Some(error));
+    }
+
+    pub(super) fn close_with(&mut self, error: Error) {
+        self.close_because(error.to_string(), Some(error));
+    }
+
+    /// `why` is written to the log; `error` is sent to the client.
+    pub(super) fn close_because(&mut self, why: String, error: Option<Error>) {
+        self.links.clear();
+        self.devices.clear();
+        self.close_reason = Some(why);
+        self.connection.close(error);
+    }
+
+    /// Checks the permission ServiceConnect, which is required to read events and their properties
+    /// (service-protocols.md 1.1).
+    pub(super) fn authorize(&self, paths: &[String]) -> Result<(), Error> {
+        let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+        if self.grants.allow(Permissions::SERVICE_CONNECT, &paths, clock::now()) {
+            return Ok(());
+        }
+        Err(unauthorized())
+    }
+}
+
+/// The address of the node that the client attaches to.
+fn address_of(attach: &Attach) -> &str {
+    let address = match attach.role {
+        Role::Sender => attach.target.as_ref().and_then(|target| target.address.as_ref()),
+        Role::Receiver => attach.source.as_ref().and_then(|source| source.address.as_ref()),
+    };
+    address.map_or("", Text::as_str)
+}
+
+fn unauthorized() -> Error {
+    let text = "the permission ServiceConnect is required for this address";
+    Error::new(condition::UNAUTHORIZED_ACCESS, text)
+}
+
+/// Conditions with which the hub refuses links, as labels of metrics. All others count together.
+pub(super) const COUNTED_CONDITIONS: [&str; 7] = [
+    condition::UNAUTHORIZED_ACCESS,
+    condition::NOT_FOUND,
+    condition::NOT_ALLOWED,
+    condition::STOLEN,
+    condition::RESOURCE_LIMIT_EXCEEDED,
+    condition::ARGUMENT_ERROR,
+    condition::INVALID_FIELD,
+];
+
+fn condition_label(error: &Error) -> &'static str {
+    COUNTED_CONDITIONS.into_iter().find(|name| error.condition == *name).unwrap_or("other")
+}

@@ -1,0 +1,131 @@
+//! The AMQP 1.0 frontend. One task serves each connection, over any byte stream (TCP, TLS).
+//!
+//! [`listener`] runs a connection and [`connection`] contains its loop. [`ironhub_wire::amqp`] implements the protocol.
+//! [`links`] attaches links; [`tokens`] and [`grants`] check permissions. [`device`] serves devices and modules,
+//! [`service`] back-end services, and [`eventhub`] the Event Hubs-compatible endpoint. Idle connections have no
+//! buffers, and the hub does not read from clients that do not read.
+
+mod address;
+mod cbs;
+mod connection;
+pub mod device;
+mod errors;
+mod event_access;
+mod event_sdk;
+pub mod eventhub;
+mod faults;
+mod grants;
+mod identities;
+mod link_map;
+mod links;
+mod listener;
+pub(crate) mod metrics;
+mod redirect;
+mod requests;
+mod service;
+mod socket;
+#[cfg(test)]
+pub(crate) mod tests;
+mod token_validator;
+mod tokens;
+mod value_text;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ironhub_domain::auth::PolicySet;
+use ironhub_domain::limits::SAS_CLOCK_SKEW_MS;
+use ironhub_wire::amqp::ConnectionConfig;
+use tokio::sync::watch;
+
+use crate::config::LiveSettings;
+use crate::leader::event_source::{EventSource, Receivers};
+use crate::net::gradual_close::Leaving;
+use crate::router::Router;
+use device::DeviceActors;
+
+pub use listener::serve;
+
+/// Port for redirected clients. SDKs drop any other port from their connection strings (service-protocols.md 4.9).
+pub const AMQPS_PORT: u16 = 5671;
+
+/// Clients have this many times longer to send `open` than to log in afterwards. The C service SDK connects when a program
+/// opens it, and continues with the first message. Microsoft's own AMQP library also waits for 60 seconds.
+pub const OPEN_TIME_FACTOR: u32 = 2;
+
+/// Settings and dependencies of the frontend.
+pub struct AmqpOptions {
+    /// The full host name of the hub without port. Tokens must be valid for it.
+    pub hub_host: String,
+    /// Returns the current shared access policies.
+    pub policies: Box<dyn Fn() -> Arc<PolicySet> + Send + Sync>,
+    /// The built-in event log.
+    pub events: Arc<dyn EventSource>,
+    /// The device actors.
+    pub devices: Arc<dyn DeviceActors>,
+    /// The hub behind the service endpoints. Without it, these addresses are unknown.
+    pub services: Option<Router>,
+    /// Time limit for the first valid token or certificate after `open`. Afterwards the connection is closed
+    /// (service-protocols.md 3.2).
+    pub handshake_timeout: Duration,
+    /// Time for which an expired token is still accepted, because clocks differ. A token that was valid when it arrived
+    /// ends at its expiry time.
+    pub token_grace: Duration,
+    /// The settings of the hub. Connections use those at their start.
+    pub settings: LiveSettings,
+    /// Changes whenever a shared access policy changes. Without it, tokens are valid until they expire.
+    pub credential_changes: Option<watch::Receiver<u64>>,
+    /// All connections close when this becomes true.
+    pub draining: watch::Receiver<bool>,
+    /// How connections of devices close then.
+    pub leaving: Leaving,
+}
+
+impl AmqpOptions {
+    /// Uses the time limits of service-protocols.md 3.2.
+    pub fn new(
+        hub_host: String,
+        policies: Box<dyn Fn() -> Arc<PolicySet> + Send + Sync>,
+        events: Arc<dyn EventSource>,
+        devices: Arc<dyn DeviceActors>,
+        draining: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            hub_host,
+            policies,
+            events,
+            devices,
+            services: None,
+            settings: LiveSettings::default(),
+            credential_changes: None,
+            handshake_timeout: Duration::from_secs(30),
+            token_grace: Duration::from_millis(SAS_CLOCK_SKEW_MS),
+            draining,
+            leaving: Leaving::default(),
+        }
+    }
+}
+
+/// Data that all AMQP connections of a node share.
+pub struct AmqpContext {
+    options: AmqpOptions,
+    connection: Arc<ConnectionConfig>,
+    receivers: Receivers,
+}
+
+impl AmqpContext {
+    /// Creates the shared data.
+    pub fn new(options: AmqpOptions) -> Arc<Self> {
+        let open_timeout = options.handshake_timeout * OPEN_TIME_FACTOR;
+        let handshake_ms = u64::try_from(open_timeout.as_millis()).unwrap_or(u64::MAX);
+        let connection = Arc::new(ConnectionConfig { handshake_ms, ..ConnectionConfig::default() });
+        Arc::new(Self { options, connection, receivers: Receivers::default() })
+    }
+
+    /// Detaches the receivers of deleted event logs and consumer groups.
+    pub fn detach_deleted(&self) {
+        let events = &self.options.events;
+        self.receivers
+            .detach_deleted(|log| events.has_log(log), |group| events.has_consumer_group(group));
+    }
+}

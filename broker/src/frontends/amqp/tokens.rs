@@ -1,0 +1,262 @@
+//! Adds, renews, expires and revokes the tokens of a connection.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use ironhub_domain::HubError;
+use ironhub_domain::auth::Permissions;
+use ironhub_wire::amqp::{DeliveryState, Error, LinkId, Text, condition};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::AmqpContext;
+use super::cbs::{self, ClaimedBearer};
+use super::connection::ClientConnection;
+use super::grants::Bearer;
+use super::links::Link;
+use super::metrics;
+use super::requests::Response;
+use super::token_validator::{self, PutToken, TokenSource, ValidToken};
+use crate::clock;
+use crate::net::Identity;
+use crate::router::request::Credentials;
+
+/// Interval for checking the tokens of devices without links.
+const REVIEW_EVERY: Duration = Duration::from_secs(1);
+
+/// Resolves when shared access policies have changed, and returns the receiver for the next change.
+pub(super) type Revocations = Pin<Box<dyn Future<Output = Option<watch::Receiver<u64>>>>>;
+
+/// Subscribes to future changes.
+fn changes_of(context: &AmqpContext) -> Option<Revocations> {
+    let mut changes = context.options.credential_changes.clone()?;
+    changes.mark_unchanged();
+    Some(next_change(changes))
+}
+
+fn next_change(mut changes: watch::Receiver<u64>) -> Revocations {
+    Box::pin(async move { changes.changed().await.is_ok().then_some(changes) })
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
+    pub(super) fn on_plain(&mut self, user: &Text, password: &Text) {
+        match cbs::plain(user.as_str(), password.as_str(), &self.context, clock::now()) {
+            Ok(presented) => self.token_validator.start(TokenSource::Plain, presented),
+            Err(error) => self.on_validated(TokenSource::Plain, Err(error)),
+        }
+    }
+
+    pub(super) fn on_put_token(&mut self, put: PutToken) {
+        if !self.token_validator.push(put) {
+            let text = "too many pending put-token requests";
+            self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
+        }
+    }
+
+    /// Processes the waiting put-token requests.
+    pub(super) fn work_tokens(&mut self) {
+        loop {
+            while let Some((source, result)) = self.token_validator.poll() {
+                self.on_validated(source, result);
+            }
+            let Some(put) = self.token_validator.next() else { return };
+            match cbs::put_token(&put.request, &self.context, clock::now()) {
+                Ok(presented) => match presented.bearer.clone() {
+                    ClaimedBearer::Policy(principal) => {
+                        let token = ValidToken::of_policy(presented, principal);
+                        self.on_validated(TokenSource::Put(Box::new(put)), Ok(token));
+                    }
+                    ClaimedBearer::Identities(..) => {
+                        self.token_validator.start(TokenSource::Put(Box::new(put)), presented);
+                    }
+                },
+                Err(answer) => {
+                    metrics::token_refused("unauthorized");
+                    self.answer_put(&put, &answer);
+                }
+            }
+        }
+    }
+
+    fn on_validated(&mut self, source: TokenSource, result: Result<ValidToken, HubError>) {
+        metrics::token(&result);
+        let outcome = match result {
+            Ok(mut token) => self.grant(&mut token),
+            Err(error) => {
+                tracing::debug!(%error, "credentials refused");
+                Err(Response::failed(token_validator::status(&error), None, &error.to_string()))
+            }
+        };
+        match source {
+            TokenSource::Plain => {
+                self.plain = outcome.is_ok();
+                self.connection.sasl_outcome(outcome.is_ok());
+            }
+            TokenSource::Put(put) => {
+                let audience = put.request.text("name").unwrap_or_default();
+                let taken = || Response::token_taken(audience);
+                let answer = outcome.map_or_else(|failed| failed, |()| taken());
+                self.answer_put(&put, &answer);
+            }
+        }
+    }
+
+    /// Accepts the token of a `$management` request like a token that was sent to `$cbs`.
+    pub(super) fn on_token_in_request(&mut self, token: &str) -> Result<(), Response> {
+        let result = cbs::token_in_request(token, &self.context, clock::now())
+            .map(|(presented, principal)| ValidToken::of_policy(presented, principal));
+        metrics::token(&result);
+        let mut token = result.map_err(|error| {
+            tracing::debug!(%error, "credentials refused");
+            let unauthorized = Some(condition::UNAUTHORIZED_ACCESS);
+            Response::failed(token_validator::status(&error), unauthorized, &error.to_string())
+        })?;
+        self.grant(&mut token)
+    }
+
+    fn grant(&mut self, token: &mut ValidToken) -> Result<(), Response> {
+        if let Bearer::Policy(principal) = &mut token.bearer {
+            // Subscribe before you read the policies, so that no change is missed.
+            self.revocations = self.revocations.take().or_else(|| changes_of(&self.context));
+            let policies = (self.context.options.policies)();
+            // They may have changed during the validation.
+            principal.permissions = policies.permissions_of(principal.key);
+            if principal.permissions == Permissions::NONE {
+                return Err(Response::failed(401, None, "the key of the policy was removed"));
+            }
+        }
+        let now = clock::now();
+        let identity = match &token.bearer {
+            Bearer::Policy(principal) => Identity::Policy(&principal.policy),
+            Bearer::Identity(identity) => identity.into(),
+        };
+        let login = self.login.succeeded(identity);
+        login.map_err(|error| {
+            Response::failed(token_validator::status(&error), None, &error.to_string())
+        })?;
+        self.grants
+            .put(token, now)
+            .map_err(|error| Response::failed(403, None, &error.to_string()))?;
+        self.token_due = None;
+        self.tokens_end = self.grants.next_end(now);
+        let credentials =
+            Credentials { token: Some(token.token.clone()), certificate: self.certificate.clone() };
+        self.devices.renew(|identity| token.bearer.may_act_as(identity), &credentials);
+        Ok(())
+    }
+
+    /// Settles a request, then sends the response (service-protocols.md 3.1 E12).
+    fn answer_put(&mut self, put: &PutToken, answer: &Response) {
+        match put.settled {
+            true => self.connection.return_credit(put.link),
+            false => self.connection.settle(put.link, put.delivery, DeliveryState::Accepted),
+        }
+        self.reply(put.link, &put.request, answer);
+    }
+
+    /// Detaches links whose token has expired. Closes the connection if it has received no token in time, or has no
+    /// valid one left. Clients that renew their token too late then reconnect instead of waiting for detached links.
+    pub(super) fn check_deadlines(&mut self) {
+        if self.token_due.is_some_and(|due| due <= Instant::now()) {
+            self.token_due = None;
+            let text = "no token was sent in time";
+            return self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
+        }
+        if self.plain && self.connection.is_open() && !self.is_authorized() {
+            let text = "the token of the connection has expired";
+            return self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
+        }
+        self.review_unused_tokens();
+        self.expect_credentials();
+        if self.redirect_due.is_some_and(|due| due <= Instant::now()) {
+            self.redirect_due = None;
+            self.redirect_all();
+        }
+        let now = clock::now();
+        if self.tokens_end.is_some_and(|end| end <= now) {
+            self.detach_expired();
+            self.tokens_end = self.grants.next_end(now);
+            if !self.is_authorized() {
+                let text = "the connection has no valid token";
+                self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
+            }
+        }
+    }
+
+    /// Whether there is a valid token, or an open device that does not need one.
+    fn is_authorized(&self) -> bool {
+        self.grants.any(clock::now()) || self.devices.any_open()
+    }
+
+    /// Closes the connection if the credentials of all its tokens were revoked. This is only for connections without
+    /// device links, because device actors close the sessions of connected devices.
+    fn review_unused_tokens(&mut self) {
+        let is_unused = self.connection.is_open() && !self.devices.any_open();
+        if !is_unused || !self.grants.any_of_identity() {
+            self.review_due = None;
+            return;
+        }
+        let now = Instant::now();
+        if now < *self.review_due.get_or_insert(now + REVIEW_EVERY) {
+            return;
+        }
+        self.review_due = Some(now + REVIEW_EVERY);
+        let actors = &self.context.options.devices;
+        let is_valid = |identity: &_, credential| actors.is_valid(identity, credential);
+        if !self.grants.any_valid(clock::now(), is_valid) {
+            let text = "the device's credentials were revoked";
+            self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
+        }
+    }
+
+    /// Starts the login timeout again if the connection has neither tokens nor devices. This happens when a client with
+    /// a certificate, which needs no token, has detached all its links.
+    fn expect_credentials(&mut self) {
+        let is_unused = self.connection.is_open()
+            && self.token_due.is_none()
+            && !self.plain
+            && self.devices.is_empty()
+            && self.grants.len() == 0;
+        if is_unused {
+            self.token_due = Some(Instant::now() + self.context.options.handshake_timeout);
+        }
+    }
+
+    /// Removes access that depended on deleted policies, keys or permissions. Returns true if policies have changed.
+    pub(super) fn poll_revocations(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(revocations) = &mut self.revocations else { return false };
+        let Poll::Ready(changes) = revocations.as_mut().poll(cx) else { return false };
+        self.revocations = changes.map(next_change);
+        let was_authorized = self.is_authorized();
+        self.grants.review(&(self.context.options.policies)());
+        self.detach_expired();
+        if was_authorized && !self.is_authorized() {
+            let text = "the connection has no valid token";
+            self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
+        }
+        true
+    }
+
+    fn detach_expired(&mut self) {
+        let allowed = |link: &Link| match link {
+            Link::CbsRequests | Link::CbsReplies | Link::Redirected(_) => true,
+            Link::ManagementRequests | Link::ManagementReplies { .. } => {
+                self.authorize_management().is_ok()
+            }
+            Link::Receiver(receiver) => self.authorize(&receiver.paths()).is_ok(),
+        };
+        let expired: Vec<LinkId> =
+            self.links.iter().filter(|(_, link)| !allowed(link)).map(|(id, _)| id).collect();
+        for link in expired {
+            let text = "the token has expired or was revoked";
+            self.detach(link, Error::new(condition::UNAUTHORIZED_ACCESS, text));
+        }
+        self.expire_services();
+        let (grants, now) = (&self.grants, clock::now());
+        let may_stay = |identity: &_| grants.keep_links_of(identity, now);
+        self.devices.expire(may_stay, &mut self.connection);
+    }
+}

@@ -1,0 +1,189 @@
+//! Requests of `$edgeHub` (EDGE.md 3): it reads the identities in the scope of its device, and manages the modules of
+//! child devices.
+//!
+//! The responses contain keys. They are therefore sent only to the `$edgeHub` module itself, and only for devices that
+//! are below its device in the registry. The `authChain` of a request only selects the device and grants no access.
+
+mod modules;
+mod scope;
+
+use ironhub_api::requests::edge::GetGateway;
+use ironhub_domain::HubError;
+use ironhub_domain::device::DeviceIdentity;
+use ironhub_domain::ids::DeviceId;
+use ironhub_domain::json;
+use serde::de::DeserializeOwned;
+
+use super::HttpContext;
+use super::access::{Identified, Sender};
+use super::body::{self, JSON_BODY_BYTES_MAX};
+use super::errors::HttpError;
+use super::object::Object;
+use super::operation::{Access, Content, DONE, Json, List, OBJECT, Operation, RequestBody};
+
+/// The operations of `$edgeHub`. The ids in the paths are those of this module.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new(
+        "POST",
+        &["devices/{}/modules/{}/devicesAndModulesInTargetDeviceScope"],
+        "list_scope",
+        Access::EdgeHub,
+        |it| {
+            Box::pin(async move {
+                scope::page(
+                    &gateway(it.sender, it.context).await?,
+                    &read(it.body).await?,
+                    it.context,
+                )
+                .await
+            })
+        },
+    )
+    .doc("List the devices and modules in the scope of an edge device", OBJECT)
+    .body(Json("ScopeRequest")),
+    Operation::new(
+        "POST",
+        &["devices/{}/modules/{}/getDeviceAndModuleOnBehalfOf"],
+        "get_scope_identity",
+        Access::EdgeHub,
+        |it| {
+            Box::pin(async move {
+                scope::entry(
+                    &gateway(it.sender, it.context).await?,
+                    read(it.body).await?,
+                    it.context,
+                )
+                .await
+            })
+        },
+    )
+    .doc("Get an identity in the scope of an edge device", OBJECT)
+    .body(Json("ScopeIdentityRequest")),
+    // The older forms of these operations, only for the calling device.
+    Operation::new(
+        "GET",
+        &["devices/{}/modules/{}/devicesAndModulesInDeviceScope"],
+        "list_scope",
+        Access::EdgeHub,
+        |it| {
+            Box::pin(async move {
+                scope::own_page(&gateway(it.sender, it.context).await?, it.head, it.context).await
+            })
+        },
+    )
+    .doc("List the devices and modules in the scope of the calling edge device", OBJECT)
+    .query(&[("deviceCount", "Text"), ("continuationToken", "Text")]),
+    Operation::new(
+        "GET",
+        &["devices/{}/modules/{}/deviceAndModuleInDeviceScope"],
+        "get_scope_identity",
+        Access::EdgeHub,
+        |it| {
+            Box::pin(async move {
+                scope::own_entry(&gateway(it.sender, it.context).await?, it.head, it.context).await
+            })
+        },
+    )
+    .doc("Get an identity in the scope of the calling edge device", OBJECT)
+    .query(&[("targetDeviceId", "Text"), ("targetModuleId", "Text")]),
+    Operation::new(
+        "PUT",
+        &["devices/{}/modules/{}/putModuleOnBehalfOf"],
+        "put_module_below",
+        Access::EdgeHub,
+        |it| {
+            Box::pin(async move {
+                modules::put(
+                    &gateway(it.sender, it.context).await?,
+                    it.head,
+                    read(it.body).await?,
+                    it.context,
+                )
+                .await
+            })
+        },
+    )
+    .doc("Create a module of a child device, or update it with If-Match", MODULE)
+    .body(Json("ModuleBelowRequest"))
+    .conditional()
+    .errors(&[409]),
+    Operation::new(
+        "POST",
+        &["devices/{}/modules/{}/getModuleOnBehalfOf"],
+        "get_module_below",
+        Access::EdgeHub,
+        |it| {
+            Box::pin(async move {
+                modules::get(
+                    &gateway(it.sender, it.context).await?,
+                    &read(it.body).await?,
+                    it.context,
+                )
+                .await
+            })
+        },
+    )
+    .doc("Get a module of a child device", MODULE)
+    .body(Json("ModuleBelowRequest")),
+    Operation::new(
+        "POST",
+        &["devices/{}/modules/{}/getModulesOnTargetDevice"],
+        "list_modules_below",
+        Access::EdgeHub,
+        |it| {
+            Box::pin(async move {
+                modules::list(
+                    &gateway(it.sender, it.context).await?,
+                    &read(it.body).await?,
+                    it.context,
+                )
+                .await
+            })
+        },
+    )
+    .doc("List the modules of a child device", &[(200, List("Module"))])
+    .body(Json("ModuleBelowRequest")),
+    Operation::new(
+        "POST",
+        &["devices/{}/modules/{}/deleteModuleOnBehalfOf"],
+        "delete_module_below",
+        Access::EdgeHub,
+        |it| {
+            Box::pin(async move {
+                modules::delete(
+                    &gateway(it.sender, it.context).await?,
+                    it.head,
+                    &read(it.body).await?,
+                    it.context,
+                )
+                .await
+            })
+        },
+    )
+    .doc("Delete a module of a child device", DONE)
+    .body(Json("ModuleBelowRequest"))
+    .conditional(),
+];
+
+const MODULE: &[(u16, Content)] = &[(200, Json("Module"))];
+
+/// Returns the device of the `$edgeHub` module that sent the request.
+async fn gateway(sender: Sender, context: &HttpContext) -> Result<DeviceIdentity, HttpError> {
+    let Identified { identity, credential, .. } = sender.identity()?;
+    Ok(context.hub()?.call(GetGateway { device: identity.device, credential }).await?)
+}
+
+async fn read<T>(body: RequestBody<'_>) -> Result<T, HttpError>
+where
+    T: DeserializeOwned,
+{
+    let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
+    let Object(read): Object<T> = json::read(&text, |text| serde_json::from_slice(text))
+        .map_err(|error| HttpError::Json(format!("the body is not the expected JSON: {error}")))?;
+    Ok(read)
+}
+
+/// The device that a request refers to: the first one in `authChain`, followed by its gateways.
+fn target(auth_chain: &str) -> Result<DeviceId, HubError> {
+    Ok(DeviceId::new(auth_chain.split(';').next().unwrap_or_default())?)
+}

@@ -1,0 +1,114 @@
+//! Manages the modules of a child device. The device sends the requests of `service/modules.rs` to `$edgeHub`, which
+//! forwards them with its own credentials. The responses are therefore the same.
+
+use http::request::Parts;
+use ironhub_api::requests::device::CountOwnChange;
+use ironhub_api::requests::edge::CheckBelow;
+use ironhub_api::requests::registry::{DeleteModule, GetModule, ListModules, PutModule};
+use ironhub_domain::HubError;
+use ironhub_domain::device::DeviceIdentity;
+use ironhub_domain::ids::{DeviceId, ModuleId};
+use ironhub_domain::registry::PutMode;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::target;
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::service::module_json;
+use crate::frontends::http::service::request::{if_match, json_reply, no_content};
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct PutBody {
+    auth_chain: String,
+    module: Value,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct GetBody {
+    auth_chain: String,
+    target_module_id: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ListBody {
+    auth_chain: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct DeleteBody {
+    auth_chain: String,
+    module_id: String,
+}
+
+/// `PUT …/putModuleOnBehalfOf`: creates a module, or updates it with `If-Match`.
+pub(super) async fn put(
+    gateway: &DeviceIdentity,
+    head: &Parts,
+    asked: PutBody,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let device = below(gateway, &asked.auth_chain, context).await?;
+    let id = asked.module["moduleId"].as_str().unwrap_or_default();
+    let module = ModuleId::new(id).map_err(HubError::from)?;
+    let mode = if_match(&head.headers)?.map_or(PutMode::Create, PutMode::Update);
+    let wanted = module_json::read(device, module, asked.module.to_string().as_bytes())?;
+    let hub = context.hub()?;
+    hub.call(CountOwnChange { device: wanted.device.clone() }).await?;
+    let module = hub.call(PutModule { mode, request: wanted }).await?;
+    Ok(json_reply(&module_json::write(&module)))
+}
+
+/// `POST …/getModuleOnBehalfOf`.
+pub(super) async fn get(
+    gateway: &DeviceIdentity,
+    asked: &GetBody,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let device = below(gateway, &asked.auth_chain, context).await?;
+    let module = ModuleId::new(&asked.target_module_id).map_err(HubError::from)?;
+    let module = context.hub()?.call(GetModule { device, module }).await?;
+    Ok(json_reply(&module_json::write(&module)))
+}
+
+/// `POST …/getModulesOnTargetDevice`.
+pub(super) async fn list(
+    gateway: &DeviceIdentity,
+    asked: &ListBody,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let device = below(gateway, &asked.auth_chain, context).await?;
+    let modules = context.hub()?.call(ListModules { device }).await?;
+    Ok(json_reply(&Value::Array(modules.iter().map(module_json::write).collect())))
+}
+
+/// `POST …/deleteModuleOnBehalfOf`.
+pub(super) async fn delete(
+    gateway: &DeviceIdentity,
+    head: &Parts,
+    asked: &DeleteBody,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let device = below(gateway, &asked.auth_chain, context).await?;
+    let module = ModuleId::new(&asked.module_id).map_err(HubError::from)?;
+    let (hub, condition) = (context.hub()?, if_match(&head.headers)?);
+    hub.call(CountOwnChange { device: device.clone() }).await?;
+    hub.call(DeleteModule { device, module, if_match: condition }).await?;
+    Ok(no_content())
+}
+
+/// Returns the device whose modules the request refers to, if it is below the gateway.
+async fn below(
+    gateway: &DeviceIdentity,
+    auth_chain: &str,
+    context: &HttpContext,
+) -> Result<DeviceId, HttpError> {
+    let device = target(auth_chain)?;
+    let check = CheckBelow { gateway: gateway.clone(), device: device.clone() };
+    context.hub()?.call(check).await?;
+    Ok(device)
+}

@@ -1,0 +1,73 @@
+//! `POST /devices` and `POST /devices/keys/regenerate`: operations on many identities in one request, with a result for
+//! each (service-protocols.md 2.3, 2.5).
+
+use hyper::StatusCode;
+use hyper::header::{HeaderName, HeaderValue};
+use ironhub_api::requests::registry::{ChangeRegistry, RegenerateKeys};
+use ironhub_domain::limits::{BULK_JSON_BYTES_MAX, REGENERATE_JSON_BYTES_MAX};
+use ironhub_domain::registry::{RegenerateRequest, bulk};
+
+use super::request::json_reply;
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::body;
+use crate::frontends::http::errors::{ERROR_CODE, HttpError, Reply};
+use crate::frontends::http::operation::{
+    Json, OBJECT, Operation, Path, Policy, RequestBody, Subject, WRITE,
+};
+
+/// The operations on many identities.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("POST", &["devices"], "bulk_registry", Policy(WRITE, Path("devices")), |it| {
+        Box::pin(registry(it.body, it.context))
+    })
+    .doc(
+        "Create, update or delete up to 100 identities",
+        &[(200, Json("BulkResult")), (400, Json("BulkResultOrError"))],
+    )
+    .body(Json("BulkItems"))
+    .confirms_lead()
+    .changes(Subject::Device),
+    Operation::new(
+        "POST",
+        &["devices/keys/regenerate"],
+        "regenerate_keys",
+        Policy(WRITE, Path("devices")),
+        |it| Box::pin(regenerate_keys(it.sender.may_read(), it.body, it.context)),
+    )
+    .doc("Renew the keys of up to 100 identities", OBJECT)
+    .body(Json("RegenerateKeys"))
+    .changes(Subject::Device),
+];
+
+/// Error code of a request in which an item failed: 400013 (service-protocols.md 2.2).
+const BULK_FAILED: HeaderValue = HeaderValue::from_static("BulkRegistryOperationFailure");
+/// Azure's SDK for .NET returns the errors of the items only if this header has the value above, else it throws.
+const BULK_ERROR_CODE: HeaderName = HeaderName::from_static("iothuberrorcode");
+
+/// `POST /devices`: returns 200 if all items succeeded. Otherwise it returns 400, and the body contains the errors.
+async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
+    let text = body::read(body, BULK_JSON_BYTES_MAX).await?;
+    let items = bulk::parse(&text)?;
+    drop(text);
+    let faults = context.hub()?.call(ChangeRegistry { items }).await?;
+    let mut reply = json_reply(&bulk::result_json(&faults));
+    if !faults.is_empty() {
+        *reply.status_mut() = StatusCode::BAD_REQUEST;
+        reply.headers_mut().insert(ERROR_CODE, BULK_FAILED);
+        reply.headers_mut().insert(BULK_ERROR_CODE, BULK_FAILED);
+    }
+    Ok(reply)
+}
+
+/// `POST /devices/keys/regenerate`: always returns 200. The body contains the devices with new keys, and the errors.
+async fn regenerate_keys(
+    may_read: bool,
+    body: RequestBody<'_>,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let text = body::read(body, REGENERATE_JSON_BYTES_MAX).await?;
+    let request = RegenerateRequest::parse(&text)?;
+    let (rotated, faults) =
+        context.hub()?.call(RegenerateKeys { request: request.clone() }).await?;
+    Ok(json_reply(&request.result_json(&rotated, &faults, may_read)))
+}

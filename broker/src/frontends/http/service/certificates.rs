@@ -1,0 +1,211 @@
+//! `/certificates` and `/certificates/{name}`: certificate authorities for devices (device-protocols.md 1.5). [choice:
+//! Azure IoT Hub offers this only in its management API. Ironhub uses the same paths and JSON, and requires a policy
+//! with all permissions, such as `iothubowner`]
+//!
+//! ```json
+//! {"properties":{"certificate":"{base64 of the PEM}","isVerified":true}}
+//! ```
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use http::request::Parts;
+use hyper::StatusCode;
+use hyper::header::{ETAG, HeaderValue};
+use ironhub_api::requests::hub::{DeleteAuthority, PutAuthority};
+use ironhub_domain::HubError;
+use ironhub_domain::auth::Authority;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::request::{if_match, json_reply, no_content};
+use crate::clock;
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::object::Object;
+use crate::frontends::http::operation::{
+    DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, Policy, RequestBody, Resource,
+    Subject,
+};
+use crate::net::x509::UploadedAuthority;
+
+/// The operations on certificate authorities.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new(
+        "GET",
+        &["certificates"],
+        "list_certificates",
+        Policy(OWNER, Path("certificates")),
+        |it| Box::pin(list(it.context)),
+    )
+    .doc("List certificate authorities", OBJECT),
+    Operation::new(
+        "GET",
+        &["certificates/{}"],
+        "get_certificate",
+        Policy(OWNER, Resource::Certificate),
+        |it| Box::pin(get(it.id(), it.context)),
+    )
+    .doc("Get a certificate authority", OBJECT),
+    Operation::new(
+        "PUT",
+        &["certificates/{}"],
+        "put_certificate",
+        Policy(OWNER, Resource::Certificate),
+        |it| Box::pin(put(it.id(), it.head, it.body, it.context)),
+    )
+    .doc("Register a certificate authority", NEW_OR_UPDATED)
+    .body(Json("Certificate"))
+    .conditional()
+    .changes(Subject::Hub),
+    Operation::new(
+        "DELETE",
+        &["certificates/{}"],
+        "delete_certificate",
+        Policy(OWNER, Resource::Certificate),
+        |it| Box::pin(delete(it.id(), it.head, it.context)),
+    )
+    .doc("Delete a certificate authority", DONE)
+    .conditional()
+    .changes(Subject::Hub),
+];
+
+#[derive(Deserialize)]
+struct CertificateBody {
+    properties: Object<CertificateProperties>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct CertificateProperties {
+    certificate: String,
+    /// Whether the owner of the hub has verified the certificate authority. It can be used only if this is true.
+    #[serde(default)]
+    is_verified: bool,
+}
+
+/// `GET /certificates`.
+async fn list(context: &HttpContext) -> Result<Reply, HttpError> {
+    let authorities = context.hub()?.authorities();
+    let value: Vec<Value> = authorities.iter().map(write).collect();
+    Ok(json_reply(&json!({ "value": value })))
+}
+
+/// `GET /certificates/{name}`.
+async fn get(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+    let authorities = context.hub()?.authorities();
+    let found = authorities.iter().find(|authority| authority.is_named(name));
+    Ok(reply(found.ok_or_else(|| HubError::CertificateNotFound(name.to_owned()))?))
+}
+
+/// `PUT /certificates/{name}`: returns 201 for a new certificate authority, and 200 for an updated one.
+async fn put(
+    name: &str,
+    head: &Parts,
+    body: RequestBody<'_>,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let condition = if_match(&head.headers)?;
+    let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
+    let authority = read(name, &text)?;
+    let put = PutAuthority { authority, if_match: condition };
+    let authority = context.hub()?.call(put).await?;
+    let mut reply = reply(&authority);
+    if authority.created == authority.updated {
+        *reply.status_mut() = StatusCode::CREATED;
+    }
+    Ok(reply)
+}
+
+/// `DELETE /certificates/{name}`.
+async fn delete(name: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
+    let delete = DeleteAuthority { name: name.to_owned(), if_match: if_match(&head.headers)? };
+    context.hub()?.call(delete).await?;
+    Ok(no_content())
+}
+
+/// Parses the body. The hub sets the ETag and times.
+fn read(name: &str, body: &[u8]) -> Result<Authority, HttpError> {
+    let Object(body): Object<CertificateBody> = serde_json::from_slice(body).map_err(|error| {
+        HttpError::Json(format!("the body is not a valid certificate: {error}"))
+    })?;
+    let Object(properties) = body.properties;
+    let now = clock::now();
+    let uploaded = UploadedAuthority::parse(&properties.certificate, now)
+        .map_err(|error| HubError::InvalidArgument(error.to_string()))?;
+    Ok(Authority {
+        name: name.to_owned(),
+        certificate: uploaded.certificate,
+        subject: uploaded.subject,
+        thumbprint: uploaded.thumbprint,
+        expires: uploaded.expires,
+        verified: properties.is_verified,
+        etag: String::new(),
+        created: now,
+        updated: now,
+    })
+}
+
+fn write(authority: &Authority) -> Value {
+    json!({
+        "name": authority.name,
+        "etag": authority.etag,
+        "properties": {
+            "subject": authority.subject,
+            "thumbprint": authority.thumbprint,
+            "expiry": authority.expires.iso8601(),
+            "isVerified": authority.verified,
+            "created": authority.created.iso8601(),
+            "updated": authority.updated.iso8601(),
+            "certificate": BASE64_STANDARD.encode(&authority.certificate),
+        },
+    })
+}
+
+fn reply(authority: &Authority) -> Reply {
+    let mut reply = json_reply(&write(authority));
+    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", authority.etag)) {
+        reply.headers_mut().insert(ETAG, etag);
+    }
+    reply
+}
+
+#[cfg(test)]
+mod tests {
+    use ironhub_domain::auth::Authority;
+
+    use super::*;
+    use crate::net::x509::UploadError;
+
+    fn check(body: &str, expected: &str) {
+        let found = match read("ca", body.as_bytes()) {
+            Ok(Authority { name, verified, .. }) => format!("{name} {verified}"),
+            Err(error) => error.to_string(),
+        };
+        assert!(found.contains(expected), "{body}: {found}");
+    }
+
+    #[test]
+    fn refuses_other_certificates_and_is_unverified_by_default() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(Vec::<String>::new()).unwrap();
+        let device = params.self_signed(&key).unwrap().pem();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let pem = params.self_signed(&key).unwrap().pem();
+        let body = |certificate: &str, more: Value| {
+            let mut properties = json!({ "certificate": certificate });
+            properties.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            json!({ "properties": properties, "name": "ignored" }).to_string()
+        };
+        check(&body(&pem, json!({})), "ca false");
+        check(&body(&BASE64_STANDARD.encode(&pem), json!({"isVerified": true})), "ca true");
+        check(&body(&device, json!({})), &UploadError::NotAuthority.to_string());
+        check(&body("?", json!({})), &UploadError::Encoding.to_string());
+        let not_json = "the body is not a valid certificate";
+        check(&body(&pem, json!({"isVerified": "yes"})), not_json);
+        for body in ["", "{}", "[]", r#"{"properties":{}}"#, r#"{"properties":{"certificate":7}}"#]
+        {
+            check(body, not_json);
+        }
+    }
+}

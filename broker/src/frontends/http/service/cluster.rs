@@ -1,0 +1,134 @@
+//! `/cluster`: the nodes of the hub [choice: Azure IoT Hub has nothing like it]. Requires a policy with all permissions.
+//! `docs/CLUSTER.md` describes the JSON and the operations.
+
+use std::future::Future;
+use std::pin::Pin;
+
+use ironhub_domain::HubError;
+use serde_json::Value;
+
+use super::keys::{HubKey, KeyStep};
+use super::request::json_reply;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{Access, Call, OBJECT, OWNER, Operation, Path, Subject};
+
+/// Query of a drain before the node stops. Versions without it ignore it.
+const STOP: &str = "stop=true";
+
+/// An operation of the administrator on the nodes of the hub.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterCommand {
+    /// Hand the leaderships of a node over and keep them away, or end that.
+    Drain {
+        /// The node.
+        node: u64,
+        /// `false` ends the draining.
+        draining: bool,
+        /// The node is about to stop, and waits for its turn.
+        stops: bool,
+    },
+    /// Make another node the leader of a partition.
+    Transfer {
+        /// The partition.
+        partition: u32,
+        /// The node.
+        to: u64,
+    },
+    /// Compare the replicas of a partition.
+    Verify {
+        /// The partition.
+        partition: u32,
+    },
+    /// List the keys of the hub.
+    ListKeys,
+    /// Carry out a step of the renewal of a key, without storing it for the other nodes.
+    ChangeKey {
+        /// The key.
+        key: HubKey,
+        /// The step.
+        step: KeyStep,
+    },
+    /// Store changed keys and certificates for the other nodes. Only on the node that leads.
+    ShareFiles,
+}
+
+/// The result of a command.
+pub type ClusterReply = Pin<Box<dyn Future<Output = Result<Value, HubError>> + Send>>;
+
+/// The nodes of the hub, as the node on which it runs knows them.
+pub trait ClusterControl: Send + Sync + 'static {
+    /// The JSON of `GET /cluster`.
+    fn status(&self) -> Value;
+    /// Carries out a command.
+    fn carry_out(&self, command: ClusterCommand) -> ClusterReply;
+}
+
+/// The credentials that all operations here need.
+const ACCESS: Access = Access::Policy(OWNER, Path("cluster"));
+
+/// The operations on nodes.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["cluster"], "get_cluster", ACCESS, |it| Box::pin(status(it)))
+        .doc("Get the nodes and partitions of the hub", OBJECT),
+    Operation::new("POST", &["cluster/nodes/{}/drain"], "drain_node", ACCESS, |it| {
+        Box::pin(drain(it, true))
+    })
+    .doc("Move the leaderships of a node to other nodes, and keep them away", OBJECT)
+    .query(&[("stop", "Text")])
+    .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/nodes/{}/undrain"], "undrain_node", ACCESS, |it| {
+        Box::pin(drain(it, false))
+    })
+    .doc("Let a drained node lead again", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new(
+        "POST",
+        &["cluster/partitions/{}/transfer/{}"],
+        "transfer_partition",
+        ACCESS,
+        |it| Box::pin(transfer(it)),
+    )
+    .doc("Make a node the leader of a partition", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/partitions/{}/verify"], "verify_partition", ACCESS, |it| {
+        Box::pin(verify(it))
+    })
+    .doc("Compare the replicas of a partition", OBJECT),
+];
+
+fn cluster<'a>(call: &Call<'a>) -> Result<&'a dyn ClusterControl, HttpError> {
+    call.context.cluster.as_deref().ok_or(HttpError::NotSupported("cluster operations"))
+}
+
+async fn status(call: Call<'_>) -> Result<Reply, HttpError> {
+    Ok(json_reply(&cluster(&call)?.status()))
+}
+
+async fn drain(call: Call<'_>, draining: bool) -> Result<Reply, HttpError> {
+    let cluster = cluster(&call)?;
+    let stops = call.head.uri.query().is_some_and(|query| query.split('&').any(|it| it == STOP));
+    let command = ClusterCommand::Drain { node: number("node", call.id())?, draining, stops };
+    Ok(json_reply(&cluster.carry_out(command).await?))
+}
+
+async fn transfer(call: Call<'_>) -> Result<Reply, HttpError> {
+    let cluster = cluster(&call)?;
+    let to = number("node", call.name())?;
+    let command = ClusterCommand::Transfer { partition: partition(&call)?, to };
+    Ok(json_reply(&cluster.carry_out(command).await?))
+}
+
+async fn verify(call: Call<'_>) -> Result<Reply, HttpError> {
+    let cluster = cluster(&call)?;
+    let command = ClusterCommand::Verify { partition: partition(&call)? };
+    Ok(json_reply(&cluster.carry_out(command).await?))
+}
+
+fn partition(call: &Call<'_>) -> Result<u32, HubError> {
+    Ok(u32::try_from(number("partition", call.id())?).unwrap_or(u32::MAX))
+}
+
+fn number(what: &str, text: &str) -> Result<u64, HubError> {
+    text.parse()
+        .map_err(|_| HubError::InvalidArgument(format!("{what} must be a number, found {text:?}")))
+}

@@ -1,0 +1,105 @@
+//! `/consumerGroups` and `/consumerGroups/{name}`: consumer groups (service-protocols.md 4.10) [choice: Azure IoT Hub
+//! offers this only in its management API, whose paths and JSON are also accepted].
+
+use ironhub_api::requests::hub::{DeleteConsumerGroup, ListConsumerGroups, PutConsumerGroup};
+use ironhub_domain::partition::ConsumerGroup;
+use serde_json::{Value, json};
+
+use super::device_json::moment;
+use super::request::{json_reply, no_content};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Call, DONE, OBJECT, OWNER, Operation, Path, Policy, SERVICE, Subject,
+};
+use crate::router::Router;
+
+const LIST: &[&str] = &[
+    "consumerGroups",
+    "subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/eventHubEndpoints/{}/ConsumerGroups",
+];
+const ONE: &[&str] = &[
+    "consumerGroups/{}",
+    "subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/eventHubEndpoints/{}/ConsumerGroups/{}",
+];
+
+/// The operations on consumer groups. Reading requires the permission to read events, and changes require all permissions.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new(
+        "GET",
+        LIST,
+        "list_consumer_groups",
+        Policy(SERVICE, Path("consumerGroups")),
+        |it| Box::pin(list(it)),
+    )
+    .doc("List consumer groups", OBJECT),
+    Operation::new(
+        "GET",
+        ONE,
+        "get_consumer_group",
+        Policy(SERVICE, Path("consumerGroups")),
+        |it| Box::pin(get(it)),
+    )
+    .doc("Get a consumer group", OBJECT),
+    Operation::new("PUT", ONE, "put_consumer_group", Policy(OWNER, Path("consumerGroups")), |it| {
+        Box::pin(put(it))
+    })
+    .doc("Create a consumer group", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new(
+        "DELETE",
+        ONE,
+        "delete_consumer_group",
+        Policy(OWNER, Path("consumerGroups")),
+        |it| Box::pin(delete(it)),
+    )
+    .doc("Delete a consumer group and detach its receivers", DONE)
+    .changes(Subject::Hub),
+];
+
+/// The path of the request, which is the id of the group or the start of the ids.
+fn path<'a>(call: &Call<'a>) -> &'a str {
+    call.head.uri.path().trim_end_matches('/')
+}
+
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    let groups = call.context.hub()?.call(ListConsumerGroups {}).await?;
+    let path = path(&call);
+    let shown = |group: &ConsumerGroup| write(&format!("{path}/{}", group.name), group);
+    let value: Vec<Value> = groups.iter().map(shown).collect();
+    Ok(json_reply(&json!({ "value": value })))
+}
+
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let hub = call.context.hub()?;
+    Ok(json_reply(&write(path(&call), &find(hub, call.name()).await?)))
+}
+
+/// The body is ignored, because a group has only a name.
+async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
+    let hub = call.context.hub()?;
+    let group = hub.call(PutConsumerGroup { name: call.name().to_owned() }).await?;
+    Ok(json_reply(&write(path(&call), &group)))
+}
+
+async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
+    let hub = call.context.hub()?;
+    find(hub, call.name()).await?;
+    hub.call(DeleteConsumerGroup { name: call.name().to_owned() }).await?;
+    Ok(no_content())
+}
+
+async fn find(hub: &Router, name: &str) -> Result<ConsumerGroup, HttpError> {
+    let groups = hub.call(ListConsumerGroups {}).await?;
+    let found = groups.into_iter().find(|group| group.is_named(name));
+    found.ok_or_else(|| HttpError::not_found("consumer group", name))
+}
+
+fn write(id: &str, group: &ConsumerGroup) -> Value {
+    json!({
+        "id": id,
+        "name": group.name,
+        "type": "Microsoft.Devices/IotHubs/EventHubEndpoints/ConsumerGroups",
+        "etag": null,
+        "properties": {"name": group.name, "created": moment(group.created)},
+    })
+}

@@ -1,0 +1,144 @@
+//! `/devices` and `/devices/{id}`: creates, reads, updates, lists and deletes devices (service-protocols.md 2.3, 2.4).
+//!
+//! Each request checks the id and the body, and then calls the registry. PUT creates a device, or updates it with
+//! `If-Match`. The registry checks for conflicts and stale ETags atomically with the change.
+
+use http::request::Parts;
+use hyper::header::{ETAG, HeaderValue};
+use ironhub_domain::HubError;
+use ironhub_domain::ids::DeviceId;
+use ironhub_domain::limits::DEVICE_LIST_MAX;
+use ironhub_domain::registry::AuthenticationRequest;
+use serde_json::Value;
+
+use super::device_json;
+use super::request::{if_match, json_reply, no_content};
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Call, DONE, Device, Json, List, Operation, Path, Policy, READ, Subject, WRITE,
+};
+use crate::router::request::DeviceView;
+
+/// The operations on devices.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["devices"], "list_devices", Policy(READ, Path("devices")), |it| {
+        Box::pin(list(it.head, it.context))
+    })
+    .doc("List devices, sorted by id", &[(200, List("Device"))])
+    .query(&[("top", "Top")]),
+    Operation::new("GET", &["devices/{}"], "get_device", Policy(READ, Device("")), |it| {
+        Box::pin(get(it.id(), it.context))
+    })
+    .doc("Get a device", &[(200, Json("Device"))]),
+    Operation::new("PUT", &["devices/{}"], "put_device", Policy(WRITE, Device("")), |it| {
+        Box::pin(put(it))
+    })
+    .doc("Create a device, or update it with If-Match", &[(200, Json("Device"))])
+    .body(Json("Device"))
+    .conditional()
+    .errors(&[409])
+    .changes(Subject::Device),
+    Operation::new("DELETE", &["devices/{}"], "delete_device", Policy(WRITE, Device("")), |it| {
+        Box::pin(delete(it.id(), it.head, it.context))
+    })
+    .doc("Delete a device with its modules and messages", DONE)
+    .conditional()
+    .changes(Subject::Device),
+];
+
+/// `GET /devices?top=N`: returns up to N devices; the default and maximum is 1000.
+async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
+    let top = top(head.uri.query().unwrap_or_default())?;
+    let devices = context.registry.list_identities(top).await?;
+    let list = devices.iter().map(device_json::write).collect();
+    Ok(json_reply(&Value::Array(list)))
+}
+
+/// `GET /devices/{id}`.
+async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+    let id = device_id(id)?;
+    Ok(device_reply(&context.registry.identity(&id).await?, None))
+}
+
+/// `PUT /devices/{id}`.
+async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
+    let registry = &call.context.registry;
+    let id = device_id(call.id())?;
+    let condition = if_match(&call.head.headers)?;
+    let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
+    let wanted = device_json::read(id, &text)?;
+    let Some(condition) = condition else {
+        return Ok(device_reply(&registry.create_identity(wanted).await?, None));
+    };
+    let sent = (!call.sender.may_read()).then(|| wanted.authentication.clone());
+    let device = registry.update_identity(wanted, condition).await?;
+    Ok(device_reply(&device, sent.as_ref()))
+}
+
+/// `DELETE /devices/{id}`.
+async fn delete(id: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
+    let id = device_id(id)?;
+    let condition = if_match(&head.headers)?;
+    context.registry.delete_identity(&id, condition).await?;
+    Ok(no_content())
+}
+
+fn device_id(text: &str) -> Result<DeviceId, HubError> {
+    Ok(DeviceId::new(text)?)
+}
+
+/// Reads the query parameter `top`. Larger values are reduced to the maximum.
+pub(super) fn top(query: &str) -> Result<usize, HubError> {
+    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    let Some((_, value)) = pairs.into_iter().find(|(name, _)| name.eq_ignore_ascii_case("top"))
+    else {
+        return Ok(DEVICE_LIST_MAX);
+    };
+    match value.parse::<u64>() {
+        Ok(top) if top > 0 => {
+            Ok(usize::try_from(top).map_or(DEVICE_LIST_MAX, |top| top.min(DEVICE_LIST_MAX)))
+        }
+        Ok(_) | Err(_) => {
+            Err(HubError::InvalidArgument("top must be an integer from 1 to 1000".into()))
+        }
+    }
+}
+
+/// Converts the device to JSON. With `sent`, the response contains only keys that the request contained.
+fn device_reply(device: &DeviceView, sent: Option<&AuthenticationRequest>) -> Reply {
+    let mut answer = device_json::write(device);
+    if let Some(sent) = sent {
+        device_json::hide_keys(&mut answer, sent);
+    }
+    let mut reply = json_reply(&answer);
+    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", device.identity.etag)) {
+        reply.headers_mut().insert(ETAG, etag);
+    }
+    reply
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn top_must_be_a_number_and_has_a_maximum() {
+        for (query, expected) in [
+            ("", Some(1000)),
+            ("api-version=2021-04-12", Some(1000)),
+            ("top=7", Some(7)),
+            ("api-version=x&TOP=7", Some(7)),
+            ("top=1001", Some(1000)),
+            ("top=18446744073709551615", Some(1000)),
+            ("top=0", None),
+            ("top=-1", None),
+            ("top=", None),
+            ("top=ten", None),
+            ("top=99999999999999999999999", None),
+        ] {
+            assert_eq!(top(query).ok(), expected, "{query}");
+        }
+    }
+}

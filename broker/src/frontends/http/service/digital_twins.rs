@@ -1,0 +1,163 @@
+//! `/digitaltwins/{id}`: twins and direct methods in the terms of Azure Digital Twins (service-protocols.md 2.12).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http_body_util::Full;
+use hyper::StatusCode;
+use hyper::header::{ETAG, HeaderName, HeaderValue, LOCATION};
+use ironhub_api::requests::twins::{GetTwin, InvokeMethod, UpdateTwin};
+use ironhub_domain::HubError;
+use ironhub_domain::ids::IdentityId;
+use ironhub_domain::json;
+use ironhub_domain::limits::{METHOD_PAYLOAD_BYTES_MAX, TWIN_JSON_BYTES_MAX};
+use ironhub_domain::method::MethodCall;
+use ironhub_domain::registry::IfMatch;
+use ironhub_domain::twin::digital;
+
+use super::request::{if_match, json_reply, json_text};
+use super::twins::payload as answered;
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::body;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, Call, Json, Nothing, OBJECT, Operation, Resource, SERVICE, Subject,
+};
+use crate::router::request::TwinView;
+
+const COMMAND_STATUS: HeaderName = HeaderName::from_static("x-ms-command-statuscode");
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-ms-request-id");
+/// How often a patch without an ETag is retried if the twin has changed in the meantime.
+const PATCH_TRIES: usize = 3;
+
+/// The credentials that all operations here need.
+const ACCESS: Access = Access::Policy(SERVICE, Resource::DigitalTwin);
+
+/// The operations on digital twins.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["digitaltwins/{}"], "get_digital_twin", ACCESS, |it| Box::pin(get(it)))
+        .doc("Get a digital twin", OBJECT),
+    Operation::new("PATCH", &["digitaltwins/{}"], "patch_digital_twin", ACCESS, |it| {
+        Box::pin(update(it))
+    })
+    .doc("Update desired properties with a JSON Patch", &[(202, Nothing)])
+    .body(Json("JsonPatch"))
+    .conditional()
+    .changes(Subject::Device),
+    Operation::new(
+        "POST",
+        &["digitaltwins/{}/commands/{}", "digitaltwins/{}/components/{}/commands/{}"],
+        "invoke_command",
+        ACCESS,
+        |it| Box::pin(command(it)),
+    )
+    .doc("Invoke a command, which is a direct method", &[(200, Json("Anything"))])
+    .body(Json("Anything"))
+    .query(&[("connectTimeoutInSeconds", "Seconds"), ("responseTimeoutInSeconds", "Seconds")])
+    .errors(&[502, 504])
+    .changes(Subject::Device),
+];
+
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = call.identity()?;
+    let twin = call.context.hub()?.call(GetTwin { identity: identity.clone() }).await?;
+    let model = twin.model_id.as_deref().unwrap_or_default();
+    let mut reply = json_reply(&digital::view(&identity.device, model, &twin.twin).into());
+    tag(&mut reply, &twin);
+    Ok(reply)
+}
+
+async fn update(call: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = call.identity()?;
+    let text = body::read(call.body, TWIN_JSON_BYTES_MAX).await?;
+    let twin = patch(&identity, &text, if_match(&call.head.headers)?, call.context).await?;
+    let mut reply = Reply::new(Full::default());
+    *reply.status_mut() = StatusCode::ACCEPTED;
+    tag(&mut reply, &twin);
+    if let Ok(place) = HeaderValue::from_str(call.head.uri.path()) {
+        reply.headers_mut().insert(LOCATION, place);
+    }
+    Ok(reply)
+}
+
+async fn command(call: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = call.identity()?;
+    let name = call.matched.ids[1..].join("*");
+    let text = body::read(call.body, METHOD_PAYLOAD_BYTES_MAX).await?;
+    invoke(&identity, name, text, call.head, call.context).await
+}
+
+async fn patch(
+    identity: &IdentityId,
+    steps: &[u8],
+    condition: Option<IfMatch>,
+    context: &HttpContext,
+) -> Result<TwinView, HttpError> {
+    let hub = context.hub()?;
+    let mut tries = 0;
+    loop {
+        let current = hub.call(GetTwin { identity: identity.clone() }).await?.twin;
+        let update = digital::patch(steps, &current)?;
+        let etag = current.etag();
+        if let Some(condition) = &condition {
+            condition.check_tag(&etag)?;
+        }
+        tries += 1;
+        let (identity, if_match) = (identity.clone(), IfMatch::Tags(vec![etag]));
+        match hub.call(UpdateTwin { identity, update, if_match }).await {
+            Err(HubError::PreconditionFailed { .. }) if tries < PATCH_TRIES => {}
+            outcome => return Ok(outcome?),
+        }
+    }
+}
+
+/// The status of the device is in a header, and its response is the body.
+async fn invoke(
+    identity: &IdentityId,
+    name: String,
+    payload: Bytes,
+    head: &Parts,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let payload = json::payload(&payload)
+        .ok_or_else(|| HttpError::Json("the body is not valid JSON".into()))?;
+    // The Node device SDK fails if the payload is empty.
+    let payload = if payload.is_empty() { Bytes::from_static(b"null") } else { payload };
+    let query = head.uri.query().unwrap_or_default();
+    let response = seconds(query, "responseTimeoutInSeconds")?;
+    let call = MethodCall {
+        name,
+        payload,
+        response_timeout: response.unwrap_or(MethodCall::RESPONSE_TIMEOUT_DEFAULT),
+        connect_timeout: seconds(query, "connectTimeoutInSeconds")?.unwrap_or_default(),
+    };
+    let hub = context.hub()?;
+    call.validate(hub.method_payload_bytes_max().min(METHOD_PAYLOAD_BYTES_MAX))?;
+    let invoke = InvokeMethod { identity: identity.clone(), call };
+    let answer = hub.call(invoke).await.map_err(HttpError::Method)?;
+    let mut reply = json_text(answered(&answer)?.to_owned());
+    let headers = reply.headers_mut();
+    headers.insert(COMMAND_STATUS, HeaderValue::from(answer.status));
+    let id: u128 = rand::random();
+    if let Ok(id) = HeaderValue::from_str(&format!("{id:032x}")) {
+        headers.insert(REQUEST_ID, id);
+    }
+    Ok(reply)
+}
+
+fn seconds(query: &str, name: &str) -> Result<Option<Duration>, HubError> {
+    let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    let found = pairs.find(|(key, _)| key.eq_ignore_ascii_case(name));
+    let read = |(_, value): (&str, &str)| {
+        let wrong = |_| HubError::InvalidArgument(format!("{name} must be a number of seconds"));
+        value.parse().map(Duration::from_secs).map_err(wrong)
+    };
+    found.map(read).transpose()
+}
+
+fn tag(reply: &mut Reply, view: &TwinView) {
+    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", view.twin.etag())) {
+        reply.headers_mut().insert(ETAG, etag);
+    }
+}

@@ -1,0 +1,185 @@
+//! `/jobs/v2`: twin updates and direct methods on many devices (service-protocols.md 2.9).
+
+use http::request::Parts;
+use hyper::HeaderMap;
+use hyper::header::HeaderValue;
+use ironhub_api::requests::jobs::{CancelJob, CreateJob, GetJob, ListJobs};
+use ironhub_domain::HubError;
+use ironhub_domain::job::{Job, JobId, JobRequest, JobStatus, JobType};
+use ironhub_domain::limits::JOB_JSON_BYTES_MAX;
+
+use super::queries::{CONTINUATION, ITEM_TYPE, page_rows};
+use super::request::json_reply;
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::body;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Json, List, OBJECT, Operation, Path, Policy, RequestBody, Resource, SERVICE, Subject,
+};
+
+/// The operations on jobs. The first matching path counts, so `query` comes before ids.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new(
+        "GET",
+        &["jobs/v2/query"],
+        "query_jobs",
+        Policy(SERVICE, Path("jobs/v2")),
+        |it| Box::pin(query(it.head, it.context)),
+    )
+    .doc("List jobs", &[(200, List("Object"))])
+    .query(&[("jobType", "Text"), ("jobStatus", "Text")]),
+    Operation::new("PUT", &["jobs/v2/{}"], "put_job", Policy(SERVICE, Resource::Job), |it| {
+        Box::pin(put(it.id(), it.body, it.context))
+    })
+    .doc("Create a job: update twins or call a method on many devices", OBJECT)
+    .body(Json("Job"))
+    .errors(&[409])
+    .changes(Subject::Hub),
+    Operation::new("GET", &["jobs/v2/{}"], "get_job", Policy(SERVICE, Resource::Job), |it| {
+        Box::pin(get(it.id(), it.context))
+    })
+    .doc("Get a job", OBJECT),
+    Operation::new(
+        "POST",
+        &["jobs/v2/{}/cancel"],
+        "cancel_job",
+        Policy(SERVICE, Resource::Job),
+        |it| Box::pin(cancel(it.id(), it.context)),
+    )
+    .doc("Cancel a job", OBJECT)
+    .errors(&[409])
+    .changes(Subject::Hub),
+];
+
+/// `PUT /jobs/v2/{id}`.
+async fn put(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
+    let id = JobId::new(id)?;
+    let text = body::read(body, JOB_JSON_BYTES_MAX).await?;
+    let hub = context.hub()?;
+    let request = JobRequest::parse(id, &text, hub.method_payload_bytes_max())?;
+    let job = hub.call(CreateJob { request }).await?;
+    let mut answer = job.json();
+    if job.status == JobStatus::Scheduled {
+        // Azure IoT Hub returns this status only for the creation; later requests return `scheduled`.
+        answer["status"] = JobStatus::Queued.as_str().into();
+    }
+    Ok(json_reply(&answer))
+}
+
+/// `GET /jobs/v2/{id}`.
+async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+    let id = JobId::new(id)?;
+    Ok(json_reply(&context.hub()?.call(GetJob { id }).await?.json()))
+}
+
+/// `POST /jobs/v2/{id}/cancel`.
+async fn cancel(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+    let id = JobId::new(id)?;
+    Ok(json_reply(&context.hub()?.call(CancelJob { id }).await?.json()))
+}
+
+/// `GET /jobs/v2/query?jobType=&jobStatus=`: returns jobs in pages, the newest first. The continuation token contains
+/// the position of the last job, so that pages neither repeat nor omit jobs.
+async fn query(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
+    let Filter { job_type, status } = Filter::read(head.uri.query().unwrap_or_default())?;
+    let max = page_rows(&head.headers)?;
+    let after = continuation(&head.headers)?;
+    let mut jobs = context.hub()?.call(ListJobs { job_type, status }).await?;
+    jobs.sort_by_key(place);
+    let from = after.map_or(0, |after| jobs.partition_point(|job| place(job) <= after));
+    let rest = &jobs[from..];
+    let page = &rest[..rest.len().min(max)];
+    let mut reply = json_reply(&page.iter().map(Job::json).collect());
+    let headers = reply.headers_mut();
+    headers.insert(ITEM_TYPE, HeaderValue::from_static("JobResponse"));
+    if let Some(last) = page.last().filter(|_| page.len() < rest.len())
+        && let Ok(value) = HeaderValue::from_str(&format!("{}/{}", last.created.0, last.id))
+    {
+        headers.insert(CONTINUATION, value);
+    }
+    Ok(reply)
+}
+
+/// Sort key of a job in the list: newest first, then by id.
+fn place(job: &Job) -> (u64, JobId) {
+    (u64::MAX - job.created.0, job.id.clone())
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Filter {
+    job_type: Option<JobType>,
+    status: Option<JobStatus>,
+}
+
+impl Filter {
+    /// Names are case-insensitive, and empty values are ignored. Other query parameters are ignored as well.
+    fn read(query: &str) -> Result<Self, HubError> {
+        let mut filter = Self::default();
+        for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
+            let wrong =
+                || HubError::InvalidArgument(format!("{name} has an unknown value: {value:?}"));
+            if value.is_empty() {
+                continue;
+            }
+            if name.eq_ignore_ascii_case("jobType") {
+                filter.job_type = Some(JobType::parse(value).ok_or_else(wrong)?);
+            } else if name.eq_ignore_ascii_case("jobStatus") {
+                filter.status = Some(JobStatus::parse(value).ok_or_else(wrong)?);
+            }
+        }
+        Ok(filter)
+    }
+}
+
+fn continuation(headers: &HeaderMap) -> Result<Option<(u64, JobId)>, HubError> {
+    let Some(value) = headers.get(CONTINUATION).filter(|value| !value.is_empty()) else {
+        return Ok(None);
+    };
+    let read = || {
+        let (created, id) = value.to_str().ok()?.split_once('/')?;
+        let created: u64 = created.parse().ok()?;
+        Some((u64::MAX - created, JobId::new(id).ok()?))
+    };
+    let wrong =
+        || HubError::InvalidArgument(format!("{CONTINUATION} is not a valid continuation token"));
+    read().map(Some).ok_or_else(wrong)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_are_case_insensitive_and_refuse_unknown_values() {
+        let check = |query: &str, expected: Option<(Option<JobType>, Option<JobStatus>)>| {
+            let read = Filter::read(query).ok().map(|filter| (filter.job_type, filter.status));
+            assert_eq!(read, expected, "{query}");
+        };
+        check("", Some((None, None)));
+        check("api-version=1&jobType=&jobStatus=", Some((None, None)));
+        check("jobType=ScheduleUpdateTwin", Some((Some(JobType::UpdateTwin), None)));
+        check(
+            "jobtype=scheduleTwinUpdate&JOBSTATUS=Running",
+            Some((Some(JobType::UpdateTwin), Some(JobStatus::Running))),
+        );
+        check("jobStatus=canceled", None);
+        check("jobType=unknown", None);
+    }
+
+    #[test]
+    fn continuation_tokens_select_the_next_page() {
+        let headers = |value: &str| {
+            HeaderMap::from_iter([(CONTINUATION, HeaderValue::from_str(value).unwrap())])
+        };
+        let id = JobId::new("j").unwrap();
+        for (value, place) in [
+            ("7/j", Some(Some((u64::MAX - 7, id)))),
+            ("", Some(None)),
+            ("7", None),
+            ("x/j", None),
+            ("7/a b", None),
+        ] {
+            assert_eq!(continuation(&headers(value)).ok(), place, "{value}");
+        }
+    }
+}

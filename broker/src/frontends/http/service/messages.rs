@@ -1,0 +1,126 @@
+//! Sends cloud-to-device messages over HTTPS, and purges queues (service-protocols.md 2.12, 6.2).
+
+use bytes::Bytes;
+use hyper::HeaderMap;
+use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use ironhub_api::requests::twins::{PurgeC2d, SendC2d};
+use ironhub_domain::HubError;
+use ironhub_domain::c2d::{AckMode, C2dMessage, C2dProperties};
+use ironhub_domain::event::AppProperty;
+use ironhub_domain::limits::C2D_MESSAGE_BYTES_MAX;
+use ironhub_domain::time::UnixMs;
+use serde_json::json;
+
+use super::request::{json_reply, no_content};
+use crate::frontends::http::body;
+use crate::frontends::http::device::APP;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Any, Call, DONE, Device, OBJECT, Operation, Policy, SERVICE, Subject,
+};
+use crate::net::header_case::RequestHead;
+
+const QUEUE: &[&str] =
+    &["devices/{}/messages/deviceBound", "devices/{}/modules/{}/messages/deviceBound"];
+
+/// The operations on cloud-to-device messages.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("POST", QUEUE, SEND, Policy(SERVICE, Device("/messages/devicebound")), |it| {
+        Box::pin(send(it))
+    })
+    .doc("Send a message to a device", DONE)
+    .body(Any),
+    Operation::new(
+        "DELETE",
+        &["devices/{}/commands", "devices/{}/modules/{}/commands"],
+        "purge_c2d",
+        Policy(SERVICE, Device("/commands")),
+        |it| Box::pin(purge(it)),
+    )
+    .doc("Delete all messages in the queue of a device", OBJECT)
+    .changes(Subject::Device),
+];
+
+/// Name of the operation that sends a message.
+pub(crate) const SEND: &str = "send_c2d";
+
+/// `POST /devices/{id}/messages/deviceBound`: the body is the body of the message.
+async fn send(call: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = call.identity()?;
+    let head = call.head;
+    let mut message = message(&head.headers, head.extensions.get())?;
+    message.body = body::read(call.body, C2D_MESSAGE_BYTES_MAX).await?;
+    call.context.hub()?.call(SendC2d { identity, message }).await?;
+    Ok(no_content())
+}
+
+/// `DELETE /devices/{id}/commands`, also for modules.
+async fn purge(call: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = call.identity()?;
+    let purged = call.context.hub()?.call(PurgeC2d { identity: identity.clone() }).await?;
+    Ok(json_reply(&json!({
+        "totalMessagesPurged": purged,
+        "deviceId": identity.device.as_str(),
+        "moduleId": identity.module.as_ref().map_or("", |module| module.as_str()),
+    })))
+}
+
+fn message(headers: &HeaderMap, written: Option<&RequestHead>) -> Result<C2dMessage, HubError> {
+    let text = |name: &str| -> Result<Option<String>, HubError> {
+        let Some(value) = headers.get(name) else { return Ok(None) };
+        match value.to_str() {
+            Ok("") => Ok(None),
+            Ok(text) => Ok(Some(text.to_owned())),
+            Err(_) => Err(HubError::InvalidArgument(format!("header {name} must be ASCII"))),
+        }
+    };
+    let time = |name: &str| -> Result<Option<UnixMs>, HubError> {
+        let Some(given) = text(name)? else { return Ok(None) };
+        let parsed = UnixMs::parse_iso8601(&given);
+        parsed.map(Some).ok_or_else(|| {
+            HubError::InvalidArgument(format!(
+                "header {name} is not a valid ISO 8601 time: {given:?}"
+            ))
+        })
+    };
+    let ack = match text("iothub-ack")? {
+        None => AckMode::default(),
+        Some(word) => AckMode::parse(&word).ok_or_else(|| {
+            HubError::InvalidArgument(format!(
+                "iothub-ack must be one of: none, positive, negative, full; found {word:?}"
+            ))
+        })?,
+    };
+    // The content type of the message. The HTTP header is the default.
+    let content_type = match text("iothub-contenttype")? {
+        None => text(CONTENT_TYPE.as_str())?,
+        own => own,
+    };
+    let content_encoding = match text("iothub-contentencoding")? {
+        None => text(CONTENT_ENCODING.as_str())?,
+        own => own,
+    };
+    let mut properties = Vec::new();
+    for name in headers.keys() {
+        if name.as_str().starts_with(APP) {
+            let value = Some(text(name.as_str())?.unwrap_or_default());
+            let name = written.map_or(name.as_str(), |written| written.name(name));
+            properties.push(AppProperty { name: name[APP.len()..].to_owned(), value });
+        }
+    }
+    Ok(C2dMessage {
+        system: C2dProperties {
+            to: None,
+            message_id: text("iothub-messageid")?,
+            correlation_id: text("iothub-correlationid")?,
+            user_id: text("iothub-userid")?,
+            content_type,
+            content_encoding,
+            creation_time: time("iothub-creation-time-utc")?,
+            absolute_expiry: time("iothub-expiry")?,
+        },
+        ack,
+        properties,
+        body: Bytes::new(),
+    })
+}

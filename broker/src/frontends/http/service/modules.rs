@@ -1,0 +1,126 @@
+//! `/devices/{id}/modules` and `/devices/{id}/modules/{mid}`: the modules of a device (service-protocols.md 2.3, 2.4).
+
+use hyper::header::{ETAG, HeaderValue};
+use ironhub_api::requests::device::CountOwnChange;
+use ironhub_api::requests::registry::{DeleteModule, GetModule, ListModules, PutModule};
+use ironhub_domain::HubError;
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::registry::{AuthenticationRequest, PutMode};
+use serde_json::Value;
+
+use super::device_json::hide_keys;
+use super::module_json;
+use super::request::{if_match, json_reply, no_content};
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::access::{Identified, Sender};
+use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Call, DONE, Device, Json, List, Operation, PolicyOrDevice, READ, Subject, WRITE,
+};
+use crate::router::request::ModuleView;
+
+/// The operations on modules.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new(
+        "GET",
+        &["devices/{}/modules"],
+        "list_modules",
+        PolicyOrDevice(READ, Device("/modules")),
+        |it| Box::pin(list(it)),
+    )
+    .doc("List the modules of a device", &[(200, List("Module"))]),
+    Operation::new(
+        "GET",
+        &["devices/{}/modules/{}"],
+        "get_module",
+        PolicyOrDevice(READ, Device("")),
+        |it| Box::pin(get(it)),
+    )
+    .doc("Get a module", &[(200, Json("Module"))]),
+    Operation::new(
+        "PUT",
+        &["devices/{}/modules/{}"],
+        "put_module",
+        PolicyOrDevice(WRITE, Device("")),
+        |it| Box::pin(put(it)),
+    )
+    .doc("Create a module, or update it with If-Match", &[(200, Json("Module"))])
+    .body(Json("Module"))
+    .conditional()
+    .errors(&[409])
+    .changes(Subject::Device),
+    Operation::new(
+        "DELETE",
+        &["devices/{}/modules/{}"],
+        "delete_module",
+        PolicyOrDevice(WRITE, Device("")),
+        |it| Box::pin(delete(it)),
+    )
+    .doc("Delete a module with its messages", DONE)
+    .conditional()
+    .changes(Subject::Device),
+];
+
+/// `GET /devices/{id}/modules`.
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    let IdentityId { device, .. } = call.identity()?;
+    let modules = call.context.hub()?.call(ListModules { device }).await?;
+    Ok(json_reply(&Value::Array(modules.iter().map(module_json::write).collect())))
+}
+
+/// `GET /devices/{id}/modules/{mid}`.
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let (device, module) = module(&call)?;
+    Ok(reply(&call.context.hub()?.call(GetModule { device, module }).await?, None))
+}
+
+/// `PUT /devices/{id}/modules/{mid}`. Returns 200 for new modules too, because IoT Edge treats 201 as a failure.
+async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
+    let (device, module) = module(&call)?;
+    count_own_change(&call.sender, call.context).await?;
+    let mode = if_match(&call.head.headers)?.map_or(PutMode::Create, PutMode::Update);
+    let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
+    let wanted = module_json::read(device, module, &text)?;
+    let may_read = matches!(mode, PutMode::Create) || call.sender.may_read();
+    let sent = (!may_read).then(|| wanted.authentication.clone());
+    let module = call.context.hub()?.call(PutModule { mode, request: wanted }).await?;
+    Ok(reply(&module, sent.as_ref()))
+}
+
+/// `DELETE /devices/{id}/modules/{mid}`.
+async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
+    let (device, module) = module(&call)?;
+    count_own_change(&call.sender, call.context).await?;
+    let condition = if_match(&call.head.headers)?;
+    call.context.hub()?.call(DeleteModule { device, module, if_match: condition }).await?;
+    Ok(no_content())
+}
+
+/// Limits the changes that a device makes to its own modules.
+async fn count_own_change(sender: &Sender, context: &HttpContext) -> Result<(), HttpError> {
+    if let Sender::Identity(Identified { identity, .. }) = sender {
+        let device = identity.device.clone();
+        context.hub()?.call(CountOwnChange { device }).await?;
+    }
+    Ok(())
+}
+
+fn module(call: &Call<'_>) -> Result<(DeviceId, ModuleId), HubError> {
+    let IdentityId { device, module } = call.identity()?;
+    let module = module.ok_or_else(|| HubError::InvalidArgument("no module id".into()))?;
+    Ok((device, module))
+}
+
+/// Converts the module to JSON. With `sent`, the response contains only keys that the request contained.
+fn reply(module: &ModuleView, sent: Option<&AuthenticationRequest>) -> Reply {
+    let mut answer = module_json::write(module);
+    if let Some(sent) = sent {
+        hide_keys(&mut answer, sent);
+    }
+    let mut reply = json_reply(&answer);
+    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", module.identity.etag)) {
+        reply.headers_mut().insert(ETAG, etag);
+    }
+    reply
+}

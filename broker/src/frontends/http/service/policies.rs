@@ -1,0 +1,169 @@
+//! `/policies` and `/policies/{name}`: shared access policies (service-protocols.md 1.1) [choice: Azure IoT Hub offers
+//! this only in its management API. Ironhub uses the same JSON, and requires a policy with all permissions].
+//!
+//! ```json
+//! {"keyName":"reader","primaryKey":"…","secondaryKey":"…","rights":"RegistryRead, ServiceConnect"}
+//! ```
+
+use hyper::StatusCode;
+use ironhub_api::requests::hub::{DeletePolicy, PutPolicy, RegeneratePolicyKey};
+use ironhub_domain::HubError;
+use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
+use ironhub_domain::registry::PolicyKey;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::request::{json_reply, no_content};
+use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::object::Object;
+use crate::frontends::http::operation::{
+    Access, Call, Content, DONE, Json, OBJECT, OWNER, Operation, Path, Subject,
+};
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PolicyBody {
+    key_name: Option<String>,
+    rights: String,
+    primary_key: Option<String>,
+    secondary_key: Option<String>,
+}
+
+const KEYS: &str =
+    "subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/listkeys";
+const KEY: &str = "subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/IotHubKeys/{}/listkeys";
+
+/// The credentials that all operations here need.
+const ACCESS: Access = Access::Policy(OWNER, Path("policies"));
+
+/// The operations on shared access policies. The paths of the management API of Azure IoT Hub use POST to read keys.
+/// [choice: any subscription, resource group and hub name is accepted there, because the request has already reached its
+/// hub]
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["policies"], "list_policies", ACCESS, |it| Box::pin(list(it)))
+        .doc("List shared access policies", OBJECT),
+    Operation::new("GET", &["policies/{}"], "get_policy", ACCESS, |it| Box::pin(get(it)))
+        .doc("Get a shared access policy", POLICY),
+    Operation::new("PUT", &["policies/{}"], "put_policy", ACCESS, |it| Box::pin(put(it)))
+        .doc(
+            "Create or update a shared access policy",
+            &[(200, Json("Policy")), (201, Json("Policy"))],
+        )
+        .body(Json("Policy"))
+        .changes(Subject::Hub),
+    Operation::new("DELETE", &["policies/{}"], "delete_policy", ACCESS, |it| Box::pin(delete(it)))
+        .doc("Delete a shared access policy", DONE)
+        .changes(Subject::Hub),
+    Operation::new("POST", &["policies/{}/regenerate"], "regenerate_policy_key", ACCESS, |it| {
+        Box::pin(regenerate(it))
+    })
+    .doc("Renew a key of a shared access policy", POLICY)
+    .body(Json("RegenerateKey"))
+    .changes(Subject::Hub),
+    Operation::new("POST", &[KEYS], "list_policies", ACCESS, |it| Box::pin(list(it)))
+        .doc("List shared access policies", OBJECT),
+    Operation::new("POST", &[KEY], "get_policy", ACCESS, |it| Box::pin(get(it)))
+        .doc("Get a shared access policy", POLICY),
+];
+
+const POLICY: &[(u16, Content)] = &[(200, Json("Policy"))];
+
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    let value: Vec<Value> = call.context.hub()?.policies().iter().map(write).collect();
+    Ok(json_reply(&json!({ "value": value })))
+}
+
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let policies = call.context.hub()?.policies();
+    let found = policies.get(call.name());
+    let found = found.ok_or_else(|| HubError::PolicyNotFound(call.name().to_owned()))?;
+    Ok(json_reply(&write(found)))
+}
+
+async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
+    let (hub, name) = (call.context.hub()?, call.name());
+    let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
+    let (policy, is_new) = hub.call(PutPolicy { policy: read(name, &text)? }).await?;
+    let mut reply = json_reply(&write(&policy));
+    if is_new {
+        *reply.status_mut() = StatusCode::CREATED;
+    }
+    Ok(reply)
+}
+
+async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
+    call.context.hub()?.call(DeletePolicy { name: call.name().to_owned() }).await?;
+    Ok(no_content())
+}
+
+async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
+    let (hub, name) = (call.context.hub()?, call.name().to_owned());
+    let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
+    let body: Value = serde_json::from_slice(&text)
+        .map_err(|error| HttpError::Json(format!("the body is not valid JSON: {error}")))?;
+    let key = body["key"]
+        .as_str()
+        .and_then(PolicyKey::parse)
+        // Clients of a policy always need one valid key.
+        .filter(|key| *key != PolicyKey::Both)
+        .ok_or_else(|| HttpError::Json("key must be one of: primary, secondary, swap".into()))?;
+    Ok(json_reply(&write(&hub.call(RegeneratePolicyKey { name, key }).await?)))
+}
+
+/// Parses the body. The hub creates keys that are empty.
+fn read(name: &str, body: &[u8]) -> Result<Policy, HttpError> {
+    let Object(body): Object<PolicyBody> = serde_json::from_slice(body)
+        .map_err(|error| HttpError::Json(format!("the body is not a valid policy: {error}")))?;
+    if let Some(named) = body.key_name
+        && named != name
+    {
+        let reason = format!("keyName {named:?} in the body must match {name:?} in the path");
+        return Err(HubError::InvalidArgument(reason).into());
+    }
+    Ok(Policy {
+        name: name.to_owned(),
+        keys: SymmetricKeys {
+            primary: body.primary_key.unwrap_or_default(),
+            secondary: body.secondary_key.unwrap_or_default(),
+        },
+        permissions: Permissions::parse(&body.rights)?,
+    })
+}
+
+fn write(policy: &Policy) -> Value {
+    json!({
+        "keyName": policy.name,
+        "primaryKey": policy.keys.primary,
+        "secondaryKey": policy.keys.secondary,
+        "rights": policy.permissions.to_string(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(body: &str, expected: &str) {
+        let found = match read("mine", body.as_bytes()) {
+            Ok(policy) => format!("{} {}", policy.permissions, policy.keys.primary),
+            Err(error) => error.to_string(),
+        };
+        assert!(found.contains(expected), "{body}: {found}");
+    }
+
+    #[test]
+    fn parses_rights_and_optional_keys() {
+        let two = "RegistryRead, ServiceConnect";
+        check(&format!(r#"{{"rights":"{two}"}}"#), two);
+        check(r#"{"rights":"serviceconnect,REGISTRYREAD","keyName":"mine"}"#, two);
+        check(r#"{"rights":"DeviceConnect","primaryKey":"abc","other":1}"#, "DeviceConnect abc");
+        check(r#"{"rights":"DeviceConnect","primaryKey":null}"#, "DeviceConnect ");
+        check(r#"{"rights":"Everything"}"#, "\"Everything\" must be one of");
+        check(r#"{"rights":""}"#, "must be one of");
+        check(r#"{"rights":"DeviceConnect","keyName":"other"}"#, "must match \"mine\"");
+        for body in ["", "{}", "[]", "7", r#"{"rights":null}"#, r#"{"rights":7}"#] {
+            check(body, "the body is not a valid policy");
+        }
+    }
+}

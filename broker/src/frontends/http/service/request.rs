@@ -1,0 +1,42 @@
+//! Helpers for all service endpoints: conditions and responses.
+
+use http_body_util::Full;
+use hyper::header::{CONTENT_TYPE, IF_MATCH};
+use hyper::{HeaderMap, StatusCode};
+use ironhub_domain::HubError;
+use ironhub_domain::registry::IfMatch;
+use ironhub_domain::twin::text;
+use serde_json::Value;
+
+use crate::frontends::http::errors::{JSON, Reply};
+
+/// The `If-Match` condition of the request.
+pub(crate) fn if_match(headers: &HeaderMap) -> Result<Option<IfMatch>, HubError> {
+    let mut tags = Vec::new();
+    for value in headers.get_all(IF_MATCH) {
+        let text = value
+            .to_str()
+            .map_err(|_| HubError::InvalidArgument("the If-Match header must be ASCII".into()))?;
+        tags.push(text);
+    }
+    Ok((!tags.is_empty()).then(|| IfMatch::parse(&tags.join(","))))
+}
+
+/// A response with status 200 and a JSON body.
+pub(crate) fn json_reply(body: &Value) -> Reply {
+    json_text(text::json_text(body))
+}
+
+/// A response with status 200 and a body that is already JSON.
+pub(super) fn json_text(body: String) -> Reply {
+    let mut reply = Reply::new(Full::new(body.into()));
+    reply.headers_mut().insert(CONTENT_TYPE, JSON);
+    reply
+}
+
+/// A response with status 204.
+pub(crate) fn no_content() -> Reply {
+    let mut reply = Reply::new(Full::default());
+    *reply.status_mut() = StatusCode::NO_CONTENT;
+    reply
+}

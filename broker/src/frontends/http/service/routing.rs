@@ -1,0 +1,257 @@
+//! `/routing`: routes, endpoints and enrichments (service-protocols.md 4.11). [choice: Azure IoT Hub offers this only
+//! in its management API. Ironhub uses the JSON of its `properties.routing` with shorter paths, and requires a policy
+//! with all permissions, such as `iothubowner`. For testing routes, the paths of the management API work as well]
+
+use http::request::Parts;
+use hyper::StatusCode;
+use hyper::header::{ETAG, HeaderValue};
+use ironhub_api::requests::hub::{GetRouting, PutRouting};
+use ironhub_domain::HubError;
+use ironhub_domain::limits::ROUTING_JSON_BYTES_MAX;
+use ironhub_domain::registry::IfMatch;
+use ironhub_domain::routing::{Part, Routing, RoutingTable, TestAllRoutes, TestRoute};
+
+use super::request::{if_match, json_reply, no_content};
+use crate::clock;
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::body;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, RequestBody, Subject,
+};
+
+const PARTS: &[&str] = &["routing/routes/{}", "routing/endpoints/{}", "routing/enrichments/{}"];
+// The second path is that of the management API of Azure IoT Hub.
+const TEST_ALL: &[&str] = &[
+    "routing/testall",
+    "subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/routing/routes/$testall",
+];
+const TEST_NEW: &[&str] = &[
+    "routing/testnew",
+    "subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/routing/routes/$testnew",
+];
+
+/// The credentials that all operations here need.
+const ACCESS: Access = Access::Policy(OWNER, Path("routing"));
+
+/// The operations on routes, endpoints and enrichments.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["routing"], "get_routing", ACCESS, |it| Box::pin(get(it.context)))
+        .doc("Get the routing configuration", OBJECT),
+    Operation::new("PUT", &["routing"], "put_routing", ACCESS, |it| {
+        Box::pin(put(it.head, it.body, it.context))
+    })
+    .doc("Replace the routing configuration", NEW_OR_UPDATED)
+    .body(Json("Object"))
+    .conditional()
+    .changes(Subject::Hub),
+    Operation::new("GET", PARTS, "get_routing_part", ACCESS, |it| {
+        Box::pin(get_part(PartKind::of(it.matched.pattern), it.id(), it.context))
+    })
+    .doc("Get a route, endpoint or enrichment", OBJECT),
+    Operation::new("PUT", PARTS, "put_routing_part", ACCESS, |it| {
+        Box::pin(put_part(PartKind::of(it.matched.pattern), it.id(), it.head, it.body, it.context))
+    })
+    .doc("Create or update a route, endpoint or enrichment", NEW_OR_UPDATED)
+    .body(Json("Object"))
+    .conditional()
+    .changes(Subject::Hub),
+    Operation::new("DELETE", PARTS, "delete_routing_part", ACCESS, |it| {
+        Box::pin(delete_part(PartKind::of(it.matched.pattern), it.id(), it.head, it.context))
+    })
+    .doc("Delete a route, endpoint or enrichment", DONE)
+    .conditional()
+    .changes(Subject::Hub),
+    Operation::new("GET", &["routing/endpoints/{}/health"], "endpoint_health", ACCESS, |it| {
+        Box::pin(health(it.id(), it.context))
+    })
+    .doc("Get the health of endpoints", OBJECT),
+    Operation::new("POST", TEST_ALL, "test_routes", ACCESS, |it| {
+        Box::pin(test_all(it.body, it.context))
+    })
+    .doc("Test a message against all routes", OBJECT)
+    .body(Json("Object")),
+    Operation::new("POST", TEST_NEW, "test_route", ACCESS, |it| Box::pin(test_new(it.body)))
+        .doc("Test a message against one route", OBJECT)
+        .body(Json("Object")),
+];
+
+/// How often a change of one part is retried after a conflicting change.
+const TRIES: usize = 8;
+
+/// The list of the document that a path refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PartKind {
+    /// `routes`
+    Route,
+    /// `endpoints`
+    Endpoint,
+    /// `enrichments`
+    Enrichment,
+}
+
+impl PartKind {
+    /// The list that the second segment of a path names.
+    fn of(pattern: &str) -> Self {
+        match pattern.split('/').nth(1) {
+            Some("endpoints") => Self::Endpoint,
+            Some("enrichments") => Self::Enrichment,
+            _ => Self::Route,
+        }
+    }
+
+    fn not_found(self, name: &str) -> HttpError {
+        let kind = match self {
+            Self::Route => "route",
+            Self::Endpoint => "endpoint",
+            Self::Enrichment => "enrichment",
+        };
+        HttpError::not_found(kind, name)
+    }
+
+    fn named(self, name: &str) -> Part<'_> {
+        match self {
+            Self::Route => Part::Route(name),
+            Self::Endpoint => Part::Endpoint(name),
+            Self::Enrichment => Part::Enrichment(name),
+        }
+    }
+}
+
+/// `GET /routing`: returns the document without its secrets.
+async fn get(context: &HttpContext) -> Result<Reply, HttpError> {
+    let (routing, etag) = context.hub()?.call(GetRouting {}).await?;
+    Ok(tagged(json_reply(&routing.to_json_masked()), &etag))
+}
+
+/// `PUT /routing`: replaces the document. Masked secrets stay unchanged.
+async fn put(
+    head: &Parts,
+    body: RequestBody<'_>,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let condition = if_match(&head.headers)?;
+    let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
+    let hub = context.hub()?;
+    let etag =
+        hub.call(PutRouting { routing: Routing::parse(&text)?, if_match: condition }).await?;
+    let (routing, _) = hub.call(GetRouting {}).await?;
+    Ok(tagged(json_reply(&routing.to_json_masked()), &etag))
+}
+
+/// `GET /routing/routes/{name}`, `/routing/endpoints/{name}`, `/routing/enrichments/{key}`.
+async fn get_part(kind: PartKind, name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+    let (routing, etag) = context.hub()?.call(GetRouting {}).await?;
+    let found = routing.part_json(kind.named(name)).ok_or_else(|| kind.not_found(name))?;
+    Ok(tagged(json_reply(&found), &etag))
+}
+
+/// `PUT` of one part: returns 201 for a new one, and 200 for an updated one. The ETag is that of the whole document.
+async fn put_part(
+    kind: PartKind,
+    name: &str,
+    head: &Parts,
+    body: RequestBody<'_>,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let condition = if_match(&head.headers)?;
+    let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
+    let change = |routing: &mut Routing| Ok(routing.put_part(kind.named(name), &text)?);
+    let (is_new, etag) = change_routing(context, condition, change).await?;
+    let (routing, _) = context.hub()?.call(GetRouting {}).await?;
+    let value = routing.part_json(kind.named(name)).unwrap_or_default();
+    let mut reply = tagged(json_reply(&value), &etag);
+    if is_new {
+        *reply.status_mut() = StatusCode::CREATED;
+    }
+    Ok(reply)
+}
+
+/// `DELETE` of one part. Undelivered events of a deleted endpoint are deleted as well.
+async fn delete_part(
+    kind: PartKind,
+    name: &str,
+    head: &Parts,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let condition = if_match(&head.headers)?;
+    let remove = |routing: &mut Routing| match routing.remove_part(kind.named(name)) {
+        true => Ok(()),
+        false => Err(kind.not_found(name)),
+    };
+    change_routing(context, condition, remove).await?;
+    Ok(no_content())
+}
+
+/// `GET /routing/endpoints/{name}/health`: the health of an endpoint.
+async fn health(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+    let (routing, _) = context.hub()?.call(GetRouting {}).await?;
+    let endpoint = routing.endpoints.iter().find(|e| e.name.eq_ignore_ascii_case(name));
+    let endpoint = endpoint.ok_or_else(|| PartKind::Endpoint.not_found(name))?;
+    Ok(json_reply(&context.deliveries.report(&endpoint.name)))
+}
+
+/// `POST /routing/testall`: returns the routes that match a message.
+async fn test_all(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
+    let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
+    let trial = TestAllRoutes::parse(&text)?;
+    let hub = context.hub()?;
+    let host = hub.hub_host();
+    let (routing, _) = hub.call(GetRouting {}).await?;
+    let table = RoutingTable::compile(&routing, host.split('.').next().unwrap_or(host))?;
+    Ok(json_reply(&trial.run(&table, clock::now())))
+}
+
+/// `POST /routing/testnew`: returns whether a message matches a route, which does not have to exist.
+async fn test_new(body: RequestBody<'_>) -> Result<Reply, HttpError> {
+    let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
+    Ok(json_reply(&TestRoute::parse(&text)?.run(clock::now())))
+}
+
+/// Reads, changes and writes the document. Retries after a conflicting change, unless the client sent an ETag.
+async fn change_routing<T>(
+    context: &HttpContext,
+    condition: Option<IfMatch>,
+    change: impl Fn(&mut Routing) -> Result<T, HttpError>,
+) -> Result<(T, String), HttpError> {
+    let hub = context.hub()?;
+    let mut tries = 0;
+    loop {
+        tries += 1;
+        let (mut routing, etag) = hub.call(GetRouting {}).await?;
+        condition.as_ref().unwrap_or(&IfMatch::Any).check_tag(&etag)?;
+        let changed = change(&mut routing)?;
+        let if_match = Some(IfMatch::Tags(vec![etag]));
+        match hub.call(PutRouting { routing, if_match }).await {
+            Ok(etag) => return Ok((changed, etag)),
+            Err(HubError::PreconditionFailed { .. }) if tries < TRIES => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// Adds the ETag of the document. The initial document has none.
+pub(super) fn tagged(mut reply: Reply, etag: &str) -> Reply {
+    if let (false, Ok(value)) = (etag.is_empty(), HeaderValue::from_str(&format!("\"{etag}\""))) {
+        reply.headers_mut().insert(ETAG, value);
+    }
+    reply
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_initial_document_has_no_etag() {
+        assert!(tagged(no_content(), "").headers().get(ETAG).is_none());
+        assert_eq!(tagged(no_content(), "7").headers()[ETAG], "\"7\"");
+    }
+
+    #[test]
+    fn errors_name_what_was_not_found() {
+        let error = PartKind::Endpoint.not_found("e");
+        assert_eq!(error.to_string(), "endpoint \"e\" not found");
+        assert_eq!(error.error_info().status, StatusCode::NOT_FOUND);
+    }
+}

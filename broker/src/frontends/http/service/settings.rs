@@ -1,0 +1,53 @@
+//! `/settings`: the settings of the hub (docs/SETTINGS.md) [choice: Azure IoT Hub offers some of them in its management
+//! API. Ironhub uses the names of its configuration file, and requires a policy with all permissions].
+
+use http::request::Parts;
+use ironhub_api::requests::hub::{ChangeSettings, GetSettings};
+use ironhub_domain::hub_settings::HubSettings;
+
+use super::request::{if_match, json_reply};
+use super::routing::tagged;
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, Json, OWNER, Operation, Path, RequestBody, Subject,
+};
+
+/// The credentials that all operations here need.
+const ACCESS: Access = Access::Policy(OWNER, Path("settings"));
+
+/// The operations on settings.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["settings"], "get_settings", ACCESS, |it| Box::pin(get(it.context)))
+        .doc("Get the settings of the hub", &[(200, Json("Settings"))]),
+    Operation::new("PATCH", &["settings"], "patch_settings", ACCESS, |it| {
+        Box::pin(patch(it.head, it.body, it.context))
+    })
+    .doc("Change settings of the hub", &[(200, Json("Settings"))])
+    .body(Json("Settings"))
+    .conditional()
+    .changes(Subject::Hub),
+];
+
+/// `GET /settings`: returns all settings.
+async fn get(context: &HttpContext) -> Result<Reply, HttpError> {
+    Ok(reply(context.hub()?.call(GetSettings {}).await?))
+}
+
+/// `PATCH /settings`: changes the settings in the body, and returns all settings. Null restores the default value.
+async fn patch(
+    head: &Parts,
+    body: RequestBody<'_>,
+    context: &HttpContext,
+) -> Result<Reply, HttpError> {
+    let condition = if_match(&head.headers)?;
+    let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
+    let changes = serde_json::from_slice(&text)
+        .map_err(|error| HttpError::Json(format!("the body is not valid JSON: {error}")))?;
+    Ok(reply(context.hub()?.call(ChangeSettings { changes, if_match: condition }).await?))
+}
+
+fn reply((settings, etag): (HubSettings, String)) -> Reply {
+    tagged(json_reply(&settings.to_json()), &etag)
+}

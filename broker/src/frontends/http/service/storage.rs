@@ -1,0 +1,35 @@
+//! `/storage`: the key of the hub's own storage [choice: Azure has this operation in the management API of storage accounts].
+//! Requires a policy with all permissions.
+
+use ironhub_domain::HubError;
+
+use super::cluster::ClusterCommand;
+use super::request::no_content;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{Call, DONE, OWNER, Operation, Path, Policy, Subject};
+
+/// The operation on the storage key.
+pub(crate) const OPERATIONS: &[Operation] = &[Operation::new(
+    "POST",
+    &["storage/key/regenerate"],
+    "regenerate_storage_key",
+    Policy(OWNER, Path("storage")),
+    |it| Box::pin(regenerate(it)),
+)
+.doc("Replace the account key of the hub's own storage", DONE)
+.changes(Subject::Hub)];
+
+/// `POST /storage/key/regenerate`: returns when the other nodes can no longer take over with the old key.
+async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
+    let context = call.context;
+    let missing = HttpError::NotSupported("registry without storage");
+    let (Some(storage), Some(cluster)) = (&context.blob, &context.cluster) else {
+        return Err(missing);
+    };
+    let failed = |error| HubError::Internal(format!("renewing the storage key: {error}"));
+    storage.endpoint().renew_key(false).await.map_err(failed)?;
+    // The connection strings in hub.env depend on the key.
+    context.hub()?.leader().credentials_changed();
+    cluster.carry_out(ClusterCommand::ShareFiles).await?;
+    Ok(no_content())
+}

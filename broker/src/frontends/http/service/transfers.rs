@@ -1,0 +1,86 @@
+//! `/jobs`: imports and exports of the registry (service-protocols.md 2.3, 2.10). Jobs on many devices are in
+//! `/jobs/v2`.
+
+use ironhub_api::requests::jobs::{CancelTransfer, CreateTransfer, GetTransfer, ListTransfers};
+use ironhub_domain::HubError;
+use ironhub_domain::job::transfer::{TransferDirection, TransferJob, TransferRequest};
+use serde_json::Value;
+
+use super::request::{json_reply, no_content};
+use crate::clock;
+use crate::frontends::http::HttpContext;
+use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, DONE, Json, List, OBJECT, Operation, Path, READ_WRITE, RequestBody, Subject,
+};
+
+/// Imports and exports contain the keys of all devices (service-protocols.md 1.1).
+const ACCESS: Access = Access::Policy(READ_WRITE, Path("jobs"));
+
+/// The operations on import and export jobs.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("POST", &["jobs/create"], "create_transfer", ACCESS, |it| {
+        Box::pin(create(it.body, it.context))
+    })
+    .doc("Create an import or export job", OBJECT)
+    .body(Json("Transfer"))
+    .confirms_lead()
+    .changes(Subject::Hub),
+    Operation::new("GET", &["jobs"], "list_transfers", ACCESS, |it| Box::pin(list(it.context)))
+        .doc("List import and export jobs", &[(200, List("Object"))]),
+    Operation::new("GET", &["jobs/{}"], "get_transfer", ACCESS, |it| {
+        Box::pin(get(it.id(), it.context))
+    })
+    .doc("Get an import or export job", OBJECT),
+    Operation::new("DELETE", &["jobs/{}"], "cancel_transfer", ACCESS, |it| {
+        Box::pin(cancel(it.id(), it.context))
+    })
+    .doc("Cancel an import or export job", DONE)
+    .changes(Subject::Hub),
+];
+
+/// `POST /jobs/create`: returns 200 with the job, which starts automatically.
+async fn create(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
+    let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
+    let request = TransferRequest::parse(&text)?;
+    check_containers(&request, context)?;
+    let job = context.hub()?.call(CreateTransfer { request }).await?;
+    Ok(json_reply(&job.json()))
+}
+
+/// Refuse invalid container URLs immediately.
+fn check_containers(request: &TransferRequest, context: &HttpContext) -> Result<(), HttpError> {
+    let Some(storage) = &context.blob else {
+        return Err(HttpError::NotSupported("hub without storage"));
+    };
+    let containers = match &request.direction {
+        TransferDirection::Export { output, .. } => vec![("outputBlobContainerUri", output)],
+        TransferDirection::Import { input, output, .. } => {
+            vec![("inputBlobContainerUri", input), ("outputBlobContainerUri", output)]
+        }
+    };
+    for (member, container) in containers {
+        storage
+            .container(container.uri(), clock::now())
+            .map_err(|error| HubError::InvalidArgument(format!("{member}: {error}")))?;
+    }
+    Ok(())
+}
+
+/// `GET /jobs`.
+async fn list(context: &HttpContext) -> Result<Reply, HttpError> {
+    let jobs = context.hub()?.call(ListTransfers {}).await?;
+    Ok(json_reply(&Value::Array(jobs.iter().map(TransferJob::json).collect())))
+}
+
+/// `GET /jobs/{id}`.
+async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+    Ok(json_reply(&context.hub()?.call(GetTransfer { id: id.to_owned() }).await?.json()))
+}
+
+/// `DELETE /jobs/{id}`: cancels a job. Imported devices stay, and a partial export is discarded.
+async fn cancel(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+    context.hub()?.call(CancelTransfer { id: id.to_owned() }).await?;
+    Ok(no_content())
+}

@@ -1,0 +1,127 @@
+//! `/twins/{id}` and `/twins/{id}/modules/{mid}`: reads, updates and replaces twins, and calls direct methods
+//! (service-protocols.md 2.6, 2.8).
+
+use hyper::header::{ETAG, HeaderValue};
+use ironhub_api::requests::twins::{GetTwin, InvokeMethod, UpdateTwin};
+use ironhub_domain::limits::{METHOD_PAYLOAD_BYTES_MAX, TWIN_JSON_BYTES_MAX};
+use ironhub_domain::method::{MethodAnswer, MethodCall};
+use ironhub_domain::registry::IfMatch;
+use ironhub_domain::twin::TwinUpdate;
+use serde_json::value::RawValue;
+
+use super::request::{if_match, json_reply, json_text};
+use super::twin_json;
+use crate::frontends::http::body;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, Call, Json, Operation, Resource, SERVICE, Subject,
+};
+use crate::router::request::TwinView;
+
+/// Maximum size of a method request in addition to its payload: its name and timeouts.
+const METHOD_BODY_BYTES_MAX: usize = METHOD_PAYLOAD_BYTES_MAX + 4096;
+
+const ONE: &[&str] = &["twins/{}", "twins/{}/modules/{}"];
+const METHODS: &[&str] = &["twins/{}/methods", "twins/{}/modules/{}/methods"];
+
+/// The credentials that all operations here need.
+const ACCESS: Access = Access::Policy(SERVICE, Resource::Twin);
+
+/// The operations on twins.
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", ONE, "get_twin", ACCESS, |it| Box::pin(get(it)))
+        .doc("Get a twin", &[(200, Json("Twin"))]),
+    Operation::new("PATCH", ONE, "patch_twin", ACCESS, |it| Box::pin(change(Change::Patch, it)))
+        .doc("Update tags and desired properties", &[(200, Json("Twin"))])
+        .body(Json("Twin"))
+        .conditional()
+        .changes(Subject::Device),
+    Operation::new("PUT", ONE, "replace_twin", ACCESS, |it| Box::pin(change(Change::Replace, it)))
+        .doc("Replace tags or desired properties", &[(200, Json("Twin"))])
+        .body(Json("Twin"))
+        .conditional()
+        .changes(Subject::Device),
+    Operation::new("POST", METHODS, "invoke_method", ACCESS, |it| Box::pin(invoke(it)))
+        .doc("Call a direct method", &[(200, Json("MethodAnswer"))])
+        .body(Json("Method"))
+        .errors(&[502, 504])
+        .ends_with_client()
+        .changes(Subject::Device),
+];
+
+/// Kind of the update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    /// `PATCH`: JSON merge patch.
+    Patch,
+    /// `PUT`: replaces the sections that the body contains.
+    Replace,
+}
+
+/// `GET /twins/…`.
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = call.identity()?;
+    Ok(reply(&call.context.hub()?.call(GetTwin { identity }).await?))
+}
+
+/// `PATCH` and `PUT /twins/…`. Without `If-Match`, the ETag is ignored.
+async fn change(how: Change, call: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = call.identity()?;
+    let condition = if_match(&call.head.headers)?.unwrap_or(IfMatch::Any);
+    let text = body::read(call.body, TWIN_JSON_BYTES_MAX).await?;
+    let update = match how {
+        Change::Patch => TwinUpdate::parse_patch(&text)?,
+        Change::Replace => TwinUpdate::parse_replace(&text)?,
+    };
+    let update = UpdateTwin { identity, update, if_match: condition };
+    Ok(reply(&call.context.hub()?.call(update).await?))
+}
+
+/// `POST /twins/…/methods`. The HTTP status is that of the hub. The status of the device is in the body.
+async fn invoke(request: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = request.identity()?;
+    let text = body::read(request.body, METHOD_BODY_BYTES_MAX).await?;
+    let call = MethodCall::parse(&text, METHOD_PAYLOAD_BYTES_MAX)?;
+    let answer = request.context.hub()?.call(InvokeMethod { identity, call }).await;
+    let answer = answer.map_err(HttpError::Method)?;
+    let payload = payload(&answer)?;
+    Ok(json_text(format!(r#"{{"status":{},"payload":{payload}}}"#, answer.status)))
+}
+
+/// The unchanged response of the device. An empty one is null (service-protocols.md 2.8).
+pub(super) fn payload(answer: &MethodAnswer) -> Result<&str, HttpError> {
+    match answer.payload.trim_ascii() {
+        [] => Ok("null"),
+        json => serde_json::from_slice::<&RawValue>(json)
+            .map(RawValue::get)
+            .map_err(|_| HttpError::BadDeviceResponse),
+    }
+}
+
+fn reply(view: &TwinView) -> Reply {
+    let mut reply = json_reply(&twin_json::write(view));
+    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", view.twin.etag())) {
+        reply.headers_mut().insert(ETAG, etag);
+    }
+    reply
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn returns_the_unchanged_response_of_the_device() {
+        let check = |answered: &'static str, expected: Option<&str>| {
+            let answer = MethodAnswer { status: 200, payload: answered.into() };
+            assert_eq!(payload(&answer).ok(), expected, "{answered}");
+        };
+        let large = r#"{"n":12345678901234567890123,"f":1.10,"a":1,"a":2}"#;
+        check(large, Some(large));
+        check(" [1, 2]\n", Some("[1, 2]"));
+        check("", Some("null"));
+        check(" \n", Some("null"));
+        check("nope", None);
+        check("{} {}", None);
+    }
+}

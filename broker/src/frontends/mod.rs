@@ -1,0 +1,18 @@
+//! The protocols that clients speak. A frontend has one task for each connection. It translates the messages of its
+//! protocol to requests for the [router](crate::router), and does not import other frontends.
+
+pub mod adapters;
+pub mod amqp;
+pub mod http;
+mod listeners;
+pub mod mqtt;
+pub mod websocket;
+
+pub(crate) use listeners::{Entry, Frontends, Listeners, https_host, tls_entrance};
+
+/// Describes the metrics of all frontends.
+pub(crate) fn describe_metrics() {
+    adapters::metrics::describe();
+    amqp::metrics::describe();
+    mqtt::metrics::describe();
+}

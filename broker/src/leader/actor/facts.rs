@@ -1,0 +1,109 @@
+//! Facts about the hub and this node that all device actors need.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
+
+use arc_swap::ArcSwap;
+use ironhub_domain::auth::{Authority, Outcome, PeerCertificate, PolicySet};
+use ironhub_domain::time::UnixMs;
+
+use super::configurations::Configurations;
+use super::disk_share::DiskShares;
+use super::edge_gateway::GatewayChanges;
+use super::routes::Routes;
+use crate::config::LiveSettings;
+use crate::net::ClientMemory;
+
+/// Finds the certificate authority that signed a client certificate, or the reason for its rejection.
+pub(crate) type ChainVerifier = fn(&[Authority], &PeerCertificate, UnixMs) -> Outcome;
+
+/// The condition of this node, which its guard updates. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct NodeCondition {
+    /// The memory of all clients. While it is exhausted, new sessions are refused.
+    pub(crate) memory: Arc<ClientMemory>,
+    /// Write limits of devices while disk space is scarce.
+    pub(crate) disk: Arc<DiskShares>,
+}
+
+/// Facts about the hub and this node that all device actors need.
+pub(crate) struct NodeFacts {
+    /// The fully qualified host name of the hub.
+    pub(crate) hub_host: String,
+    /// The number of device partitions.
+    pub(crate) partitions: u32,
+    /// The settings of the hub.
+    pub(crate) settings: LiveSettings,
+    /// The shared access policies. Replaced at each change.
+    pub(crate) policies: ArcSwap<PolicySet>,
+    /// The certificate authorities. Replaced at each change.
+    pub(crate) authorities: ArcSwap<Vec<Authority>>,
+    /// The routes and endpoints. Replaced at each change.
+    pub(crate) routes: ArcSwap<Routes>,
+    /// The automatic device configurations. Replaced at each change.
+    pub(crate) configurations: ArcSwap<Configurations>,
+    /// Changes that may end sessions of devices behind gateways.
+    pub(crate) gateways: GatewayChanges,
+    /// Verifies client certificates against the certificate authorities.
+    pub(crate) verify_chain: ChainVerifier,
+    /// Free memory and disk space.
+    pub(crate) condition: NodeCondition,
+    /// The hub is stopping on this node.
+    pub(crate) stopping: AtomicBool,
+    started: Instant,
+    sessions: AtomicU64,
+}
+
+impl NodeFacts {
+    pub(crate) fn new(
+        hub_host: String,
+        partitions: u32,
+        policies: PolicySet,
+        authorities: Vec<Authority>,
+        verify_chain: ChainVerifier,
+        settings: LiveSettings,
+        condition: NodeCondition,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            hub_host,
+            partitions,
+            settings,
+            policies: ArcSwap::from_pointee(policies),
+            authorities: ArcSwap::from_pointee(authorities),
+            routes: ArcSwap::default(),
+            configurations: ArcSwap::default(),
+            gateways: GatewayChanges::default(),
+            verify_chain,
+            condition,
+            stopping: AtomicBool::new(false),
+            started: Instant::now(),
+            sessions: AtomicU64::new(1),
+        })
+    }
+
+    /// Verifies the chain of a client certificate when the client connects. The certificate caches the result for later
+    /// logins.
+    pub(crate) fn chain_check(self: &Arc<Self>) -> Arc<dyn Fn(&PeerCertificate) + Send + Sync> {
+        let facts = self.clone();
+        Arc::new(move |certificate| {
+            let _ =
+                (facts.verify_chain)(&facts.authorities.load(), certificate, crate::clock::now());
+        })
+    }
+
+    /// The name of the hub: the first label of its host name.
+    pub(crate) fn hub_name(&self) -> &str {
+        self.hub_host.split('.').next().unwrap_or(&self.hub_host)
+    }
+
+    /// The monotonic clock, in whole seconds.
+    pub(super) fn clock_seconds(&self) -> u64 {
+        self.started.elapsed().as_secs()
+    }
+
+    /// A session number that is unique in this process.
+    pub(super) fn next_session(&self) -> u64 {
+        self.sessions.fetch_add(1, Ordering::Relaxed)
+    }
+}

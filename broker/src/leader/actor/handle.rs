@@ -1,0 +1,230 @@
+//! The handle through which all other code reaches a device actor.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use actix::Addr;
+use actix::dev::SendError;
+use ironhub_domain::HubError;
+use ironhub_domain::event::{AuthMethod, D2cMessage};
+use ironhub_domain::ids::ModuleId;
+use ironhub_domain::registry::PutDevice;
+use tokio::sync::oneshot;
+
+use super::call::{Call, OpenedSession, Reply, Run, SessionKey};
+use super::connect::{ConnectRequest, D2cReply};
+use super::device::{Ctx, DeviceActor};
+use super::disk_share::{CHANGE_BYTES, DiskShares, WrittenBytes};
+use super::edge_gateway::GatewayLogin;
+use super::in_flight::{Admission, Budget, counted_bytes};
+use ironhub_api::session::CloseReason;
+use ironhub_api::views::{Connected, Credentials, DeviceView};
+
+/// The entry of an active device in the directory.
+pub(super) struct Slot {
+    pub(super) addr: Addr<DeviceActor>,
+    pub(super) budget: Arc<Budget>,
+    /// Write limits while disk space is scarce, and the bytes that this device has written.
+    pub(super) shares: Arc<DiskShares>,
+    pub(super) written: WrittenBytes,
+    /// Time when the handle was last given out, in seconds on the node's monotonic clock.
+    pub(super) used: AtomicU64,
+}
+
+/// A reference to an active device. The actor stays in memory as long as a handle exists.
+#[derive(Clone)]
+pub(crate) struct DeviceHandle {
+    slot: Arc<Slot>,
+}
+
+impl DeviceHandle {
+    pub(super) fn new(slot: Arc<Slot>, now_seconds: u64) -> Self {
+        slot.used.store(now_seconds, Ordering::Relaxed);
+        Self { slot }
+    }
+
+    /// Authenticates a session and makes it the live session of its identity. `gateway_login` replaces the credentials
+    /// of the identity.
+    pub(crate) async fn connect(
+        &self,
+        request: ConnectRequest,
+        gateway_login: Option<GatewayLogin>,
+    ) -> Result<OpenedSession, HubError> {
+        let gateway_login = gateway_login.map(Box::new);
+        if let Err(busy) = self.slot.written.check_session(&self.slot.shares) {
+            if gateway_login.is_some() {
+                return Err(busy);
+            }
+            // A client without valid credentials must not learn whether the device exists.
+            let (module, credentials) = (request.identity.module, request.credentials);
+            return Err(self.authenticate(module, credentials).await.err().unwrap_or(busy));
+        }
+        let (request, handle) = (Box::new(request), self.clone());
+        let opened =
+            self.call(|reply| Call::Connect { request, handle, gateway_login, reply }).await?;
+        // Only after the login: a client without credentials must not use up the share of the device.
+        self.slot.written.add(CHANGE_BYTES, &self.slot.shares);
+        Ok(opened)
+    }
+
+    pub(super) fn send_d2c(
+        &self,
+        session: SessionKey,
+        messages: Vec<D2cMessage>,
+    ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
+        if let Err(error) = self.check_disk_share() {
+            return Err((error, messages));
+        }
+        let bytes = counted_bytes(&messages);
+        let Some(admission) = self.slot.budget.admit(bytes) else {
+            return Err((HubError::Busy, messages));
+        };
+        let (reply, answer) = oneshot::channel();
+        match self.slot.addr.try_send(Call::SendD2c { session, messages, admission, reply }) {
+            Ok(()) => {
+                self.slot.written.add(bytes, &self.slot.shares);
+                Ok(answer)
+            }
+            Err(SendError::Full(call)) => Err((HubError::Busy, messages_of(call))),
+            Err(SendError::Closed(call)) => Err((HubError::ShuttingDown, messages_of(call))),
+        }
+    }
+
+    /// Returns `Busy` while disk space is scarce and the device has written more than its share, and `StorageFull`
+    /// while the hub refuses all telemetry.
+    fn check_disk_share(&self) -> Result<(), HubError> {
+        self.slot.shares.check_telemetry()?;
+        self.slot.written.check(&self.slot.shares)
+    }
+
+    /// Executes a change of `bytes` bytes that the device requests. Like telemetry, these changes are limited to the
+    /// device's share of the disk. Unlike telemetry, they continue when the hub refuses telemetry.
+    pub(crate) fn within_disk_share<T>(
+        &self,
+        bytes: usize,
+        change: impl FnOnce() -> Result<T, HubError>,
+    ) -> Result<T, HubError> {
+        self.slot.written.check(&self.slot.shares)?;
+        let accepted = change()?;
+        self.slot.written.add(CHANGE_BYTES + bytes, &self.slot.shares);
+        Ok(accepted)
+    }
+
+    /// Stores the will message of a session. Returns when it is durable. Returns `Busy` if the device has written far
+    /// more than its share of a nearly full disk.
+    pub(super) async fn store_will(
+        &self,
+        module: Option<ModuleId>,
+        auth: AuthMethod,
+        model_id: Option<String>,
+        will: D2cMessage,
+    ) -> D2cReply {
+        self.slot.written.check_session(&self.slot.shares)?;
+        let admission = self.slot.budget.admit(counted_bytes(std::slice::from_ref(&will)));
+        self.store(module, (auth, model_id), vec![will], admission).await
+    }
+
+    /// Stores the messages of one HTTPS request, whose credentials are already verified. Returns when they are durable.
+    /// Returns `Busy` if the partition has too much unfinished telemetry, or the device has used up its share of the
+    /// disk.
+    pub(crate) async fn store_d2c(
+        &self,
+        module: Option<ModuleId>,
+        auth: AuthMethod,
+        messages: Vec<D2cMessage>,
+    ) -> D2cReply {
+        self.check_disk_share()?;
+        let admission = self.slot.budget.admit(counted_bytes(&messages)).ok_or(HubError::Busy)?;
+        self.store(module, (auth, None), messages, Some(admission)).await
+    }
+
+    async fn store(
+        &self,
+        module: Option<ModuleId>,
+        (auth, model_id): (AuthMethod, Option<String>),
+        messages: Vec<D2cMessage>,
+        admission: Option<Admission>,
+    ) -> D2cReply {
+        self.slot.shares.check_telemetry()?;
+        self.slot.written.add(counted_bytes(&messages), &self.slot.shares);
+        self.ask(move |actor, reply, ctx| {
+            actor.store_d2c(module, (auth, model_id), &messages, admission, reply, ctx);
+        })
+        .await
+    }
+
+    /// Verifies the credentials of the identity.
+    pub(crate) async fn authenticate(
+        &self,
+        module: Option<ModuleId>,
+        credentials: Credentials,
+    ) -> Result<Connected, HubError> {
+        let verify = move |actor: &mut DeviceActor, reply: Reply<_>, _: &mut Ctx| {
+            let _ = reply.send(actor.authenticate(module, &credentials));
+        };
+        self.ask(verify).await
+    }
+
+    /// The identity and presence of the device.
+    pub(crate) async fn view(&self) -> Result<DeviceView, HubError> {
+        self.ask(|actor, reply, _| drop(reply.send(actor.device_view()))).await
+    }
+
+    /// Creates the device, or updates its identity.
+    pub(crate) async fn put(&self, put: PutDevice) -> Result<DeviceView, HubError> {
+        self.ask(|actor, reply, ctx| actor.put(Box::new(put), reply, ctx)).await
+    }
+
+    /// Closes the live sessions of the device and its modules.
+    pub(super) async fn close_sessions(&self, reason: CloseReason) {
+        self.tell(move |actor, ctx| actor.close_sessions(reason, ctx)).await;
+    }
+
+    /// Closes the live sessions that depend on a removed policy key or certificate authority.
+    pub(super) async fn review_sessions(&self) {
+        let review: Run = Box::new(|actor, ctx| actor.review_sessions(ctx));
+        if let Err(SendError::Full(call)) = self.try_send(Call::Run(review)) {
+            self.deliver(call).await;
+        }
+    }
+
+    pub(super) fn try_send(&self, call: Call) -> Result<(), SendError<Call>> {
+        self.slot.addr.try_send(call)
+    }
+
+    /// Waits until the call is in the mailbox. An error means that the actor is gone, and then the call has no effect.
+    pub(super) async fn deliver(&self, call: Call) {
+        let _ = self.slot.addr.send(call).await;
+    }
+
+    /// Lets the actor process a request after all earlier ones, and returns its reply.
+    pub(crate) async fn ask<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(&mut DeviceActor, Reply<T>, &mut Ctx) + Send + 'static,
+    ) -> Result<T, HubError> {
+        self.call(|reply| Call::Run(Box::new(move |actor, ctx| request(actor, reply, ctx)))).await
+    }
+
+    /// Lets the actor process a request without a reply. Returns when the request is in the mailbox.
+    pub(crate) async fn tell(
+        &self,
+        request: impl FnOnce(&mut DeviceActor, &mut Ctx) + Send + 'static,
+    ) {
+        self.deliver(Call::Run(Box::new(request))).await;
+    }
+
+    /// Waits for room in the mailbox. The number of waiting callers is bounded by the limits of connections and
+    /// requests.
+    pub(super) async fn call<T>(&self, call: impl FnOnce(Reply<T>) -> Call) -> Result<T, HubError> {
+        let (reply, answer) = oneshot::channel();
+        self.slot.addr.send(call(reply)).await.map_err(|_| HubError::ShuttingDown)?;
+        answer.await.map_err(|_| HubError::ShuttingDown)?
+    }
+}
+
+fn messages_of(call: Call) -> Vec<D2cMessage> {
+    match call {
+        Call::SendD2c { messages, .. } => messages,
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,69 @@
+//! The hub works without a partition that has no leader.
+
+use std::sync::Arc;
+
+use ironhub_api::session::SessionStart;
+use ironhub_cluster::GroupId;
+use ironhub_cluster::placement::partition_of;
+use ironhub_domain::HubError;
+use ironhub_domain::hub_settings::HubSettings;
+use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::registry::{DeviceRequest, PutMode};
+
+use super::rig::{Disks, Hub, KEY, Sink, key_token, run};
+use crate::leader::actor::ConnectRequest;
+
+const LOST: GroupId = GroupId(2);
+
+fn is_refused<T>(result: Result<T, HubError>) -> bool {
+    match result {
+        Ok(_) => false,
+        Err(HubError::NoLeader { partition }) if partition == LOST.0 => true,
+        Err(error) => panic!("{error}"),
+    }
+}
+
+#[test]
+fn only_devices_of_a_partition_without_leader_are_refused() {
+    run(|| async {
+        let (disks, names) = (Disks::new(), ["d0", "d1", "d2", "d3", "d4", "d5"]);
+        let hub = Hub::start(&disks, HubSettings::default()).await;
+        for name in names {
+            hub.create(name).await;
+        }
+        hub.stop();
+
+        let hub = Hub::start_without(Some(LOST), &disks, HubSettings::default()).await;
+        hub.router.start().await.unwrap();
+        let mut refused = 0;
+        for name in names {
+            let is_lost = partition_of(name.as_bytes(), 2) + 1 == LOST.0;
+            refused += u32::from(is_lost);
+            let identity = IdentityId::device(DeviceId::new(name).unwrap());
+            let request = ConnectRequest {
+                identity: identity.clone(),
+                credentials: key_token(&identity, KEY),
+                start: SessionStart::None,
+                model_id: None,
+                protocol: "test",
+                sink: Arc::new(Sink::default()),
+            };
+            assert_eq!(is_refused(hub.router.connect(request).await), is_lost, "{name}");
+            let view = hub.router.identity(&identity.device).await;
+            assert_eq!(is_refused(view), is_lost, "{name}");
+            let query = format!("SELECT * FROM devices WHERE deviceId = '{name}'");
+            let page = hub.router.queries().page("service", &query, 10, None).await;
+            assert_eq!(is_refused(page), is_lost, "{name}");
+        }
+        assert!((1..6).contains(&refused));
+
+        // A result without these devices would be wrong.
+        let all = hub.router.queries().page("service", "SELECT * FROM devices", 10, None).await;
+        assert!(is_refused(all));
+        assert!(is_refused(hub.router.list_identities(10).await));
+        assert!(is_refused(hub.router.queries().counts()));
+        let new = DeviceRequest::new(DeviceId::new("new1").unwrap());
+        let is_lost = partition_of(b"new1", 2) + 1 == LOST.0;
+        assert_eq!(is_refused(hub.router.put(PutMode::Create, new).await), is_lost);
+    });
+}

@@ -1,0 +1,77 @@
+use std::time::Duration;
+
+use ironhub_domain::HubError;
+use ironhub_domain::device::Presence;
+use ironhub_domain::event::D2cMessage;
+use ironhub_domain::registry::IfMatch;
+
+use super::rig::*;
+use crate::leader::actor::reset_stale_connections;
+use crate::partition::records;
+
+/// Waits until the record has this connection state and at least this sequence number. The actor has the state
+/// immediately.
+async fn presence(hub: &Hub, connected: bool, above: u64) -> Presence {
+    let live = hub.router.identity(&device().device).await.unwrap().connected;
+    assert_eq!(live, connected);
+    let context = hub.state.directory(&device().device).context();
+    loop {
+        let record = context.presence(device()).unwrap();
+        if record.connected == connected && record.sequence >= above {
+            return record;
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+#[test]
+fn each_connect_and_disconnect_is_stored_in_order() {
+    run(|| async {
+        let hub = Hub::new().await;
+        assert_eq!(presence(&hub, false, 0).await.sequence, 0);
+        let client = hub.connect(device()).await;
+        let up = presence(&hub, true, 1).await;
+        assert!(up.last_activity.0 > 0);
+        let newer = hub.connect(device()).await;
+        drop(client);
+        // A takeover consists of a disconnect and a connect.
+        let taken_over = presence(&hub, true, up.sequence + 2).await;
+        drop(newer);
+        let down = presence(&hub, false, taken_over.sequence + 1).await;
+        let counts = |hub: &Hub| {
+            let context = hub.state.directory(&device().device).context();
+            records::counts(context.store(), context.partition().group()).unwrap()
+        };
+        assert_eq!(counts(&hub).connected, 0);
+        hub.router.delete_identity(&device().device, Some(IfMatch::Any)).await.unwrap();
+        hub.create("d").await;
+        let view = hub.router.identity(&device().device).await.unwrap();
+        assert_eq!((view.last_activity.0, view.connection_updated.0), (0, 0));
+        let _again = hub.connect(device()).await;
+        // The sequence number continues after the device was created again.
+        presence(&hub, true, down.sequence + 1).await;
+    });
+}
+
+#[test]
+fn after_a_crash_all_devices_are_disconnected() {
+    run(|| async {
+        let disks = Disks::new();
+        let hub = Hub::start(&disks, Default::default()).await;
+        hub.create("d").await;
+        let client = hub.connect(device()).await;
+        let stored = client.session.send_d2c(vec![D2cMessage::default()]).unwrap();
+        assert_eq!(stored.await.unwrap(), Ok(()));
+        let before = presence(&hub, true, 1).await;
+        // The session ends after the node has stopped.
+        let router = hub.router.clone();
+        hub.stop();
+        drop(client);
+        assert_eq!(router.send_c2d(device(), message("1")).await, Err(HubError::ShuttingDown));
+
+        let hub = Hub::start(&disks, Default::default()).await;
+        reset_stale_connections(hub.state.clone()).await;
+        let after = presence(&hub, false, before.sequence + 1).await;
+        assert_eq!(after.last_activity, before.last_activity, "the last activity is kept");
+    });
+}

@@ -1,0 +1,175 @@
+//! Sessions and credentials end when the key, policy or certificate authority that they depend on is removed.
+
+use std::sync::Arc;
+
+use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
+use ironhub_domain::partition::Command;
+use ironhub_domain::registry::AuthenticationRequest;
+
+use super::credentials::*;
+use super::rig::*;
+use crate::leader::actor::ConnectRequest;
+use ironhub_api::session::{CloseReason, SessionStart};
+use ironhub_api::views::Credentials;
+
+async fn connect(hub: &Hub, credentials: Credentials) -> Client {
+    let sink = Arc::new(Sink::default());
+    let request = ConnectRequest {
+        identity: device().clone(),
+        credentials,
+        start: SessionStart::None,
+        model_id: None,
+        protocol: "test",
+        sink: sink.clone(),
+    };
+    Client { session: hub.router.connect(request).await.unwrap().into(), sink }
+}
+
+#[test]
+fn a_new_thumbprint_or_authentication_type_ends_the_session() {
+    run(|| async {
+        let hub = Hub::new().await;
+        put_authority(&hub, true).await;
+        let register = |authentication: AuthenticationRequest| {
+            hub.update_device(move |device| device.authentication = authentication)
+        };
+        let sas = || AuthenticationRequest::Sas(keys(KEY));
+        let ca = || AuthenticationRequest::CertificateAuthority;
+        let by_certificate = || certificate("d");
+        let by_policy = || policy_token("device");
+        let by_key = || key_token(device(), KEY);
+        for (before, shown, after, stays) in [
+            (
+                thumbprints(Some(SHA1), None),
+                by_certificate(),
+                thumbprints(None, Some(SHA256)),
+                true,
+            ),
+            (
+                thumbprints(Some(SHA1), None),
+                by_certificate(),
+                thumbprints(Some(OTHER), None),
+                false,
+            ),
+            (thumbprints(Some(SHA1), None), by_certificate(), ca(), false),
+            (ca(), by_certificate(), ca(), true),
+            (ca(), by_certificate(), sas(), false),
+            (sas(), by_policy(), AuthenticationRequest::Sas(keys(OTHER_KEY)), true),
+            (sas(), by_policy(), ca(), false),
+            (sas(), by_key(), AuthenticationRequest::None, false),
+        ] {
+            let what = format!("{before:?} to {after:?}");
+            register(before).await;
+            let client = connect(&hub, shown).await;
+            register(after).await;
+            let expected = (!stays).then_some(CloseReason::Rekeyed);
+            assert_eq!(client.sink.close_reason(), expected, "{what}");
+        }
+    });
+}
+
+#[test]
+fn a_session_ends_when_its_policy_key_is_removed() {
+    run(|| async {
+        for (change, stays) in [
+            ("rights are added", true),
+            ("the other key is new", true),
+            ("the key is new", false),
+            ("the right is taken away", false),
+            ("the policy is deleted", false),
+        ] {
+            let hub = Hub::new().await;
+            let policy = |permissions, keys| Policy { name: "mine".into(), keys, permissions };
+            let set = async |permissions, primary: &str, secondary: &str| {
+                let keys = SymmetricKeys { primary: primary.into(), secondary: secondary.into() };
+                hub.router.set_policy(policy(permissions, keys)).await.unwrap();
+            };
+            let connect_only = Permissions::DEVICE_CONNECT;
+            set(connect_only, POLICY_KEY, OTHER_KEY).await;
+            let client = connect(&hub, policy_token("mine")).await;
+            let bystander = hub.connect(module()).await;
+            match change {
+                "rights are added" => set(Permissions::ALL, POLICY_KEY, OTHER_KEY).await,
+                "the other key is new" => set(connect_only, POLICY_KEY, THIRD_KEY).await,
+                "the key is new" => set(connect_only, THIRD_KEY, OTHER_KEY).await,
+                "the right is taken away" => {
+                    set(Permissions::SERVICE_CONNECT, POLICY_KEY, OTHER_KEY).await;
+                }
+                _ => hub.router.delete_policy("mine").await.unwrap(),
+            }
+            if stays {
+                hub.review_sessions().await;
+                assert_eq!(client.sink.close_reason(), None, "{change}");
+            } else {
+                assert_eq!(client.sink.closed().await, CloseReason::Rekeyed, "{change}");
+            }
+            assert_eq!(bystander.sink.close_reason(), None, "{change}");
+            let again = hub.router.authenticate(device(), &policy_token("mine")).await;
+            assert_eq!(again.is_ok(), stays, "{change}");
+        }
+    });
+}
+
+#[test]
+fn a_credential_is_valid_until_it_or_the_device_is_removed() {
+    run(|| async {
+        let hub = Hub::new().await;
+        let permissions = Permissions::DEVICE_CONNECT;
+        let policy = Policy { name: "mine".into(), keys: keys(POLICY_KEY), permissions };
+        hub.router.set_policy(policy).await.unwrap();
+        let mark =
+            async |shown| hub.router.authenticate(device(), &shown).await.unwrap().credential;
+        let is_valid = |credential| hub.router.is_valid(device(), credential);
+        let (by_key, by_policy) =
+            (mark(key_token(device(), KEY)).await, mark(policy_token("mine")).await);
+        assert!(is_valid(by_key) && is_valid(by_policy) && !is_valid(Default::default()));
+        hub.update_device(|device| {
+            device.authentication = AuthenticationRequest::Sas(keys(OTHER_KEY));
+        })
+        .await;
+        assert!(!is_valid(by_key) && is_valid(by_policy));
+        hub.router.delete_policy("mine").await.unwrap();
+        assert!(!is_valid(by_policy));
+        let by_key = mark(key_token(device(), OTHER_KEY)).await;
+        assert!(is_valid(by_key));
+        hub.router.delete_identity(&device().device, None).await.unwrap();
+        assert!(!is_valid(by_key));
+    });
+}
+
+#[test]
+fn a_session_ends_when_its_certificate_authority_is_removed() {
+    run(|| async {
+        for change in ["deleted", "replaced", "unverified"] {
+            let hub = Hub::new().await;
+            put_authority(&hub, true).await;
+            hub.update_device(|device| {
+                device.authentication = AuthenticationRequest::CertificateAuthority;
+            })
+            .await;
+            let client = connect(&hub, certificate("d")).await;
+            match change {
+                "deleted" => hub.router.delete_authority("ca", None).await.unwrap(),
+                "replaced" => put_certificate(&hub, "other", true).await,
+                _ => put_authority(&hub, false).await,
+            }
+            assert_eq!(client.sink.closed().await, CloseReason::Rekeyed, "{change}");
+        }
+    });
+}
+
+/// The change may come from another node. This node then only applies it.
+#[test]
+fn a_change_by_another_node_takes_effect_when_it_is_applied() {
+    run(|| async {
+        let hub = Hub::new().await;
+        let keys = keys(POLICY_KEY);
+        let permissions = Permissions::DEVICE_CONNECT;
+        let policy = Policy { name: "mine".into(), keys, permissions };
+        hub.router.set_policy(policy).await.unwrap();
+        let client = connect(&hub, policy_token("mine")).await;
+        hub.system().change(&Command::DeletePolicy("mine".into())).await.unwrap();
+        assert_eq!(client.sink.closed().await, CloseReason::Rekeyed);
+        assert!(hub.router.policies().get("mine").is_none());
+    });
+}

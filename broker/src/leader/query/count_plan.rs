@@ -1,0 +1,166 @@
+//! Counts rows without reading them.
+//!
+//! Each partition has counters of its devices, disabled devices and connected devices. The index of a tag can be
+//! counted if its encoded values are unambiguous and all relevant devices are in the index. All other counts require a
+//! scan.
+
+use std::ops::ControlFlow;
+
+use ironhub_cluster::storage::StorageError;
+use ironhub_domain::query::{
+    Aggregate, ColumnValue, Datum, IndexKey, Plan, Query, Row, Select, Source, Step, Target,
+};
+use serde_json::Value;
+
+use super::selection::Selection;
+use crate::leader::actor::PartitionContext;
+use crate::partition::{index, records};
+
+/// A number of devices with the same value at the path that the query uses.
+pub(super) struct ValueCount {
+    path: Vec<Step>,
+    value: Option<Value>,
+    pub(super) rows: u64,
+}
+
+impl Row for ValueCount {
+    fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
+        self.value.as_ref().filter(|_| path == self.path).map(Datum::from)
+    }
+}
+
+/// The path that a query uses, if it uses at most one and only counts devices.
+pub(super) struct CountPlan {
+    path: Vec<Step>,
+}
+
+impl CountPlan {
+    /// The plan for a query with groups or counts.
+    pub(super) fn of_counts(query: &Query) -> Option<Self> {
+        let Select::Columns(columns) = &query.select else { return None };
+        let mut paths: Vec<&[Step]> = Vec::new();
+        for column in columns {
+            match &column.value {
+                ColumnValue::Path(path) => paths.push(&path.steps),
+                ColumnValue::Aggregate(Aggregate::Count, _) => {}
+                ColumnValue::Aggregate(..) => return None,
+            }
+        }
+        paths.extend(query.group_by.iter().map(|path| path.steps.as_slice()));
+        Self::new(&Selection::Query(query.clone()), paths)
+    }
+
+    /// The plan for a selection whose rows are counted.
+    pub(super) fn of_rows(selection: &Selection) -> Option<Self> {
+        Self::new(selection, Vec::new())
+    }
+
+    fn new(selection: &Selection, paths: Vec<&[Step]>) -> Option<Self> {
+        if selection.source() != Source::Devices
+            || matches!(selection, Selection::Target(Target::Nothing))
+        {
+            return None;
+        }
+        let mut all: Vec<Vec<Step>> = paths.into_iter().map(<[Step]>::to_vec).collect();
+        if let Some(condition) = selection.condition() {
+            condition.visit_paths(&mut |path| all.push(path.steps.clone()));
+        }
+        let path = all.first().cloned().unwrap_or_default();
+        all.iter().all(|other| *other == path).then_some(Self { path })
+    }
+
+    /// Whether the plan reads an index, which takes longer than reading a counter.
+    pub(super) fn reads_index(&self) -> bool {
+        self.path.len() > 1
+    }
+
+    /// Counts the devices of a partition by value. Returns `None` if counters and indexes are not sufficient. Reads
+    /// from the disk, and possibly a complete index.
+    pub(super) fn devices(
+        &self,
+        context: &PartitionContext,
+        selection: &Selection,
+    ) -> Result<Option<Vec<ValueCount>>, StorageError> {
+        let (store, group) = (context.store(), context.partition().group());
+        let counts = records::counts(store, group)?;
+        let value_count =
+            |value: Option<Value>, rows| ValueCount { path: self.path.clone(), value, rows };
+        let two = |part: u64, names: [&str; 2]| {
+            let rest = counts.devices.saturating_sub(part);
+            vec![value_count(Some(names[0].into()), part), value_count(Some(names[1].into()), rest)]
+        };
+        let names: Option<Vec<&str>> = self.path.iter().map(name).collect();
+        Ok(match names.as_deref() {
+            Some([]) => Some(vec![value_count(None, counts.devices)]),
+            Some(["status"]) => Some(two(counts.disabled, ["disabled", "enabled"])),
+            Some(["connectionState"]) => Some(two(counts.connected, ["Connected", "Disconnected"])),
+            Some(["tags", below @ ..]) => {
+                let path = below.join(".");
+                let is_one = below.iter().all(|name| !name.contains('.'));
+                if !is_one || !records::indexed_tags(store, group)?.contains(&path) {
+                    return Ok(None);
+                }
+                let below: Vec<String> = below.iter().map(|name| (*name).to_owned()).collect();
+                let plan = selection.plan(&[below]);
+                let Some(values) = indexed(context, &index::tag(&path), &plan)? else {
+                    return Ok(None);
+                };
+                let is_all = values.iter().map(|(_, rows)| rows).sum::<u64>() == counts.devices;
+                // Devices that are missing in the index have no value, null or an object. This does not matter if the
+                // condition requires certain indexed values.
+                let is_exact = is_all || matches!(plan, Plan::Index(IndexKey::Tag(_), _));
+                let values = values.into_iter().map(|(value, rows)| value_count(Some(value), rows));
+                is_exact.then(|| values.collect())
+            }
+            Some(_) | None => None,
+        })
+    }
+}
+
+/// The values of an index that the plan selects, and their number of devices. Returns `None` if a value is ambiguous,
+/// or if there are more values than a result can have.
+fn indexed(
+    context: &PartitionContext,
+    name: &str,
+    plan: &Plan,
+) -> Result<Option<Vec<(Value, u64)>>, StorageError> {
+    let (store, group) = (context.store(), context.partition().group());
+    let (mut found, mut is_exact) = (Vec::new(), true);
+    let mut see = |form: &[u8], rows| match index::value_of(form) {
+        Some(value) if found.len() < VALUES_MAX => {
+            found.push((value, rows));
+            ControlFlow::Continue(())
+        }
+        Some(_) | None => {
+            is_exact = false;
+            ControlFlow::Break(())
+        }
+    };
+    match plan {
+        Plan::Index(IndexKey::Tag(_), values) => {
+            let mut forms: Vec<_> = values.iter().filter_map(index::index_value).collect();
+            if forms.len() < values.len() {
+                return Ok(None);
+            }
+            forms.sort_unstable();
+            forms.dedup();
+            for form in forms {
+                records::count_indexed(store, group, name, Some(&form), &mut see)?;
+            }
+        }
+        Plan::Index(..) | Plan::Devices(_) | Plan::Jobs(_) | Plan::Scan => {
+            records::count_indexed(store, group, name, None, &mut see)?;
+        }
+    }
+    Ok(is_exact.then_some(found))
+}
+
+/// Maximum number of different values in memory for one partition. A tag with more values is counted by a scan.
+const VALUES_MAX: usize = 2 * ironhub_domain::limits::QUERY_GROUPS_MAX;
+
+fn name(step: &Step) -> Option<&str> {
+    match step {
+        Step::Name(name) => Some(name),
+        Step::Index(_) => None,
+    }
+}

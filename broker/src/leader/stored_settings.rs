@@ -1,0 +1,172 @@
+//! The settings of the hub: loads them when the hub starts, and applies changes at run time.
+//!
+//! They are one document in the system partition, which applies to all nodes. The options of the node that creates the
+//! hub are its initial content. `leader/settings.rs` changes it, and docs/SETTINGS.md describes it for users.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use ironhub_cluster::storage::StateStore;
+use ironhub_domain::HubError;
+use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::hub_settings::{Difference, HubSettings, value_text};
+use ironhub_domain::partition::Command;
+use ironhub_domain::registry::{IfMatch, PutMode};
+
+use crate::blob::Storage;
+use crate::config::{HubOptions, LiveSettings};
+use crate::partition::reader::hub_error;
+use crate::partition::{Partition, records};
+
+/// The id of the only document of this kind.
+pub(crate) const ID: &str = "settings";
+/// Delay before a failed change of the indexed tags is repeated.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Returns the stored settings and their ETag, or `None` if the hub has none yet.
+pub(crate) fn stored(store: &dyn StateStore) -> Result<Option<(HubSettings, String)>, HubError> {
+    let document = records::document(store, DocumentKind::Settings, ID).map_err(hub_error)?;
+    let Some(document) = document else { return Ok(None) };
+    let settings = HubSettings::parse(&document.body)
+        .map_err(|error| HubError::Internal(format!("the stored settings: {error}")))?;
+    Ok(Some((settings, document.etag)))
+}
+
+/// Returns the settings of the hub. If it has none yet, creates them from the options of this node. Otherwise logs a
+/// warning for each option that differs.
+///
+/// The only node of a hub can change its host name with an option. In a cluster, the nodes could disagree about it.
+pub(crate) async fn load_or_create(
+    system: &Partition,
+    store: &dyn StateStore,
+    options: &HubOptions,
+    partitions: u32,
+    is_only_node: bool,
+) -> anyhow::Result<HubSettings> {
+    let Some((mut settings, etag)) = stored(store)? else {
+        let settings = HubSettings { partitions, ..options.new_hub()? };
+        return match put(system, &settings, PutMode::Create).await {
+            Ok(()) => {
+                compare(store, options)?;
+                Ok(settings)
+            }
+            // An interrupted attempt to create the hub has stored them.
+            Err(HubError::ConfigurationAlreadyExists(_)) => {
+                Ok(stored(store)?.context("the settings are missing after they were written")?.0)
+            }
+            Err(error) => Err(error.into()),
+        };
+    };
+    let hostname = settings.overridden(&options.settings)?.hostname;
+    if is_only_node && hostname != settings.hostname {
+        tracing::info!(from = settings.hostname, to = hostname, "changing the host name");
+        settings.hostname = hostname;
+        put(system, &settings, PutMode::Update(IfMatch::Tags(vec![etag]))).await?;
+    }
+    compare(store, options)?;
+    Ok(settings)
+}
+
+/// Logs a warning for each option of this node that differs from the stored settings of the hub. Only the first call has
+/// an effect, so that a node does not repeat the warnings whenever it takes the lead.
+pub(crate) fn compare(store: &dyn StateStore, options: &HubOptions) -> anyhow::Result<()> {
+    let Some((settings, _)) = stored(store)? else { return Ok(()) };
+    let differences = settings.differences(&settings.overridden(&options.settings)?);
+    let groups = records::consumer_groups(store)?;
+    let is_missing = |name: &&String| !groups.iter().any(|group| group.is_named(name));
+    options.compared.call_once(|| {
+        for difference in &differences {
+            tracing::warn!("{}", warning(difference));
+        }
+        for name in options.consumer_groups.iter().filter(is_missing) {
+            tracing::warn!(
+                "events.consumer_groups: this hub has no consumer group {name}; to create it, run: ironhub \
+                 consumer-group create {name}"
+            );
+        }
+    });
+    Ok(())
+}
+
+/// Explains why an option of this node has no effect. `from` is the value of the hub, and `to` that of the option.
+fn warning(Difference { setting, from, to }: &Difference) -> String {
+    let (key, hub, option) = (setting.key, value_text(from), value_text(to));
+    let solution = match setting.is_fixed {
+        true => "it cannot be changed".to_owned(),
+        false => format!("to change it, run: ironhub hub set {key}={option}"),
+    };
+    format!("{key} is {hub} in this hub, not {option} as in the options of this node; {solution}")
+}
+
+async fn put(system: &Partition, settings: &HubSettings, mode: PutMode) -> Result<(), HubError> {
+    let etag = format!("{:016x}", rand::random::<u64>());
+    let document = Document { id: ID.into(), etag, body: settings.to_json().to_string().into() };
+    let put = Command::PutDocument { kind: DocumentKind::Settings, document, mode };
+    system.change(&put).await.map(drop)
+}
+
+/// Applies the settings that are not read at each use, now and after each change: the limits of uploaded files and the
+/// indexed tags. `partitions` are the device partitions.
+pub(crate) fn follow(
+    settings: LiveSettings,
+    partitions: Vec<Partition>,
+    store: Arc<dyn StateStore>,
+    blobs: Arc<Storage>,
+) {
+    let mut changes = settings.subscribe();
+    let limit_uploads = move |settings: &HubSettings| {
+        let quota = settings.upload_device_quota_bytes;
+        blobs.limit_uploads(quota, settings.upload_retention_hours);
+    };
+    limit_uploads(&settings.load());
+    actix_rt::spawn(async move {
+        while changes.changed().await.is_ok() {
+            let current = settings.load_full();
+            limit_uploads(&current);
+            if let Err(error) = index_tags(&partitions, &*store, &current.indexed_tags).await {
+                tracing::warn!(error = format!("{error:#}"), "failed to change the indexed tags");
+                tokio::time::sleep(RETRY_AFTER).await;
+                changes.mark_changed();
+            }
+        }
+    });
+}
+
+/// Sets the indexed tags of all device partitions that have a leader. New paths require reading all twins.
+pub(crate) async fn index_tags(
+    partitions: &[Partition],
+    store: &dyn StateStore,
+    paths: &[String],
+) -> anyhow::Result<()> {
+    for partition in partitions.iter().filter(|partition| partition.has_lead()) {
+        if records::indexed_tags(store, partition.group())? != paths {
+            tracing::info!(partition = partition.group().0, ?paths, "indexing tags");
+            partition.change(&Command::SetIndexedTags(paths.to_vec())).await?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn warnings_contain_both_values_and_the_solution() {
+        let hub = HubSettings::default();
+        let options = json!({"hub.partitions": 8, "query.indexed_tags": ["a", "b"]});
+        let options = hub.overridden(&options).unwrap();
+        let warnings: Vec<String> = hub.differences(&options).iter().map(warning).collect();
+        assert_eq!(
+            warnings,
+            [
+                "hub.partitions is 4 in this hub, not 8 as in the options of this node; it cannot be changed",
+                "query.indexed_tags is default in this hub, not a,b as in the options of this node; to change it, \
+                 run: ironhub hub set query.indexed_tags=a,b",
+            ]
+        );
+    }
+}

@@ -1,0 +1,155 @@
+//! Logging to standard error, one line for each event.
+//!
+//! Fields can contain text from clients that have not logged in, such as AMQP addresses. This module escapes all fields,
+//! so that they cannot start a new line, move the cursor or color a terminal.
+
+use std::fmt::{self, Debug, Write};
+use std::io::IsTerminal;
+
+use tracing::field::Field;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::fmt::FormatFields;
+use tracing_subscriber::fmt::format::{Writer, debug_fn};
+
+/// Maximum length of a field. Longer fields are truncated.
+const VALUE_BYTES_MAX: usize = 4096;
+
+/// Installs the subscriber. `IRONHUB_LOG` sets filters such as `info,ironhub::frontends::mqtt=debug`. With
+/// `IRONHUB_LOG_FORMAT=json`, each event is a JSON object.
+pub fn install() -> anyhow::Result<()> {
+    let filter = EnvFilter::builder()
+        .with_env_var("IRONHUB_LOG")
+        .with_default_directive(tracing::level_filters::LevelFilter::INFO.into())
+        .from_env()
+        .map_err(|error| anyhow::anyhow!("IRONHUB_LOG: {error}"))?;
+    // The h2 crate logs a warning for each protocol error of a client, with which any client could fill the log.
+    let is_asked_for = std::env::var("IRONHUB_LOG").is_ok_and(|filters| filters.contains("h2"));
+    let filter = match is_asked_for {
+        true => filter,
+        false => filter.add_directive("h2=error".parse()?),
+    };
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        // It would print the error to standard error, and panic if that fails, too: on a full disk or a closed terminal.
+        .log_internal_errors(false);
+    if is_json() {
+        // JSON has its own escapes.
+        builder.json().init();
+    } else {
+        builder.with_ansi(std::io::stderr().is_terminal()).fmt_fields(fields()).init();
+    }
+    Ok(())
+}
+
+/// Whether each line of the log is a JSON object.
+pub fn is_json() -> bool {
+    std::env::var("IRONHUB_LOG_FORMAT").is_ok_and(|format| format.eq_ignore_ascii_case("json"))
+}
+
+/// Formats an event as `message name=value …`, with escaped values.
+fn fields() -> impl for<'w> FormatFields<'w> + Send + Sync + 'static {
+    debug_fn(write_field).delimited(" ")
+}
+
+fn write_field(writer: &mut Writer<'_>, field: &Field, value: &dyn Debug) -> fmt::Result {
+    match (field.name(), writer.has_ansi_escapes()) {
+        ("message", _) => {}
+        (name, true) => write!(writer, "\x1b[3m{name}\x1b[0m\x1b[2m=\x1b[0m")?,
+        (name, false) => write!(writer, "{name}=")?,
+    }
+    let mut escaped = Escaped { writer, bytes_left: VALUE_BYTES_MAX };
+    // This writer returns an error only if it truncated the value.
+    match write!(escaped, "{value:?}") {
+        Err(_) if escaped.bytes_left == 0 => writer.write_str("…"),
+        written => written,
+    }
+}
+
+struct Escaped<'a, 'w> {
+    writer: &'a mut Writer<'w>,
+    bytes_left: usize,
+}
+
+impl Write for Escaped<'_, '_> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        for c in text.chars() {
+            self.bytes_left = self.bytes_left.saturating_sub(c.len_utf8());
+            if self.bytes_left == 0 {
+                return Err(fmt::Error);
+            }
+            match is_harmless(c) {
+                true => self.writer.write_char(c)?,
+                false => write!(self.writer, "{}", c.escape_default())?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a character can be printed as it is: no control character, line separator or change of text direction.
+fn is_harmless(c: char) -> bool {
+    !c.is_control()
+        && !matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::sync::{Arc, Mutex};
+
+    use super::*;
+
+    #[derive(Clone, Default)]
+    struct Lines(Arc<Mutex<Vec<u8>>>);
+
+    impl io::Write for Lines {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().unwrap().extend_from_slice(bytes);
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    fn logged(log: impl FnOnce()) -> String {
+        let lines = Lines::default();
+        let writer = lines.clone();
+        let subscriber = tracing_subscriber::fmt()
+            .with_writer(move || writer.clone())
+            .with_ansi(false)
+            .without_time()
+            .fmt_fields(fields())
+            .finish();
+        tracing::subscriber::with_default(subscriber, log);
+        let bytes = lines.0.lock().unwrap().clone();
+        String::from_utf8(bytes).unwrap()
+    }
+
+    #[test]
+    fn text_from_clients_cannot_start_a_new_line() {
+        let text = "x\n2026-01-01 INFO forged\r\x1b[2J\u{202e}\u{9b}ä";
+        for line in [
+            logged(|| tracing::info!(address = %text, count = 2, "refused")),
+            logged(|| tracing::info!(address = ?text, count = 2, "refused")),
+            logged(|| tracing::info!(address = text, count = 2, "refused")),
+            logged(|| tracing::info!("refused {text} count=2")),
+        ] {
+            assert_eq!(line.matches('\n').count(), 1, "{line}");
+            assert!(line.contains("refused") && line.contains("count=2\n"), "{line}");
+            assert!(line.contains(r"x\n2026") && line.contains('ä'), "{line}");
+            assert!(!line.trim_end().contains(|c| !is_harmless(c)), "{line}");
+        }
+    }
+
+    #[test]
+    fn long_fields_are_truncated() {
+        let text = "ä".repeat(VALUE_BYTES_MAX);
+        let line = logged(|| tracing::info!(address = %text, count = 2, "refused"));
+        assert!(line.len() < VALUE_BYTES_MAX + 100, "{}", line.len());
+        assert!(line.ends_with("… count=2\n"));
+    }
+}
