@@ -44,8 +44,10 @@ fn run(path: &PathBuf, batch: u64, one_entry: bool, time: Duration) -> Result<()
     let event = Bytes::from(vec![0x5a; EVENT_BYTES]);
     let whole = Bytes::from(vec![0x5a; EVENT_BYTES * batch.div_ceil(u64::from(GROUPS)) as usize]);
     let mut next = vec![1_u64; GROUPS as usize];
-    let (begun, cpu) = (Instant::now(), cpu_time());
-    let (mut events, mut writes) = (0, 0);
+    let begun = Instant::now();
+    let cpu = cpu_time();
+    let mut events = 0;
+    let mut writes = 0;
     while begun.elapsed() < time {
         let mut write = LogWrite::default();
         for group in 0..GROUPS.min(batch as u32) {
@@ -72,7 +74,8 @@ fn run(path: &PathBuf, batch: u64, one_entry: bool, time: Duration) -> Result<()
             }
         }
     }
-    let (wall, cpu) = (begun.elapsed().as_secs_f64(), cpu_time() - cpu);
+    let wall = begun.elapsed().as_secs_f64();
+    let cpu = cpu_time() - cpu;
     println!(
         "{batch:>5}  {:>7}  {:>12.0}  {:>12.3}  {:>9.0}",
         if one_entry { "one" } else { "each" },

@@ -35,8 +35,9 @@ fn cpu() -> Duration {
 }
 
 fn main() {
-    let (seconds, window, partitions) =
-        (argument(1, 5), argument(2, 2_000) as usize, argument(3, 4) as u32);
+    let seconds = argument(1, 5);
+    let window = argument(2, 2_000) as usize;
+    let partitions = argument(3, 4) as u32;
     let path = std::env::temp_dir().join(format!("ironhub-propose-{}", std::process::id()));
     std::fs::create_dir_all(&path).unwrap();
     let disk = FileDisk::open(path.join("log")).unwrap();
@@ -54,8 +55,11 @@ fn main() {
     println!("{partitions} partitions lead after {:?}", begun.elapsed());
 
     let (told, answers) = sync_channel(window);
-    let (start, start_cpu) = (Instant::now(), cpu());
-    let (mut sent, mut acknowledged, mut refused) = (0_u64, 0_u64, 0_u64);
+    let start = Instant::now();
+    let start_cpu = cpu();
+    let mut sent = 0_u64;
+    let mut acknowledged = 0_u64;
+    let mut refused = 0_u64;
     let payload = [7; 288];
     while start.elapsed() < Duration::from_secs(seconds) {
         while sent - acknowledged - refused < window as u64 {
@@ -72,7 +76,8 @@ fn main() {
             if ok { acknowledged += 1 } else { refused += 1 }
         }
     }
-    let (wall, used) = (start.elapsed(), cpu() - start_cpu);
+    let wall = start.elapsed();
+    let used = cpu() - start_cpu;
     println!(
         "{acknowledged} acknowledged, {refused} refused: {:.0}/s, {:.2} us CPU each",
         acknowledged as f64 / wall.as_secs_f64(),

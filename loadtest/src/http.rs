@@ -146,7 +146,8 @@ impl Head {
         let status = lines.next().and_then(|line| line.strip_prefix("HTTP/1.1 "));
         let status = status.and_then(|rest| rest.get(..3)).and_then(|code| code.parse().ok());
         let status: u16 = status.ok_or(HttpError::Malformed)?;
-        let (keep_alive, length) = (true, Length::Known(0));
+        let keep_alive = true;
+        let length = Length::Known(0);
         let mut head = Self { status, keep_alive, continuation: None, length };
         for line in lines.filter(|line| !line.is_empty()) {
             let (name, value) = line.split_once(':').ok_or(HttpError::Malformed)?;

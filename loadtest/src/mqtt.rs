@@ -171,7 +171,8 @@ pub enum Request {
 /// Decodes the first packet in `bytes` and returns it with its length. Returns `None` if it is incomplete.
 pub fn next_request(bytes: &[u8]) -> Result<Option<(Request, usize)>, MqttError> {
     let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
-    let (mut length, mut digits) = (0usize, 0usize);
+    let mut length = 0usize;
+    let mut digits = 0usize;
     loop {
         let Some(&digit) = rest.get(digits) else { return Ok(None) };
         length |= usize::from(digit & 0x7F) << (7 * digits);

@@ -78,7 +78,8 @@ pub async fn create(
     bar: ProgressBar,
 ) -> Result<DeviceCounts, RegistryError> {
     let (host, token) = fleet.registry_login(sas::expiry_from_now())?;
-    let (next, created) = (AtomicUsize::new(0), AtomicU64::new(0));
+    let next = AtomicUsize::new(0);
+    let created = AtomicU64::new(0);
     let work = Work { fleet, tls, address, host, token, count, next, created, bar };
     let work = Arc::new(work);
     let mut tasks = JoinSet::new();

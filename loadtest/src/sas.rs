@@ -50,7 +50,10 @@ impl std::fmt::Debug for ConnectionString {
 impl ConnectionString {
     /// Parses `Name=Value;...`. Requires `HostName` and `SharedAccessKey`, and ignores unknown names.
     pub fn parse(text: &str) -> Result<Self, ConnectionStringError> {
-        let (mut host, mut device_id, mut policy, mut key) = (None, None, None, None);
+        let mut host = None;
+        let mut device_id = None;
+        let mut policy = None;
+        let mut key = None;
         for part in text.trim().split(';').filter(|part| !part.is_empty()) {
             // Values can contain equals signs, for example base64 padding. Only the first one is the separator.
             let (name, value) = part.split_once('=').ok_or_else(|| {

@@ -49,7 +49,8 @@ impl Service {
         body: &str,
     ) -> anyhow::Result<Response> {
         let separator = if path.contains('?') { '&' } else { '?' };
-        let (host, token) = (&self.host, &self.token);
+        let host = &self.host;
+        let token = &self.token;
         let request = format!(
             "{method} {path}{separator}api-version=2021-04-12 HTTP/1.1\r\nHost: {host}\r\nAuthorization: {token}\r\n\
              Content-Type: application/json; charset=utf-8\r\nContent-Length: {}\r\n{headers}\r\n{body}",
@@ -89,7 +90,9 @@ impl Service {
     /// Runs a query and reads all pages. Returns the number of rows and the first row.
     pub async fn query(&mut self, text: &str) -> anyhow::Result<(u64, Option<Value>)> {
         let body = json!({ "query": text }).to_string();
-        let (mut count, mut first, mut continuation) = (0, None, None::<String>);
+        let mut count = 0;
+        let mut first = None;
+        let mut continuation = None::<String>;
         loop {
             let mut headers = "x-ms-max-item-count: 1000\r\n".to_owned();
             if let Some(token) = &continuation {

@@ -202,7 +202,8 @@ fn read_devices(path: &Path, count: usize) -> Result<Vec<ConnectionString>, Targ
         devices.push(parsed);
     }
     if devices.len() < count {
-        let (path, found) = (path.to_owned(), devices.len());
+        let path = path.to_owned();
+        let found = devices.len();
         return Err(TargetError::TooFewDevices { path, found, wanted: count });
     }
     Ok(devices)

@@ -56,7 +56,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WebSocket<S> {
             let message = format!("handshake refused: {}", line.escape_ascii());
             return Err(io::Error::other(message));
         }
-        let (header, out) = ([0; 4], Vec::new());
+        let header = [0; 4];
+        let out = Vec::new();
         Ok(Self { stream, header, header_length: 0, remaining: 0, closed: false, out })
     }
 }
@@ -64,7 +65,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WebSocket<S> {
 impl<S> WebSocket<S> {
     /// Removes frame headers from `bytes`. Moves the payload to the front of `bytes` and returns its length.
     fn decode_frames(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let (mut from, mut to) = (0, 0);
+        let mut from = 0;
+        let mut to = 0;
         while from < bytes.len() && !self.closed {
             if self.remaining > 0 {
                 let count = self.remaining.min(bytes.len() - from);

@@ -6,7 +6,8 @@
 pub fn named_paths(path: &str, code: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut prefixes: Vec<String> = Vec::new();
-    let (mut current, mut line) = (String::new(), 1);
+    let mut current = String::new();
+    let mut line = 1;
     let mut end = |current: &mut String, prefixes: &[String], line: usize| {
         let whole = prefixes.concat() + current.as_str();
         // The text after the closing brace of a group is empty.

@@ -193,7 +193,8 @@ fn signed_url<'a>(query: &Query, asked: Resource<'a>) -> Option<(Resource<'a>, S
     let field = |key: &str| query.only(key).unwrap_or_default();
     let version = field("sv");
     // Newer versions sign more fields.
-    let (has_resource, has_scope) = (version >= "2018-11-09", version >= "2020-12-06");
+    let has_resource = version >= "2018-11-09";
+    let has_scope = version >= "2020-12-06";
     if version < "2015-04-05" || query.has("skoid") {
         return None;
     }

@@ -99,7 +99,8 @@ impl SasKey {
     ) -> Result<Grant, SasError> {
         let signed = signed_resource(asked, query).ok_or(SasError::Signature)?;
         let field = |key| query.only(key).ok_or(SasError::Signature);
-        let (permissions, expiry) = (field("sp")?, field("se")?);
+        let permissions = field("sp")?;
+        let expiry = field("se")?;
         let identifier = if query.has("si") { field("si")? } else { "" };
         let signature = URL_SAFE_NO_PAD.decode(field("sig")?).map_err(|_| SasError::Signature)?;
         let fields = Fields { version: field("sv")?, permissions, expiry, identifier };
@@ -186,7 +187,8 @@ mod tests {
     #[test]
     fn a_token_opens_what_lies_in_its_resource_and_nothing_beside() {
         let key = key_of(7);
-        let (here, there) = (container(), ContainerName::new("other").unwrap());
+        let here = container();
+        let there = ContainerName::new("other").unwrap();
         let blob = "d1/a";
         let opened = |token: &str, asked: Resource<'_>, needed| {
             let query = Query::parse(token.strip_prefix('?').unwrap());

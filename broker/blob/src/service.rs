@@ -210,7 +210,8 @@ impl BlobService {
     /// Connection strings with access to all containers. For the same host, they change only when `blob.key` is
     /// renewed.
     pub fn connection_strings(&self, host: &str) -> ConnectionStrings {
-        let (endpoint, token) = (account_endpoint(host), self.own_token());
+        let endpoint = account_endpoint(host);
+        let token = self.own_token();
         let token = token.trim_start_matches('?');
         let key = self.key.current().account_key();
         ConnectionStrings {

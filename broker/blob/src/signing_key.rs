@@ -44,7 +44,8 @@ impl SigningKey {
     pub(super) fn open(file: PathBuf) -> anyhow::Result<Self> {
         let key = ArcSwap::from_pointee(SasKey(StorageKey::open(&file)?));
         let old = ArcSwapOption::from_pointee(StorageKey::read(&old_file(&file)).ok().map(SasKey));
-        let (renewals, renewing) = (watch::Sender::new(0), Mutex::default());
+        let renewals = watch::Sender::new(0);
+        let renewing = Mutex::default();
         Ok(Self { file, key, old, old_used: AtomicU64::new(0), renewals, renewing })
     }
 

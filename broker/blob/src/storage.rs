@@ -71,7 +71,8 @@ impl Storage {
     ) -> anyhow::Result<Self> {
         let outbound = settings.outbound.clone();
         let uploads_elsewhere = RemoteStorage::open(settings.uploads, &outbound)?;
-        let (dir, reserve) = (settings.data_dir, settings.disk_reserve);
+        let dir = settings.data_dir;
+        let reserve = settings.disk_reserve;
         let service = BlobService::open(dir, reserve, state, now).await?;
         Ok(Self {
             service,

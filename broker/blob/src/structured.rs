@@ -169,7 +169,8 @@ mod tests {
     }
 
     fn decode(message: &[u8], piece: usize) -> Result<Vec<u8>, Mismatch> {
-        let (mut decoder, mut content) = (Decoder::default(), Vec::new());
+        let mut decoder = Decoder::default();
+        let mut content = Vec::new();
         for mut data in message.chunks(piece) {
             while let Some(next) = decoder.next(&mut data)? {
                 content.extend_from_slice(next);

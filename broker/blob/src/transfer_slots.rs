@@ -93,7 +93,8 @@ impl TransferSlots {
             devices.remove(&victim);
             victim.connection.iter().for_each(Abort::abort);
         }
-        let (device, begun) = (device.clone(), Instant::now());
+        let device = device.clone();
+        let begun = Instant::now();
         let transfer = Transfer { device, is_small, begun, bytes: AtomicU64::new(0), connection };
         let transfer = Arc::new(transfer);
         devices.large += usize::from(!is_small);

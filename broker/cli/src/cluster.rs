@@ -272,7 +272,8 @@ fn problems(status: &Value) -> Vec<String> {
         if partition["leader"].is_null() {
             problems.push(format!("partition {id} has no leader, so the hub refuses its devices"));
         }
-        let (voters, learners) = (ids(&partition["replicas"]), ids(&partition["learners"]));
+        let voters = ids(&partition["replicas"]);
+        let learners = ids(&partition["learners"]);
         let is_complete = match nodes.len() {
             0..=2 => voters.union(&learners).count() == nodes.len(),
             _ => voters.len() == 3 && learners.is_empty(),
@@ -297,7 +298,8 @@ fn problems(status: &Value) -> Vec<String> {
 
 fn show(status: &Value) -> Result<(), CommandError> {
     let out = std::io::stdout();
-    let (aligned, colored) = (out.is_terminal(), colored_stdout());
+    let aligned = out.is_terminal();
+    let colored = colored_stdout();
     let node = |node: &Value| {
         vec![
             count(&node["id"]),

@@ -111,7 +111,9 @@ async fn apply(args: &ApplyArgs) -> Result<(), CommandError> {
     };
     let text = std::fs::read_to_string(&args.file).map_err(|error| bad(&error))?;
     let file: Map<String, Value> = toml::from_str(&text).map_err(|error| bad(&error))?;
-    let (mut changes, mut groups, mut skipped) = (Map::new(), Vec::new(), Vec::new());
+    let mut changes = Map::new();
+    let mut groups = Vec::new();
+    let mut skipped = Vec::new();
     for (key, value) in flattened(&file) {
         if key == CONSUMER_GROUPS {
             let names =
@@ -171,7 +173,9 @@ fn assignment(text: &str) -> Result<(String, String), String> {
 fn keys() -> String {
     let mut text = "Settings:\n".to_owned();
     for setting in SETTINGS.iter().filter(|setting| !setting.is_fixed) {
-        let (key, purpose, values) = (setting.key, setting.purpose, setting.rule.expected());
+        let key = setting.key;
+        let purpose = setting.purpose;
+        let values = setting.rule.expected();
         text.push_str(&format!("  {key}\n      {purpose}; must be {values}\n"));
     }
     text

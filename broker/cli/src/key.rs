@@ -219,7 +219,8 @@ async fn devices(args: &ListArgs) -> Result<(), CommandError> {
         let why = "the hub can tell only after `ironhub key switch hub-ca` which devices accept the new one";
         return Err(CommandError::Refused(why.into()));
     }
-    let (mut all, mut continuation) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut continuation = None;
     loop {
         let (page, next) = hub.rest().unverified_devices(continuation.as_deref()).await?;
         if args.json {

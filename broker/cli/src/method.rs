@@ -93,7 +93,8 @@ struct MethodCall<'a> {
 pub async fn run(args: &MethodArgs) -> Result<(), CommandError> {
     let MethodCommand::Invoke(args) = &args.command;
     let hub = HubConnection::find(&args.connection)?;
-    let (rest, progress) = (hub.rest(), progress(args.ids.len()));
+    let rest = hub.rest();
+    let progress = progress(args.ids.len());
     let request = MethodRequest {
         name: args.name.clone(),
         payload: args.payload.clone(),

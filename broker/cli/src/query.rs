@@ -56,7 +56,8 @@ pub struct QueryArgs {
 /// Runs the command.
 pub async fn run(args: &QueryArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
-    let (rest, mut output) = (hub.rest(), Output::new(args));
+    let rest = hub.rest();
+    let mut output = Output::new(args);
     let progress = progress(args);
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut continuation: Option<String> = None;

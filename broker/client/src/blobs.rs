@@ -65,7 +65,8 @@ impl StorageAccount {
         if address.is_none() {
             return Err(wrong("BlobEndpoint with https:// and an account"));
         }
-        let (endpoint, token) = (endpoint.trim_end_matches('/'), token.trim_start_matches('?'));
+        let endpoint = endpoint.trim_end_matches('/');
+        let token = token.trim_start_matches('?');
         Ok(Self { endpoint: endpoint.to_owned(), token: token.to_owned() })
     }
 
@@ -134,7 +135,9 @@ impl BlobContainer {
         source: &mut (dyn Read + Send),
         progress: &mut dyn FnMut(u64),
     ) -> Result<(), BlobTransferError> {
-        let (mut list, mut number, mut sent) = (String::new(), 0_u32, 0);
+        let mut list = String::new();
+        let mut number = 0_u32;
+        let mut sent = 0;
         loop {
             let mut block = Vec::new();
             source.take(BLOCK_BYTES as u64).read_to_end(&mut block)?;
@@ -184,7 +187,8 @@ impl BlobContainer {
         let (authority, path) = self.account.parts();
         let slash = if blob.is_empty() { "" } else { "/" };
         let and = if query.is_empty() { "" } else { "&" };
-        let (container, token) = (&self.name, &self.account.token);
+        let container = &self.name;
+        let token = &self.account.token;
         let request = Request::builder()
             .method(method)
             .uri(format!("{path}/{container}{slash}{}?{query}{and}{token}", encode(blob)))

@@ -35,7 +35,8 @@ impl RestClient {
         let header = |name| {
             response.headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
         };
-        let (item_type, continuation) = (header("x-ms-item-type"), header("x-ms-continuation"));
+        let item_type = header("x-ms-item-type");
+        let continuation = header("x-ms-continuation");
         match response.json {
             Value::Array(rows) => {
                 Ok(ResultPage { item_type: item_type.unwrap_or_default(), rows, continuation })

@@ -108,7 +108,8 @@ async fn receive_frames(
     mut to_us: impl AsyncWrite + Unpin,
     pings: mpsc::Sender<Vec<u8>>,
 ) {
-    let (mut decoder, mut bytes) = (Decoder::for_server_frames(), vec![0; BUFFER_BYTES]);
+    let mut decoder = Decoder::for_server_frames();
+    let mut bytes = vec![0; BUFFER_BYTES];
     while let Ok(count @ 1..) = from_hub.read(&mut bytes).await {
         let count = decoder.decode(&mut bytes[..count]);
         if to_us.write_all(&bytes[..count]).await.is_err() || decoder.end().is_some() {
@@ -125,7 +126,8 @@ async fn send_frames(
     mut to_hub: impl AsyncWrite + Unpin,
     mut pings: mpsc::Receiver<Vec<u8>>,
 ) {
-    let (mut bytes, mut frames) = (vec![0; BUFFER_BYTES], Vec::new());
+    let mut bytes = vec![0; BUFFER_BYTES];
+    let mut frames = Vec::new();
     let mut open = true;
     while open {
         frames.clear();

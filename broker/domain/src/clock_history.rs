@@ -92,7 +92,8 @@ impl ClockHistory {
     /// Reads a stored history. Returns an empty one if there is none.
     pub fn from_json(stored: &Value) -> Self {
         let span = |span: &Value| {
-            let (from, offset) = (span[0].as_u64()?, span[1].as_i64()?);
+            let from = span[0].as_u64()?;
+            let offset = span[1].as_i64()?;
             Some(Span { from, offset, wrong_since: span[2].as_u64() })
         };
         let start = &stored["unconfirmed"];

@@ -200,7 +200,8 @@ mod tests {
             let request = read(&text).expect("a request");
             (request.delay.as_millis(), request.duration.as_millis())
         };
-        let (default, max) = (FAULT_DURATION_DEFAULT.as_millis(), FAULT_TIME_MAX.as_millis());
+        let default = FAULT_DURATION_DEFAULT.as_millis();
+        let max = FAULT_TIME_MAX.as_millis();
         assert_eq!(times("=1", "=20"), (1000, 20_000));
         assert_eq!(times("=0.25", "=0"), (250, 0));
         assert_eq!(times("", ""), (0, default));

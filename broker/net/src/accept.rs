@@ -79,7 +79,8 @@ pub fn bind(name: &str, flag: &str, addr: SocketAddr) -> anyhow::Result<std::net
 /// towards the limit of a container. Not for HTTPS: over long distances, uploads would be slow.
 fn limit_unread(listener: &std::net::TcpListener) {
     let bytes: libc::c_int = 256 * 1024;
-    let (size, value) = (size_of_val(&bytes) as libc::socklen_t, (&raw const bytes).cast());
+    let size = size_of_val(&bytes) as libc::socklen_t;
+    let value = (&raw const bytes).cast();
     // SAFETY: the option takes an int, and the descriptor is open as long as `listener`.
     unsafe {
         libc::setsockopt(listener.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVBUF, value, size)
@@ -238,7 +239,8 @@ async fn verified(
     verify: Arc<dyn Fn(&PeerCertificate) + Send + Sync>,
 ) -> Arc<PeerCertificate> {
     let certificate = Arc::new(certificate);
-    let (shown, turn) = (certificate.clone(), VERIFICATIONS.acquire().await);
+    let shown = certificate.clone();
+    let turn = VERIFICATIONS.acquire().await;
     let verifying = tokio::task::spawn_blocking(move || {
         verify(&shown);
         drop(turn);

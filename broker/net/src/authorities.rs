@@ -68,7 +68,8 @@ fn verify_chain(authorities: &[Authority], chain: &[Bytes], now: UnixMs) -> Outc
 /// issued by a registered authority itself, not by an intermediate one.
 fn verify_version_1(usable: &[&Authority], own: &X509Certificate<'_>, now: UnixMs) -> Outcome {
     let seconds = i64::try_from(now.0 / 1000).unwrap_or(i64::MAX);
-    let (from, until) = (own.validity().not_before, own.validity().not_after);
+    let from = own.validity().not_before;
+    let until = own.validity().not_after;
     if !(from.timestamp()..=until.timestamp()).contains(&seconds) {
         return Err("the client certificate is not valid at this time".into());
     }
@@ -87,8 +88,8 @@ fn is_signed_by(certificate: &X509Certificate<'_>, key: &[u8]) -> bool {
     let key = SubjectPublicKeyInfoDer::from(key);
     let Ok(key) = RawPublicKeyEntity::try_from(&key) else { return false };
     let algorithm = certificate.signature_algorithm.algorithm.as_bytes();
-    let (message, signature) =
-        (certificate.tbs_certificate.as_ref(), certificate.signature_value.as_ref());
+    let message = certificate.tbs_certificate.as_ref();
+    let signature = certificate.signature_value.as_ref();
     let algorithms = ring::default_provider().signature_verification_algorithms.all;
     algorithms
         .iter()

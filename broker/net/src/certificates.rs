@@ -133,7 +133,8 @@ impl Family {
         now: OffsetDateTime,
     ) -> anyhow::Result<(String, ServerCertificate)> {
         let file = |name: &str| dir.join(self.file(name));
-        let (ca_key, made_for) = (file("ca.key"), file("server.names"));
+        let ca_key = file("ca.key");
+        let made_for = file("server.names");
         let served = ServerCertificate { cert: file("server.pem"), key: file("server.key") };
         let known = known.filter(|known| ca_key.exists() && authority::is_valid(known, now));
         let names = names(hostname, further_names());

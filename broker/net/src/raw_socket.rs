@@ -59,7 +59,8 @@ impl RawSocket {
         };
         // Both are milliseconds in the past. The system rounds them, so an answer and the next request can have the same
         // time.
-        let (received, sent) = (info.tcpi_last_data_recv, info.tcpi_last_data_sent);
+        let received = info.tcpi_last_data_recv;
+        let sent = info.tcpi_last_data_sent;
         asked == 0 && (received < sent && received < 10_000 || received == sent && received < 1_000)
     }
 
@@ -194,7 +195,8 @@ mod tests {
 
     #[test]
     fn sent_items_arrive_once_and_only_after_a_flush() {
-        let (start, mut tracker) = (Instant::now(), DeliveryTracker::default());
+        let start = Instant::now();
+        let mut tracker = DeliveryTracker::default();
         assert_eq!(tracker.arrived(true, RawSocket::default(), start), None);
         tracker.send(3, start);
         tracker.send(2, start);

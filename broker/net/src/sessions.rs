@@ -48,7 +48,8 @@ impl Sessions {
     }
 
     fn current(&self) -> Arc<Generation> {
-        let (known, certificate) = (self.current.load_full(), self.certificates.changes());
+        let known = self.current.load_full();
+        let certificate = self.certificates.changes();
         if known.certificate == certificate {
             return known;
         }

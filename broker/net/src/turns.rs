@@ -148,7 +148,8 @@ mod tests {
     async fn compare_groups() {
         const HOSTILE: u32 = 50;
         const ROUNDS: u32 = 40;
-        let (hostile, other) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
+        let hostile = Rc::new(Cell::new(0));
+        let other = Rc::new(Cell::new(0));
         let mut tasks: Vec<_> =
             (0..HOSTILE).map(|_| actix_rt::spawn(work(1, hostile.clone()))).collect();
         tasks.push(actix_rt::spawn(work(2, other.clone())));

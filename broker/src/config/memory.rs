@@ -40,7 +40,8 @@ fn read(file: &Path) -> Option<u64> {
 /// the group below it, and the name of the file with the limit.
 fn groups(root: &Path) -> Vec<(PathBuf, PathBuf, &'static str)> {
     let text = |path| fs::read_to_string(root.join(path)).unwrap_or_default();
-    let (memberships, mounts) = (text("proc/self/cgroup"), text("proc/self/mountinfo"));
+    let memberships = text("proc/self/cgroup");
+    let mounts = text("proc/self/mountinfo");
     let mut groups = Vec::new();
     for membership in memberships.lines() {
         let mut fields = membership.splitn(3, ':');
@@ -71,7 +72,8 @@ fn mount(line: &str, is_v2: bool) -> Option<(&str, &str)> {
     let (mount, kind) = line.split_once(" - ")?;
     let mut mount = mount.split(' ').skip(3);
     let mut kind = kind.split(' ');
-    let (mounted, at) = (mount.next()?, mount.next()?);
+    let mounted = mount.next()?;
+    let at = mount.next()?;
     let is_memory = match kind.next()? {
         "cgroup2" => is_v2,
         "cgroup" => !is_v2 && kind.nth(1)?.split(',').any(|option| option == "memory"),

@@ -62,7 +62,8 @@ fn parse_storage(
         bad("must be `local`, `azure://ACCOUNT/CONTAINER` or `s3://BUCKET?region=REGION`")
     })?;
     let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (mut endpoint, mut region) = (None, None);
+    let mut endpoint = None;
+    let mut region = None;
     for option in query.split('&').filter(|option| !option.is_empty()) {
         match option.split_once('=') {
             Some(("endpoint", url)) => {

@@ -29,14 +29,16 @@ pub(crate) fn follow(
     amqp: &Arc<AmqpContext>,
     write: impl Fn(&PolicySet) -> anyhow::Result<()> + 'static,
 ) {
-    let (mut reading, amqp) = (router.leader().watch_event_logs(), amqp.clone());
+    let mut reading = router.leader().watch_event_logs();
+    let amqp = amqp.clone();
     actix_rt::spawn(async move {
         while reading.changed().await.is_ok() {
             amqp.detach_deleted();
         }
     });
     actix_rt::spawn(router.leader().clone().follow_system(applied));
-    let (mut policies, router) = (router.watch_credentials(), router.clone());
+    let mut policies = router.watch_credentials();
+    let router = router.clone();
     actix_rt::spawn(async move {
         while policies.changed().await.is_ok() {
             if let Err(error) = write(&router.policies()) {

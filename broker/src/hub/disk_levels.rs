@@ -51,7 +51,8 @@ impl DiskLevels {
         if free >= self.slowdown {
             return None;
         }
-        let (range, left) = (self.slowdown - self.telemetry, free.saturating_sub(self.telemetry));
+        let range = self.slowdown - self.telemetry;
+        let left = free.saturating_sub(self.telemetry);
         let part = left as f64 / range.max(1) as f64;
         let rate = (range / FILL_SECONDS) as f64 * part.powi(3);
         Some((rate as u64).max(DEVICE_RATE_MIN))

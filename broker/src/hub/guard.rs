@@ -37,7 +37,8 @@ pub async fn watch(
     storage_full: impl Fn(bool),
     mut sampled: impl FnMut(),
 ) {
-    let (mut telemetry, mut registry) = (Refusal::default(), Refusal::default());
+    let mut telemetry = Refusal::default();
+    let mut registry = Refusal::default();
     let mut sampled_at = Instant::now();
     let mut released_at: Option<Instant> = None;
     loop {

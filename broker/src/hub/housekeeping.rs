@@ -40,7 +40,8 @@ pub(super) fn start(
     actix_rt::spawn(sweep(state.clone()));
     actix_rt::spawn(passivate(state.clone(), environment.config.passivate_after));
     for partition in environment.partitions[1..].iter().cloned() {
-        let (store, watermarks) = (environment.store.clone(), environment.watermarks.clone());
+        let store = environment.store.clone();
+        let watermarks = environment.watermarks.clone();
         let figures = environment.figures.clone();
         let can_set_event_time = move || figures.can_set_event_time.load(Ordering::Relaxed);
         actix_rt::spawn(trim(partition, facts.clone(), store, watermarks, can_set_event_time));

@@ -17,7 +17,8 @@ pub fn hub_env_writer<F: Fn() -> ConnectionStrings>(
     entity: &str,
     storage: F,
 ) -> impl Fn(&PolicySet) -> anyhow::Result<()> + use<F> {
-    let (dir, hostname) = (data_dir.to_owned(), connection_host(hostname).to_owned());
+    let dir = data_dir.to_owned();
+    let hostname = connection_host(hostname).to_owned();
     let entity = entity.to_owned();
     move |policies| write_hub_env(&dir, &hostname, &entity, policies, &storage())
 }
@@ -49,7 +50,8 @@ fn write_hub_env(
     for name in ["service", "device", "registryRead", "registryReadWrite"] {
         // The user may have deleted a default policy.
         let Some(policy) = policies.get(name) else { continue };
-        let (variable, key) = (name.to_ascii_uppercase(), &policy.keys.primary);
+        let variable = name.to_ascii_uppercase();
+        let key = &policy.keys.primary;
         text.push_str(&format!(
             "IRONHUB_POLICY_{variable}_CONNECTION_STRING=HostName={hostname};SharedAccessKeyName={name};\
              SharedAccessKey={key}\n"

@@ -14,8 +14,8 @@ pub enum Stop {
 
 /// Waits for the first SIGTERM or SIGINT.
 pub async fn wait_for_signal() -> std::io::Result<()> {
-    let (mut term, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut term = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::select! {
         _ = term.recv() => {}
         _ = interrupt.recv() => {}

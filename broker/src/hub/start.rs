@@ -76,7 +76,8 @@ pub(super) async fn run(
             Box::new(move || Ok(vec![own.clone()]))
         }
         None => {
-            let (dir, hostname) = (config.data_dir.clone(), hostname.clone());
+            let dir = config.data_dir.clone();
+            let hostname = hostname.clone();
             Box::new(move || certificates::ensure(&dir, &hostname, clock::now()))
         }
     };
@@ -120,7 +121,8 @@ pub(super) async fn run(
     );
     actix_rt::spawn(blob.clone().watch(clock::cautious_now));
     let health = Health::default();
-    let (handshake_timeout, verify_chain) = (config.handshake_timeout, facts.chain_check());
+    let handshake_timeout = config.handshake_timeout;
+    let verify_chain = facts.chain_check();
     let tls = |alpn: &[&[u8]]| tls_entrance(&certificates, handshake_timeout, &verify_chain, alpn);
     let frontends = Frontends {
         mqtt: mqtt.clone(),
@@ -143,7 +145,8 @@ pub(super) async fn run(
         grpc_alpn: tls(&[b"h2"])?,
         accept_options: AcceptOptions { gate: gate.clone(), proxies: config.proxies.clone() },
     };
-    let (host, endpoint) = (https_host(&hostname, &environment.addresses), blob.endpoint().clone());
+    let host = https_host(&hostname, &environment.addresses);
+    let endpoint = blob.endpoint().clone();
     let storage = move || endpoint.connection_strings(&host);
     let write = hub_env::hub_env_writer(&config.data_dir, &hostname, &hub.info.entity, storage);
     write(&hub.policies)?;

@@ -128,7 +128,8 @@ impl Leader {
                 Err(fault) => Err(fault.clone()),
             }
         });
-        let (mut done, mut faults) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
+        let mut faults = Vec::new();
         for one in join_all(rotated).await {
             match one {
                 Ok(keys) => done.push(keys),

@@ -61,7 +61,8 @@ impl Leader {
 
     /// Locks the oldest available message for this request.
     pub async fn receive_c2d(&self, identity: &IdentityId) -> Result<Option<Delivery>, HubError> {
-        let (device, module) = (self.registered(&identity.device)?, identity.module.clone());
+        let device = self.registered(&identity.device)?;
+        let module = identity.module.clone();
         device.ask(|actor, reply, ctx| actor.receive_c2d(module, reply, ctx)).await
     }
 
@@ -72,7 +73,8 @@ impl Leader {
         lock: LockToken,
         how: Settlement,
     ) -> Result<(), HubError> {
-        let (device, module) = (self.registered(&identity.device)?, identity.module.clone());
+        let device = self.registered(&identity.device)?;
+        let module = identity.module.clone();
         let settle = move |actor: &mut DeviceActor, reply: Reply<()>, ctx: &mut Ctx| {
             actor.settle_c2d(module, None, lock, how, reply, ctx);
         };
@@ -113,7 +115,8 @@ impl Leader {
         device: &DeviceId,
         correlation_id: &str,
     ) -> Result<UploadTicket, HubError> {
-        let (device, id) = (self.registered(device)?, correlation_id.to_owned());
+        let device = self.registered(device)?;
+        let id = correlation_id.to_owned();
         device.ask(|actor, reply, ctx| actor.upload(id, reply, ctx)).await
     }
 
@@ -125,7 +128,8 @@ impl Leader {
         result: UploadResult,
         notify: bool,
     ) -> Result<(), HubError> {
-        let (device, id) = (self.registered(device)?, correlation_id.to_owned());
+        let device = self.registered(device)?;
+        let id = correlation_id.to_owned();
         device.ask(move |actor, reply, _| actor.close_upload(id, result, notify, reply)).await
     }
 }

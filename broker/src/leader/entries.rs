@@ -38,7 +38,8 @@ impl Leader {
 
 fn read(directory: &Directory, after: Option<&DeviceId>) -> Result<RegistryEntries, HubError> {
     let context = directory.context();
-    let (store, group) = (context.store(), context.partition().group());
+    let store = context.store();
+    let group = context.partition().group();
     let page = records::list_devices(store, group, after, DEVICES_MAX).map_err(hub_error)?;
     let mut modules = modules_of(directory, &page)?.into_iter().peekable();
     let mut last = page.last().map(|last| last.id.clone());
@@ -55,7 +56,9 @@ fn read(directory: &Directory, after: Option<&DeviceId>) -> Result<RegistryEntri
             }
         }
     }
-    let (mut entries, mut bytes, mut current) = (Vec::with_capacity(rows.len()), 0, None);
+    let mut entries = Vec::with_capacity(rows.len());
+    let mut bytes = 0;
+    let mut current = None;
     records::visit_with_twins(store, group, rows, &mut |entry, twin| {
         if let RegistryEntry::Device { identity, .. } = &entry {
             if bytes >= BYTES_MAX {
@@ -89,7 +92,8 @@ fn modules_of(
     let context = directory.context();
     let from = IdentityId::device(first.id.clone());
     let mut modules = Vec::new();
-    let (store, group) = (context.store(), context.partition().group());
+    let store = context.store();
+    let group = context.partition().group();
     records::visit_modules(store, group, Some(&from), &mut |module| {
         if module.device > last.id {
             return ControlFlow::Break(());

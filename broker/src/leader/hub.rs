@@ -115,7 +115,8 @@ impl Leader {
         for _ in 0..POLICY_ATTEMPTS_MAX {
             let policies = records::policies(self.state.store()).map_err(hub_error)?;
             let before = policies.unwrap_or_default().get(name).cloned();
-            let (policy, is_new) = (decide(before.as_ref())?, before.is_none());
+            let policy = decide(before.as_ref())?;
+            let is_new = before.is_none();
             match self.change_policies(Command::PutPolicy { policy: policy.clone(), before }).await
             {
                 Ok(()) => return Ok((policy, is_new)),

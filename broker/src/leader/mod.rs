@@ -110,9 +110,11 @@ impl Leader {
     /// Errors: `Unauthorized`, also if the identity does not exist; `DeviceDisabled`; `Busy` if memory usage is above
     /// the limit; `ShuttingDown`.
     pub async fn connect(&self, request: ConnectRequest) -> Result<LocalSession, HubError> {
-        let (protocol, model_id, since) =
-            (request.protocol, request.model_id.clone(), Instant::now());
-        let (identity, credentials) = (request.identity.clone(), request.credentials.clone());
+        let protocol = request.protocol;
+        let model_id = request.model_id.clone();
+        let since = Instant::now();
+        let identity = request.identity.clone();
+        let credentials = request.credentials.clone();
         match self.open_session(request).await {
             Ok((handle, connected, is_gateway)) => {
                 let gateway = is_gateway.then(|| Box::new((self.clone(), identity)));
@@ -151,8 +153,8 @@ impl Leader {
         request: ConnectRequest,
         gateway_login: Option<GatewayLogin>,
     ) -> Result<(SessionHandle, Connected, bool), HubError> {
-        let (identity, handle) =
-            (request.identity.clone(), self.registered(&request.identity.device)?);
+        let identity = request.identity.clone();
+        let handle = self.registered(&request.identity.device)?;
         let opened = handle.connect(request, gateway_login).await?;
         // The gateway may have lost its permission before there was a session to close.
         if let Some(gateway_login) = &gateway_login

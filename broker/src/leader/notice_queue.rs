@@ -191,7 +191,8 @@ mod tests {
 
     #[test]
     fn a_batch_without_existing_notices_is_skipped() {
-        let (now, lock) = (UnixMs(1_000_000), LockToken([1; 16]));
+        let now = UnixMs(1_000_000);
+        let lock = LockToken([1; 16]);
         let mut feedback = queue(NoticeKind::Feedback, 64 + 64 + 3);
         let batch = feedback.next(|item| item.sequence == 70, lock, now).unwrap();
         assert_eq!(batch.notices, [item(70, now.0).notice]);
@@ -222,7 +223,8 @@ mod tests {
     #[test]
     fn an_expired_lock_returns_its_notices_to_the_front_and_counts_the_delivery() {
         let mut queue = queue(NoticeKind::FileUpload, 2);
-        let (now, lock) = (UnixMs(1_000_000), LockToken([1; 16]));
+        let now = UnixMs(1_000_000);
+        let lock = LockToken([1; 16]);
         let items = queue.batch(now).unwrap();
         queue.hold(items, lock, now);
         assert!(queue.remove_expired(UnixMs(now.0 + 59_999), UnixMs(0)).is_empty());

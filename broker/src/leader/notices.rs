@@ -74,7 +74,8 @@ impl NoticeQueues {
         now: UnixMs,
     ) -> Result<(), HubError> {
         let held = self.lock(kind).held.remove(&lock).ok_or(HubError::LockLost)?;
-        let (items, lapsed) = (held.items, held.until <= now);
+        let items = held.items;
+        let lapsed = held.until <= now;
         if lapsed || how == Settlement::Abandon {
             let ended = self.lock(kind).return_items(items, true);
             self.forget(kind, ended);
@@ -114,7 +115,8 @@ impl NoticeQueues {
             if !context.partition().is_led() {
                 continue;
             }
-            let (group, from) = (context.partition().group(), queue.cursors[partition]);
+            let group = context.partition().group();
+            let from = queue.cursors[partition];
             match records::notices(context.store(), group, queue.kind, from, READ_AHEAD_MAX) {
                 Ok(found) => {
                     for (sequence, notice) in found {

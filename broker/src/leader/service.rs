@@ -19,7 +19,8 @@ use ironhub_api::views::{ModuleView, TwinView};
 
 impl RegisteredIds for Leader {
     fn has_other(&self, space: IdSpace<'_>, text: &str, except: &str) -> Result<bool, HubError> {
-        let (store, partitions) = (self.state.store(), self.facts().partitions);
+        let store = self.state.store();
+        let partitions = self.facts().partitions;
         records::AppliedIds { store, partitions }.has_other(space, text, except)
     }
 }
@@ -33,19 +34,22 @@ impl Leader {
         identity: &IdentityId,
         message: C2dMessage,
     ) -> Result<u64, HubError> {
-        let (device, module) = (self.registered(&identity.device)?, identity.module.clone());
+        let device = self.registered(&identity.device)?;
+        let module = identity.module.clone();
         device.ask(|actor, reply, ctx| actor.enqueue_c2d(module, message, reply, ctx)).await
     }
 
     /// Deletes all messages in the C2D queue of the identity and returns their number.
     pub async fn purge_c2d(&self, identity: &IdentityId) -> Result<u32, HubError> {
-        let (device, module) = (self.registered(&identity.device)?, identity.module.clone());
+        let device = self.registered(&identity.device)?;
+        let module = identity.module.clone();
         device.ask(|actor, reply, _| actor.purge_c2d(module, reply)).await
     }
 
     /// Returns the twin with all fields of its document and all acknowledged changes.
     pub async fn twin(&self, identity: &IdentityId) -> Result<TwinView, HubError> {
-        let (device, module) = (self.registered(&identity.device)?, identity.module.clone());
+        let device = self.registered(&identity.device)?;
+        let module = identity.module.clone();
         device.ask(|actor, reply, ctx| actor.twin(module, reply, ctx)).await
     }
 
@@ -56,7 +60,8 @@ impl Leader {
         update: TwinUpdate,
         if_match: IfMatch,
     ) -> Result<TwinView, HubError> {
-        let (device, module) = (self.registered(&identity.device)?, identity.module.clone());
+        let device = self.registered(&identity.device)?;
+        let module = identity.module.clone();
         let change = |actor: &mut DeviceActor, reply: Reply<_>, ctx: &mut Ctx| {
             actor.update_twin(module, update, if_match, reply, ctx);
         };
@@ -114,7 +119,8 @@ impl Leader {
         module: &ModuleId,
         if_match: Option<IfMatch>,
     ) -> Result<(), HubError> {
-        let (module, if_match) = (module.clone(), if_match.unwrap_or(IfMatch::Any));
+        let module = module.clone();
+        let if_match = if_match.unwrap_or(IfMatch::Any);
         let device = self.registered(device)?;
         device.ask(|actor, reply, ctx| actor.delete_module(module, if_match, reply, ctx)).await
     }
@@ -153,7 +159,8 @@ impl Leader {
         name: &str,
         if_match: Option<IfMatch>,
     ) -> Result<(), HubError> {
-        let (name, precondition) = (name.to_owned(), if_match.unwrap_or(IfMatch::Any));
+        let name = name.to_owned();
+        let precondition = if_match.unwrap_or(IfMatch::Any);
         let delete = Command::DeleteAuthority { name, precondition };
         let outcome = self.state.system().change(&delete).await;
         self.state.refresh_credentials()?;

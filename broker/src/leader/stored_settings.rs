@@ -91,7 +91,9 @@ pub(crate) fn compare(store: &dyn StateStore, options: &HubOptions) -> anyhow::R
 
 /// Explains why an option of this node has no effect. `from` is the value of the hub, and `to` that of the option.
 fn warning(Difference { setting, from, to }: &Difference) -> String {
-    let (key, hub, option) = (setting.key, value_text(from), value_text(to));
+    let key = setting.key;
+    let hub = value_text(from);
+    let option = value_text(to);
     let solution = match setting.is_fixed {
         true => "it cannot be changed".to_owned(),
         false => format!("to change it, run: ironhub hub set {key}={option}"),

@@ -81,7 +81,8 @@ impl Leader {
     pub fn is_already_applied(&self, operation: &RegistryOperation) -> Result<bool, HubError> {
         let identity = operation.identity();
         let context = self.state.directory(&identity.device).context();
-        let (store, group) = (context.store(), context.partition().group());
+        let store = context.store();
+        let group = context.partition().group();
         let device = records::device(store, group, &identity.device).map_err(hub_error)?;
         let module = identity
             .module

@@ -40,7 +40,8 @@ pub(crate) async fn trim(
             let Some(watermark) = watermarks.subscribe(group, stream) else { continue };
             let reader = EventReader::new(store.clone(), group, stream, watermark);
             // The next round retries.
-            let (time, newest) = (clock::now(), reader.bounds().last_enqueued);
+            let time = clock::now();
+            let newest = reader.bounds().last_enqueued;
             if can_set_event_time()
                 && newest.0.saturating_sub(time.0) > AHEAD_MS
                 && let Err(error) = partition.change(&Command::SetEventTime { stream, time }).await

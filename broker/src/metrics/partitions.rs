@@ -46,8 +46,12 @@ pub(crate) fn differing() {
 
 /// Updates the metrics from the status of all replicas on this node, and the status of the cluster.
 pub(crate) fn sample(replicas: &[(u32, GroupStatus)], cluster: &Value) {
-    let (mut count, mut leading, mut leaderless, mut failed) = (0, 0, 0, 0);
-    let (mut queued, mut unapplied) = (0, 0);
+    let mut count = 0;
+    let mut leading = 0;
+    let mut leaderless = 0;
+    let mut failed = 0;
+    let mut queued = 0;
+    let mut unapplied = 0;
     for (_, status) in replicas {
         count += 1;
         leading += u32::from(status.leadership.leading);

@@ -38,9 +38,11 @@ pub(super) async fn digest_at(
 
 /// SHA-256 of all rows of a partition, with their lengths.
 fn digest(view: &dyn StateView, group: GroupId, pace: Pace) -> Result<String, String> {
-    let (from, to) = (group.0.to_be_bytes(), (group.0 + 1).to_be_bytes());
+    let from = group.0.to_be_bytes();
+    let to = (group.0 + 1).to_be_bytes();
     let mut digest = Context::new(&SHA256);
-    let (mut start, mut bytes) = (Instant::now(), 0);
+    let mut start = Instant::now();
+    let mut bytes = 0;
     for area in [Area::Records, Area::Events] {
         digest.update(&[area as u8]);
         view.scan(area, &from, &to, &mut |key, value| {

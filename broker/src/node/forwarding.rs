@@ -54,7 +54,9 @@ impl Forwarding {
     ) -> Vec<Arbiter> {
         let start = |_| {
             let arbiter = Arbiter::new();
-            let (forwarding, listeners, active) = (self.clone(), listeners.clone(), active.clone());
+            let forwarding = self.clone();
+            let listeners = listeners.clone();
+            let active = active.clone();
             arbiter.spawn_fn(move || drop(actix_rt::spawn(forwarding.run(listeners, active))));
             arbiter
         };

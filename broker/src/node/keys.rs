@@ -132,7 +132,8 @@ impl Cluster {
     /// The nodes that do not run, or do not know the newest authority of the nodes.
     async fn outdated_nodes(&self) -> anyhow::Result<Vec<u64>> {
         let Some((membership, _)) = self.membership()? else { return Ok(Vec::new()) };
-        let (reports, current) = (self.reports(&membership).await, self.report().authority);
+        let reports = self.reports(&membership).await;
+        let current = self.report().authority;
         let knows = |node: &&u64| reports.get(node).is_some_and(|it| it.authority == current);
         Ok(membership.nodes.keys().filter(|node| !knows(node)).copied().collect())
     }

@@ -35,7 +35,8 @@ impl Leadership {
     pub(super) fn watch(node: NodeId, partitions: Vec<Partition>) -> Self {
         let changed = Arc::new(Notify::new());
         for partition in &partitions {
-            let (mut leadership, changed) = (partition.leadership(), changed.clone());
+            let mut leadership = partition.leadership();
+            let changed = changed.clone();
             actix_rt::spawn(async move {
                 while leadership.changed().await.is_ok() {
                     changed.notify_one();
@@ -122,7 +123,8 @@ mod tests {
 
     #[test]
     fn hub_runs_without_partitions_that_have_no_leader_for_long() {
-        let (led, lost) = (Some(3), None);
+        let led = Some(3);
+        let lost = None;
         for (terms, is_late, coming, can) in [
             (vec![led, led, led], false, 0, true),
             (vec![led, led, lost], false, 0, false),

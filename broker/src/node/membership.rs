@@ -79,7 +79,8 @@ impl Membership {
     /// Adds a node, or replaces the entry of a node that lost its disk. `is_up` says whether a node with this id runs. Returns
     /// whether the document changed.
     pub(super) fn admit(&mut self, request: &JoinRequest, is_up: bool) -> Result<bool, Refusal> {
-        let (node, instance) = (request.node.0, hex(&request.instance));
+        let node = request.node.0;
+        let instance = hex(&request.instance);
         match self.nodes.get(&node) {
             Some(known) if known.instance == instance => return Ok(false),
             Some(known) if is_up => {

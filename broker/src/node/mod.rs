@@ -79,7 +79,8 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     let listeners = Arc::new(Listeners::bind(&config.listeners)?);
     let (drain, draining) = shutdown::channel();
     let admin = Arc::new(Admin::default());
-    let (ready, status) = (admin.clone(), admin.clone());
+    let ready = admin.clone();
+    let status = admin.clone();
     listeners.serve_admin(Arc::new(AdminContext {
         not_ready: Box::new(move || ready.not_ready()),
         cluster: Box::new(move || status.status()),

@@ -78,7 +78,8 @@ impl Copies {
     /// Opens the copies without a connection to other nodes. With `carry_out`, they become the only ones, and with `is_whole_hub` this
     /// node the only one of the hub.
     async fn open(&self, carry_out: bool, is_whole_hub: bool) -> anyhow::Result<Vec<Value>> {
-        let (id, count) = (NodeId(self.node_file.node_id), self.node_file.partitions);
+        let id = NodeId(self.node_file.node_id);
+        let count = self.node_file.partitions;
         let positions: Vec<_> = self.groups.iter().map(|group| self.position(*group)).collect();
         let watermarks = Watermarks::new(count);
         let mut config = NodeConfig::replicated(id, None);

@@ -69,7 +69,8 @@ pub(super) fn separate(dir: &Path) -> anyhow::Result<()> {
 
 /// The first certificate in ca.pem has an ECDSA key, as nodes need it.
 fn client_authority(dir: &Path) -> anyhow::Result<Authority> {
-    let (certificates, key) = (text(dir, "ca.pem")?, text(dir, "ca.key")?);
+    let certificates = text(dir, "ca.pem")?;
+    let key = text(dir, "ca.key")?;
     let (first, _) = certificates.split_once(CERTIFICATE_END).context("ca.pem is missing")?;
     let certificate = format!("{}{CERTIFICATE_END}\n", first.trim_start());
     Ok(Authority { certificate, key: key.trim().to_owned() })

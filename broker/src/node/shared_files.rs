@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn another_node_gets_the_same_files_and_keeps_secrets_private() {
         let base = std::env::temp_dir().join(format!("ironhub-shared-{}", std::process::id()));
-        let (one, other) = (base.join("1"), base.join("2"));
+        let one = base.join("1");
+        let other = base.join("2");
         for dir in [&one, &other] {
             fs::create_dir_all(dir).unwrap();
         }

@@ -118,7 +118,8 @@ pub(super) async fn start(
     let has_authority = SharedFiles::stored(&*store)?.restore_authority(&config.data_dir)?;
     let has_log = !log.groups().is_empty();
     let node_file = NodeFile::open(&config, socket.as_ref(), has_log, has_authority).await?;
-    let (id, partitions) = (NodeId(node_file.node_id), node_file.partitions);
+    let id = NodeId(node_file.node_id);
+    let partitions = node_file.partitions;
     secrets::create(&config.data_dir)?;
     if socket.is_some() {
         identity::create_join_token(&config, node_file.incarnation == 0)?;
@@ -204,7 +205,9 @@ pub(super) async fn start(
     }
     let _ = admin.cluster.set(cluster.clone());
 
-    let (full, upkeep, counted) = (node.clone(), prometheus, cluster.clone());
+    let full = node.clone();
+    let upkeep = prometheus;
+    let counted = cluster.clone();
     actix_rt::spawn(guard::watch(
         config.data_dir.clone(),
         guard::disk_levels(&config),

@@ -130,7 +130,8 @@ pub(super) async fn follow_leader(
     let mut leadership = system.leadership();
     loop {
         let current = {
-            let (now, members) = (leadership.borrow_and_update(), members.borrow_and_update());
+            let now = leadership.borrow_and_update();
+            let members = members.borrow_and_update();
             now.leader.and_then(|node| {
                 let address = members.nodes.get(&node)?.address.clone();
                 Some(Leader { node, address, term: now.term })

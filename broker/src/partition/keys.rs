@@ -108,7 +108,8 @@ pub(super) fn presence(group: GroupId, identity: &IdentityId) -> Vec<u8> {
 /// Device id, zero byte, and module id for modules. Ids contain no zero bytes, so the keys of a device and its modules
 /// are adjacent.
 fn of_identity(group: GroupId, kind: u8, device: &DeviceId, module: Option<&ModuleId>) -> Vec<u8> {
-    let (device, module) = (device.as_str(), module.map_or("", ModuleId::as_str));
+    let device = device.as_str();
+    let module = module.map_or("", ModuleId::as_str);
     key(group, kind, &[device.as_bytes(), &[0], module.as_bytes()].concat())
 }
 

@@ -126,7 +126,8 @@ impl EventReader {
         let start = start.map_or(from, |row| row.first_sequence);
         let mut bytes = 0;
         let mut failed = None;
-        let (first, last) = (self.key(start), self.key(log.next_sequence));
+        let first = self.key(start);
+        let last = self.key(log.next_sequence);
         let scanned = self.store.scan(Area::Events, &first, &last, &mut |key, value| {
             let mut collect = || {
                 let row = read_header(key, value)?;
@@ -155,7 +156,8 @@ impl EventReader {
         log: &EventLog,
         wanted: impl Fn(&RowHeader) -> bool,
     ) -> Result<(u64, u64), StorageError> {
-        let (mut low, mut high) = (log.first_sequence, (log.next_sequence, log.next_offset));
+        let mut low = log.first_sequence;
+        let mut high = (log.next_sequence, log.next_offset);
         while low < high.0 {
             let middle = low + (high.0 - low) / 2;
             match self.row_at(log, middle)? {
@@ -189,7 +191,8 @@ impl EventReader {
 
     /// Returns the row that contains this event, if it still exists.
     fn row_at(&self, log: &EventLog, sequence: u64) -> Result<Option<RowHeader>, StorageError> {
-        let (from, to) = (self.key(log.first_sequence), self.key(sequence.saturating_add(1)));
+        let from = self.key(log.first_sequence);
+        let to = self.key(sequence.saturating_add(1));
         let mut found = None;
         self.store.scan_back(Area::Events, &from, &to, &mut |key, value| {
             found = Some(read_header(key, value));

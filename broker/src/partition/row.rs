@@ -134,8 +134,9 @@ impl Iterator for RowBatches {
             self.rest.clear();
             return Some(Err(damaged("event row", "incomplete batch header")));
         }
-        let (count, enqueued, len) =
-            (self.rest.get_u32(), self.rest.get_u64(), self.rest.get_u32());
+        let count = self.rest.get_u32();
+        let enqueued = self.rest.get_u64();
+        let len = self.rest.get_u32();
         let len = len as usize;
         if self.rest.len() < len {
             self.rest.clear();

@@ -71,7 +71,8 @@ impl Records for Transaction<'_, '_> {
 
     fn drop_events(&mut self, stream: Stream, from: u64, to: u64) {
         let row = |sequence| keys::event_row(self.group, stream, sequence);
-        let (from, to) = (row(from), row(to));
+        let from = row(from);
+        let to = row(to);
         self.tx.drop_events(from, to);
     }
 

@@ -165,7 +165,8 @@ fn published(device: &mut Mqtt) -> (String, Vec<u8>) {
     let first = device.read(1)[0];
     assert_eq!(first >> 4, 3, "a PUBLISH");
     assert_eq!(first & 0b110, 0, "a PUBLISH with QoS 0");
-    let (mut size, mut shift) = (0, 0);
+    let mut size = 0;
+    let mut shift = 0;
     loop {
         let byte = usize::from(device.read(1)[0]);
         size |= (byte & 0x7f) << shift;

@@ -13,7 +13,8 @@ fn acknowledges_messages_in_order_and_stores_them() {
     let hub = Hub::start(&[]);
     let device = Device::create(&hub, "dev1");
     let mut client = Mqtt::open(&hub, &device.connect());
-    let (mut sent, mut expected) = (Vec::new(), Vec::new());
+    let mut sent = Vec::new();
+    let mut expected = Vec::new();
     for id in 1..=1000 {
         sent.extend(device.publish(id, &[7; 256]));
         sent.extend(packets::publish(&device.topic(), 0, 0, false, false, b"QoS 0"));
@@ -103,7 +104,8 @@ fn publishes_the_will_except_after_disconnect() {
 #[test]
 fn disconnects_clients_that_never_read_without_affecting_others() {
     let hub = Hub::start(&[]);
-    let (deaf, other) = (Device::create(&hub, "dev1"), Device::create(&hub, "dev2"));
+    let deaf = Device::create(&hub, "dev1");
+    let other = Device::create(&hub, "dev2");
     let mut other_client = Mqtt::open(&hub, &other.connect());
     let mut client = Mqtt::open(&hub, &deaf.connect());
     let pings = [0xc0, 0].repeat(50_000);

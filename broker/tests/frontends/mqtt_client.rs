@@ -108,7 +108,8 @@ impl Mqtt {
 
     /// Reads until the hub closes the connection, which must happen within the time limit.
     pub fn rest(&mut self) -> Vec<u8> {
-        let (mut answer, mut chunk) = (Vec::new(), [0; 4096]);
+        let mut answer = Vec::new();
+        let mut chunk = [0; 4096];
         loop {
             match self.0.read(&mut chunk) {
                 Ok(0) => return answer,

@@ -56,7 +56,8 @@ fn commands_of_the_first_version_have_the_same_effect() {
         }
     });
 
-    let (expected, found) = (rows(&*open(&dir.join("state-after"))), rows(&*store));
+    let expected = rows(&*open(&dir.join("state-after")));
+    let found = rows(&*store);
     node.stop();
     assert!(expected.len() > 50, "only {} rows", expected.len());
     for (key, value) in &expected {

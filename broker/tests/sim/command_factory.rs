@@ -172,7 +172,8 @@ impl CommandFactory {
     }
 
     pub fn close_upload(&self, device: DeviceId, open: &str, rng: &mut StdRng) -> Command {
-        let (bytes, last_updated) = (rng.random_range(0..100), self.now);
+        let bytes = rng.random_range(0..100);
+        let last_updated = self.now;
         let stored =
             UploadResult::Stored { blob_uri: format!("https://h/{open}"), bytes, last_updated };
         Command::CloseUpload {

@@ -203,7 +203,8 @@ impl Seen {
             if let Some(record) = record
                 && record.version != twin.version
             {
-                let (known, found) = (twin.version, record.version);
+                let known = twin.version;
+                let found = record.version;
                 return Err(format!("{device}: version {known}, stored is {found}"));
             }
         }

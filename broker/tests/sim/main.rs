@@ -72,7 +72,8 @@ fn telemetry_and_devices_survive_all_failures() {
 #[test]
 fn messages_twins_and_sessions_survive_all_failures() {
     let seeds = seeds();
-    let (mut acknowledged, mut coverage) = (0, Coverage::default());
+    let mut acknowledged = 0;
+    let mut coverage = Coverage::default();
     for seed in seeds.clone() {
         let (clients, history) = Clients::new(None);
         acknowledged += run_once(seed, clients);
@@ -90,7 +91,9 @@ fn messages_twins_and_sessions_survive_all_failures() {
 #[test]
 fn jobs_and_configurations_survive_all_failures() {
     let seeds = seeds();
-    let (mut acknowledged, mut jobs, mut repeated_updates) = (0, 0, 0);
+    let mut acknowledged = 0;
+    let mut jobs = 0;
+    let mut repeated_updates = 0;
     for seed in seeds.clone() {
         let (fleet, observer) = Fleet::new(None);
         acknowledged += run_once(seed, fleet);

@@ -143,7 +143,8 @@ impl QueueLedger {
                 }
                 self.last_sequence = *sequence;
                 let id = enqueue.message.system.message_id.clone().unwrap_or_default();
-                let (expires, ack) = (enqueue.expires, enqueue.message.ack);
+                let expires = enqueue.expires;
+                let ack = enqueue.message.ack;
                 let message = Message { id, expires, ack, abandoned: 0, lock: None, sent: false };
                 self.live.insert(*sequence, message);
                 Ok(ended)
@@ -256,7 +257,8 @@ impl QueueLedger {
         is_over: impl Fn(UnixMs, Holder) -> bool,
         outcome: &Outcome,
     ) -> Result<Vec<Feedback>, String> {
-        let (mut count, mut over) = (0, Vec::new());
+        let mut count = 0;
+        let mut over = Vec::new();
         for (sequence, message) in &mut self.live {
             let lock = message.lock.take_if(|(_, until, holder)| is_over(*until, *holder));
             count += usize::from(lock.is_some());

@@ -194,7 +194,8 @@ fn number_of(event: &Event) -> Result<u64, String> {
 /// Returns all events of a group from a copy of the replica's state, like a consumer.
 fn events(group: GroupId, store: &dyn StateStore) -> Result<Vec<Event>, String> {
     let copy = MemoryStore::new();
-    let (from, to) = (group.0.to_be_bytes(), (group.0 + 1).to_be_bytes());
+    let from = group.0.to_be_bytes();
+    let to = (group.0 + 1).to_be_bytes();
     let mut rows = Vec::new();
     for area in [Area::Records, Area::Events] {
         store

@@ -74,7 +74,8 @@ impl Traces {
         origin: &Origin,
         messages: &[D2cMessage],
     ) -> (Spans, Option<Vec<D2cMessage>>) {
-        let (mut spans, mut changed) = (Spans::default(), None);
+        let mut spans = Spans::default();
+        let mut changed = None;
         if origin.source != MessageSource::Telemetry {
             return (spans, changed);
         }

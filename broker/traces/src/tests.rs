@@ -81,7 +81,8 @@ fn a_trace_of_the_hub_continues_at_the_consumer() {
     let names: Vec<_> = spans.iter().map(|span| span.name.as_ref()).collect();
     assert_eq!(names, ["store", "store", "deliver hook", "deliver hook", "deliver $Default"]);
     for (delivery, storage) in [(2, 0), (3, 1), (4, 1)] {
-        let (delivery, storage) = (&spans[delivery], &spans[storage]);
+        let delivery = &spans[delivery];
+        let storage = &spans[storage];
         assert_eq!(delivery.span_context.trace_id(), storage.span_context.trace_id());
         assert_eq!(delivery.parent_span_id, storage.span_context.span_id());
     }

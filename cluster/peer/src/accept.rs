@@ -63,7 +63,8 @@ pub(crate) async fn accept<R: ConnectionHandler>(
             false => PendingConnections::try_add(&strangers),
         };
         let Some((slot, evicted)) = admitted else { continue };
-        let (handler, known) = (Arc::clone(&handler), Arc::clone(&known));
+        let handler = Arc::clone(&handler);
+        let known = Arc::clone(&known);
         connections.spawn(async move {
             let connection = tokio::select! {
                 done = timeout(AUTHENTICATION_TIME, handler.authenticate(stream, from)) => done.ok().flatten(),

@@ -173,7 +173,8 @@ impl Keeper {
                 Ok(mut link) => {
                     let since = Instant::now();
                     metrics.connected(true);
-                    let (client, program) = (link.client.clone(), link.program.clone());
+                    let client = link.client.clone();
+                    let program = link.program.clone();
                     state.send_replace(CallState::Connected { client, program });
                     link.closed().await;
                     self.lost_at = Instant::now();

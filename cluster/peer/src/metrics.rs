@@ -60,7 +60,8 @@ pub(crate) struct LaneMetrics {
 
 impl LaneMetrics {
     pub(crate) fn new(peer: NodeId, lane: Lane) -> Self {
-        let (peer, lane) = (peer.0.to_string(), lane.name());
+        let peer = peer.0.to_string();
+        let lane = lane.name();
         Self {
             connections: gauge!(CONNECTIONS, "peer" => peer.clone(), "lane" => lane),
             sent: counter!(SENT_BYTES, "peer" => peer.clone()),

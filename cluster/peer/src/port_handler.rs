@@ -116,7 +116,8 @@ impl PortHandler {
         match answer_hello(hello.into_stream(self.0.tls().server)).await {
             Ok(stream) => {
                 let (socket, tls) = stream.get_ref();
-                let (name, closer) = (server_peer(tls)?, CloseOnDrop::new(socket).ok()?);
+                let name = server_peer(tls)?;
+                let closer = CloseOnDrop::new(socket).ok()?;
                 Some(AuthenticatedConnection::Member(Box::new(stream), name, closer))
             }
             Err(error) => {

@@ -38,7 +38,8 @@ pub(crate) async fn serve(
     closer: CloseOnDrop,
 ) {
     let mut members = shared.members.clone();
-    let (mut secrets, issuer) = (shared.secrets.clone(), issuer(stream.get_ref().1));
+    let mut secrets = shared.secrets.clone();
+    let issuer = issuer(stream.get_ref().1);
     let service = Member { shared, name, greeted: AtomicBool::new(false) };
     let server = NodeServiceServer::new(service)
         .max_decoding_message_size(ENVELOPE_BYTES_MAX)

@@ -355,7 +355,8 @@ mod tests {
 
     #[test]
     fn certificates_are_renewed_and_tolerate_wrong_clocks() {
-        let (authority, hub) = (Authority::generate().unwrap(), HubId([7; 16]));
+        let authority = Authority::generate().unwrap();
+        let hub = HubId([7; 16]);
         let name = NodeName { hub, node: NodeId(1), incarnation: 3 };
         let member = Member { address: String::new(), incarnation: 3 };
         let members = Members::from_iter([(NodeId(1), member)]);

@@ -37,7 +37,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
     /// [`retry_stalled`](Self::retry_stalled).
     pub(super) fn apply_round(&mut self, out: &mut Output<M::Outcome, P, D>) -> Result<(), Fault> {
         let last = self.views.limit(self.committed, self.applied.index);
-        let (low, high) = (self.applied.index + 1, last + 1);
+        let low = self.applied.index + 1;
+        let high = last + 1;
         let entries = self.raft.store().read(low, high, APPLY_BYTES_MAX)?;
         let batch = self.run(&entries, out)?;
         self.write(batch, out)
@@ -92,7 +93,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         tx: &mut StateTx<'_>,
         answers: &mut Vec<(P, Result<M::Outcome, ProposeError>)>,
     ) -> Result<(), Fault> {
-        let (index, defects) = (entry.index, self.defects());
+        let index = entry.index;
+        let defects = self.defects();
         let batch = batch::decode(entry.data.clone()).ok_or_else(|| {
             ReplicaError::Inconsistent(format!("log entry {index} does not decode"))
         })?;

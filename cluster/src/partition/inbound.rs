@@ -60,7 +60,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     /// The header of messages to other nodes.
     pub fn sender(&self) -> Sender {
         let config = &self.shared.config;
-        let (hub, node, incarnation) = (config.hub, config.node, config.incarnation);
+        let hub = config.hub;
+        let node = config.node;
+        let incarnation = config.incarnation;
         Sender { hub, node, incarnation, report: self.report, log: self.log }
     }
 }

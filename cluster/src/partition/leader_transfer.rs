@@ -137,8 +137,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             .filter(|voter| **voter != self.replica && !self.leader_transfer.asked.contains(voter))
             .filter_map(|voter| {
                 let progress = raft.prs().get(voter.0).filter(|peer| peer.recent_active)?;
-                let (lag, report) =
-                    (last.saturating_sub(progress.matched), peers.report(voter.node()));
+                let lag = last.saturating_sub(progress.matched);
+                let report = peers.report(voter.node());
                 let is_fit = match preferred {
                     Some(node) => {
                         let is_ready = lag <= LAG_MAX && !report.incomplete;
@@ -153,7 +153,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         successors.sort_unstable();
         match successors.first() {
             Some((.., successor)) => {
-                let (group, to) = (self.id.0, successor.node().0);
+                let group = self.id.0;
+                let to = successor.node().0;
                 tracing::debug!(group, to, ?why, ?preferred, "handing the leadership over");
                 self.leader_transfer.asked.push(*successor);
                 self.raft.transfer_leader(successor.0);

@@ -137,7 +137,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         if self.raft.propose_conf_change(Vec::new(), joint_change(changes)).is_err() {
             return Err((reply, ProposeError::Busy));
         }
-        let (index, term) = (self.raft.raft.raft_log.last_index(), self.raft.raft.term);
+        let index = self.raft.raft.raft_log.last_index();
+        let term = self.raft.raft.term;
         self.member_waiter = Some(MemberWaiter { index, term, reply });
         Ok(())
     }

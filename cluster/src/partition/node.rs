@@ -112,8 +112,9 @@ impl<M: StateMachine> Node<M> {
         driver.publish_statuses();
         let failure: Failure = watch::Sender::new(None);
         let running = Self { inbox, views, threads: Mutex::default(), failure };
-        let (writer_log, writer_state, writer_events) =
-            (Arc::clone(&log), Arc::clone(&state), events_in.clone());
+        let writer_log = Arc::clone(&log);
+        let writer_state = Arc::clone(&state);
+        let writer_events = events_in.clone();
         running.spawn("log-writer", move || {
             write_log(requests, writer_log, writer_state, writer_events)
         })?;

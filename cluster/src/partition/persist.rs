@@ -131,7 +131,8 @@ impl Persistence {
     /// Takes the changes for a log write; [`finish`](Self::finish) follows when it is durable.
     pub(super) fn begin(&mut self) -> GroupWrite {
         let unwritten = std::mem::take(&mut self.unwritten);
-        let (ready, hard_state) = (self.newest_ready, unwritten.write.hard_state);
+        let ready = self.newest_ready;
+        let hard_state = unwritten.write.hard_state;
         self.writing = Some(Written { ready, messages: unwritten.messages, hard_state });
         unwritten.write
     }

@@ -114,7 +114,8 @@ impl<P> Proposals<P> {
 
     /// Takes the commands of the next entry from the queue.
     pub(crate) fn next_entry(&mut self, version: u16) -> ProposedEntry<P> {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for queued in self.queue.iter().take(ENTRY_COMMANDS_MAX) {
             if bytes >= ENTRY_BYTES_FULL {
                 break;
@@ -218,7 +219,8 @@ mod tests {
     use super::*;
 
     fn waiting(waiters: &[(u64, u64, u32)]) -> (Proposals<u32>, Vec<u32>) {
-        let (mut proposals, mut unknown) = (Proposals::new(QueuedBytes::default()), Vec::new());
+        let mut proposals = Proposals::new(QueuedBytes::default());
+        let mut unknown = Vec::new();
         for (index, term, reply) in waiters {
             proposals.wait(*index, *term, 10, vec![*reply], |reply| unknown.push(reply));
         }

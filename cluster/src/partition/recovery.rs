@@ -35,7 +35,8 @@ impl Plan {
     pub(super) fn founded(founders: &[NodeId]) -> Self {
         let voters: Vec<u64> = founders.iter().map(|node| ReplicaId::first(*node).0).collect();
         let members = ConfState::from((voters, Vec::new()));
-        let (index, term) = (FIRST_INDEX, FIRST_TERM);
+        let index = FIRST_INDEX;
+        let term = FIRST_TERM;
         let applied = Applied { index, term, members, is_partial: false };
         Self::replaced(applied, HardState::default())
     }
@@ -45,7 +46,8 @@ impl Plan {
         let stored_commit = hard_state.commit;
         // The commit index is written lazily; applied entries were committed.
         hard_state.commit = hard_state.commit.max(applied.index).min(log.last_index);
-        let (start, last_index) = (log.start, log.last_index);
+        let start = log.start;
+        let last_index = log.last_index;
         Self { applied, hard_state, stored_commit, start, last_index, resets_log: false }
     }
 

@@ -64,7 +64,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         machines: Vec<(GroupId, M)>,
     ) -> Result<Self, NodeError> {
         if !(1..=NodeId::MAX.0).contains(&config.node.0) {
-            let (node, max) = (config.node.0, NodeId::MAX.0);
+            let node = config.node.0;
+            let max = NodeId::MAX.0;
             return Err(NodeError::Config(format!("node id {node} must be between 1 and {max}")));
         }
         let shared = Shared {

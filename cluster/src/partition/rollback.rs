@@ -88,7 +88,8 @@ pub(super) fn old_replicas(
     store: &dyn StateStore,
 ) -> Result<HashMap<GroupId, ReplicaId>, StorageError> {
     let mut replicas = HashMap::new();
-    let (from, to) = (old_replica_key(GroupId(0)), old_replica_key(GroupId(u32::MAX)));
+    let from = old_replica_key(GroupId(0));
+    let to = old_replica_key(GroupId(u32::MAX));
     store.scan(Area::Records, &from, &to, &mut |key, value| {
         if let (Some(group), Ok(replica)) = (key.last_chunk(), value.try_into()) {
             let group = GroupId(u32::from_be_bytes(*group));
@@ -150,7 +151,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             && !self.shared.config.defects.has(Defect::TrustOldDisk)
             && let Some(serial) = self.slots.iter().filter_map(serial).min()
         {
-            let (run, writes) = (self.shared.config.run, self.written);
+            let run = self.shared.config.run;
+            let writes = self.written;
             self.log = LogPosition { run, serial, start: writes, writes };
         }
         self.greeting_ticks += 1;

@@ -31,7 +31,8 @@ pub(super) fn crash_after_a_change<W: Workload>(sim: &mut Sim<W>) -> Result<(), 
         sim.place(group, nodes.clone());
     }
     settle(sim)?;
-    let (replaced, away) = (nodes[0], nodes[1]);
+    let replaced = nodes[0];
+    let away = nodes[1];
     sim.lose_disk(replaced);
     sim.restart(replaced)?;
     sim.run_until(OPERATOR, |sim| sim.groups().all(|group| sim.leader(group).is_some()))?;
@@ -49,7 +50,8 @@ pub(super) fn crash_after_a_change<W: Workload>(sim: &mut Sim<W>) -> Result<(), 
 pub(super) fn set_back<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
     settle(sim)?;
     let nodes = sim.node_ids().collect::<Vec<_>>().into_iter().choose_multiple(&mut sim.rng, 2);
-    let (node, late) = (nodes[0], nodes[1]);
+    let node = nodes[0];
+    let late = nodes[1];
     let copy = sim.copy_disk(node);
     // The other nodes know within a flush that it has written more.
     for round in 0..44 {

@@ -74,7 +74,8 @@ pub fn run<W: Workload>(seed: u64, defects: Defects, workload: W) -> Result<Repo
 
 impl<W: Workload> Chaos<W> {
     fn suffer(&mut self) -> Result<(), String> {
-        let (mut next_fault, mut next_step) = (self.sim.now + SECOND, self.sim.now + OPERATOR);
+        let mut next_fault = self.sim.now + SECOND;
+        let mut next_step = self.sim.now + OPERATOR;
         while self.sim.now < CHAOS {
             let pause = self.sim.rng.random_range(MS..40 * MS);
             self.sim.run_for(pause)?;
@@ -164,7 +165,8 @@ impl<W: Workload> Chaos<W> {
                 }
             }
             15 => {
-                let (log, state) = (sim.rng.random_bool(0.7), sim.rng.random_bool(0.5));
+                let log = sim.rng.random_bool(0.7);
+                let state = sim.rng.random_bool(0.5);
                 sim.set_full(node, log, state);
             }
             16 => others.iter().for_each(|node| sim.set_full(*node, false, false)),

@@ -58,7 +58,8 @@ impl Checkers {
             (*newest, *since) = (term, now);
         }
         if term < *newest && now > *since + OVERLAP_MAX {
-            let (node, group) = (node.0, group.0);
+            let node = node.0;
+            let group = group.0;
             return Err(format!(
                 "node {node} acts for group {group} in term {term}, though term {newest} began {} us ago",
                 now - *since

@@ -133,7 +133,8 @@ fn put(area: Area, key: &[u8], value: &[u8]) -> Change {
 }
 
 fn keys(store: &dyn StateStore, area: Area, from: &[u8], to: &[u8]) -> Vec<Vec<u8>> {
-    let (mut forward, mut back) = (Vec::new(), Vec::new());
+    let mut forward = Vec::new();
+    let mut back = Vec::new();
     let collect = |rows: &mut Vec<Vec<u8>>, key: &[u8]| {
         rows.push(key.to_vec());
         ControlFlow::Continue(())
@@ -233,7 +234,8 @@ pub fn state_store_model(store: &dyn StateStore, seed: u64, batches: usize) {
                     == digest(&model, prefix).expect("digest");
                 assert!(same, "seed {seed}: rows differ after batch {step}");
             }
-            let (from, to) = (random_key(&mut rng), prefix_end(&random_key(&mut rng)));
+            let from = random_key(&mut rng);
+            let to = prefix_end(&random_key(&mut rng));
             for area in [Area::Records, Area::Events] {
                 assert_eq!(keys(store, area, &from, &to), keys(&model, area, &from, &to));
             }

@@ -75,7 +75,8 @@ impl SimDisk {
         names.extend(directory.durable.keys().cloned());
         let mut left = BTreeMap::new();
         for name in names {
-            let (now, before) = (directory.files.get(&name), directory.durable.get(&name));
+            let now = directory.files.get(&name);
+            let before = directory.durable.get(&name);
             let same = match (now, before) {
                 (Some(now), Some(before)) => Arc::ptr_eq(now, before),
                 (Some(_), None) | (None, Some(_)) | (None, None) => false,

@@ -61,7 +61,8 @@ impl EventLog {
 
     /// All events of a group, in order.
     pub fn events(group: GroupId, store: &dyn StateStore) -> Result<Vec<Event>, StorageError> {
-        let (from, to) = (group.0.to_be_bytes(), (group.0 + 1).to_be_bytes());
+        let from = group.0.to_be_bytes();
+        let to = (group.0 + 1).to_be_bytes();
         let mut events = Vec::new();
         store.scan(Area::Events, &from, &to, &mut |key, value| {
             let sequence = key[4..].try_into().map_or(0, u64::from_be_bytes);
@@ -81,7 +82,8 @@ impl EventLog {
     fn clean_up(&self, group: GroupId, tx: &mut StateTx<'_>) -> Result<(), StorageError> {
         let key = |sequence: u64| [&group.0.to_be_bytes()[..], &sequence.to_be_bytes()].concat();
         let first = record_key(group, FIRST, b"");
-        let (from, to) = (number(tx.get(&first)?)?.max(1), self.next.saturating_sub(EVENTS_KEPT));
+        let from = number(tx.get(&first)?)?.max(1);
+        let to = self.next.saturating_sub(EVENTS_KEPT);
         if from < to {
             tx.drop_events(key(from), key(to));
             tx.put(first, to.to_be_bytes().to_vec());

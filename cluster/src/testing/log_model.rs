@@ -108,7 +108,8 @@ impl Run {
     fn random_group_write(&mut self, now: &Group) -> GroupWrite {
         let rng = &mut self.rng;
         let mut write = GroupWrite::default();
-        let (mut start, mut last) = (now.start.index, now.last_index);
+        let mut start = now.start.index;
+        let mut last = now.last_index;
         let term = now.hard_state.term.max(now.start.term) + rng.random_range(0..2);
         if rng.random_bool(0.03) {
             start = last + rng.random_range(1..50);

@@ -213,7 +213,8 @@ impl StateStore for MemoryStore {
 
     fn view(&self) -> Result<Box<dyn StateView>, StorageError> {
         let state = self.0.read_recursive();
-        let (rows, damaged) = (state.live.clone(), state.damaged.clone());
+        let rows = state.live.clone();
+        let damaged = state.damaged.clone();
         let state = State { live: rows, damaged, ..State::default() };
         Ok(Box::new(View(state, Arc::clone(&self.1))))
     }

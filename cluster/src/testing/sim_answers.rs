@@ -117,7 +117,8 @@ impl<W: Workload> Sim<W> {
     }
 
     fn send(&mut self, node: usize, messages: Vec<(NodeId, PeerMessage)>) -> Result<(), String> {
-        let (id, sender) = (self.nodes[node].id, self.sender(node));
+        let id = self.nodes[node].id;
+        let sender = self.sender(node);
         for (to, message) in messages {
             let bytes = message.payload.len();
             self.message_bytes_max = self.message_bytes_max.max(bytes);
@@ -182,7 +183,8 @@ impl<W: Workload> Sim<W> {
 
     /// Checks a node after each of its turns.
     pub(super) fn check_node(&mut self, node: usize) -> Result<(), String> {
-        let (id, now) = (self.nodes[node].id, self.now);
+        let id = self.nodes[node].id;
+        let now = self.now;
         let since_tick = now - self.nodes[node].ticked_at;
         let is_awake = since_tick < LEASE_TICKS as u64 * self.nodes[node].tick;
         for group in self.groups() {

@@ -233,7 +233,8 @@ impl<W: Workload> Sim<W> {
         let mut bytes = node.disk.contents(&name).unwrap_or_default();
         let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
         if end > 0 {
-            let (byte, bit) = (self.rng.random_range(0..end), self.rng.random_range(0..8));
+            let byte = self.rng.random_range(0..end);
+            let bit = self.rng.random_range(0..8);
             bytes[byte] ^= 1 << bit;
             node.disk.set_contents(&name, bytes);
         }

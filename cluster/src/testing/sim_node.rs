@@ -116,7 +116,8 @@ impl<M: StateMachine> SimNode<M> {
         let state: Arc<dyn StateStore> = Arc::new(self.store.clone());
         let machines = groups.map(|group| (group, machine(group))).collect();
         let config = EngineConfig { run: seed, ..self.config.clone() };
-        let (chunk_bytes, defects) = (self.snapshot_bytes, config.defects);
+        let chunk_bytes = self.snapshot_bytes;
+        let defects = config.defects;
         let snapshots = SnapshotConfig { seed, chunk_bytes, defects };
         self.engine = Some(Engine::open(config, shared, Arc::clone(&state), machines)?);
         self.snapshots = Some(Snapshots::new(state, snapshots));

@@ -189,7 +189,8 @@ fn new_node_gets_a_replica_that_it_can_lose_again() {
     for request in 0..50 {
         cluster.propose(leader, request, 1_000);
     }
-    let (node, replica) = (NodeId(4), ReplicaId::new(NodeId(4), 1));
+    let node = NodeId(4);
+    let replica = ReplicaId::new(NodeId(4), 1);
     cluster.add(node, None, Defects::default());
     cluster.nodes[&node].0.create(GROUP, replica, machine()).unwrap();
     let change = |change| {

@@ -50,7 +50,9 @@ fn no_promise_is_broken_whatever_fails() {
         None if forever => (rand::random::<u32>().into(), u64::MAX),
         None => (1, SEEDS),
     };
-    let (mut acknowledged, mut snapshots, mut lost_disks) = (0, 0, 0);
+    let mut acknowledged = 0;
+    let mut snapshots = 0;
+    let mut lost_disks = 0;
     for seed in first..first.saturating_add(count) {
         let report = must_hold(seed);
         acknowledged += report.acknowledged;

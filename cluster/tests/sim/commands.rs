@@ -62,7 +62,8 @@ impl Disks {
         let machines = vec![(GROUP, machine)];
         let mut engine: Engine<M, (), ()> =
             Engine::open(config, log.clone(), state, machines).unwrap();
-        let (mut answer, mut command) = (None, command);
+        let mut answer = None;
+        let mut command = command;
         // Far more turns than it needs.
         for _ in 0..50 {
             let out = engine.poll().unwrap();

@@ -74,7 +74,8 @@ fn table_that_is_damaged_while_the_node_runs_costs_one_replica() {
 fn leader_that_cannot_send_a_snapshot_hands_over_and_is_replaced() {
     let mut sim = cluster(3, SimOptions { groups: 4, ..SimOptions::default() });
     acknowledge_everywhere(&mut sim, 10);
-    let (damaged, empty) = (sim.leader(GROUP).unwrap(), followers(&sim)[0]);
+    let damaged = sim.leader(GROUP).unwrap();
+    let empty = followers(&sim)[0];
     let replica = sim.status(damaged, GROUP).unwrap().replica;
     sim.damage_events(damaged, GROUP);
     sim.crash(empty, CrashKind::Kill);
@@ -92,7 +93,8 @@ fn leader_that_cannot_send_a_snapshot_hands_over_and_is_replaced() {
 /// One bit in any place of the log. Depending on the place it costs nothing or some replicas, never the start.
 #[test]
 fn damaged_log_costs_no_more_than_replicas() {
-    let (mut harmless, mut failed) = (0, 0);
+    let mut harmless = 0;
+    let mut failed = 0;
     for seed in 1..40 {
         let mut sim = cluster(seed, SimOptions { groups: 4, ..SimOptions::default() });
         acknowledge_everywhere(&mut sim, 20);

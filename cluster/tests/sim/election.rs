@@ -83,7 +83,8 @@ fn follower_that_was_cut_off_does_not_disturb_the_leader_when_it_returns() {
 fn leadership_moves_where_it_is_told_to() {
     let mut sim = cluster(4, SimOptions::default());
     acknowledge(&mut sim, 2);
-    let (old, target) = (leader(&sim), followers(&sim)[1]);
+    let old = leader(&sim);
+    let target = followers(&sim)[1];
     sim.transfer_leader(old, GROUP, target);
     let asked = sim.now;
     until(&mut sim, "the target leads", |sim| sim.leader(GROUP) == Some(target));

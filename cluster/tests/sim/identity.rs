@@ -131,7 +131,8 @@ fn nonsense(sim: &mut Cluster, from: NodeId, to: NodeId) -> Message {
         3 => rng.random(),
         _ => near.saturating_add_signed(rng.random_range(-3..4)),
     };
-    let (last, term) = (status.last_index, status.leadership.term);
+    let last = status.last_index;
+    let term = status.leadership.term;
     let kind = MessageType::from_i32(rng.random_range(0..19)).unwrap();
     let to = if rng.random_bool(0.9) { to } else { from };
     let mut message = message(kind, ReplicaId::first(from), replicas[to.0 as usize - 1], 0);

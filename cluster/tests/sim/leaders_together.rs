@@ -73,7 +73,8 @@ fn first_group_returns_to_the_only_node_with_a_vote_in_all_groups() {
             ..SimOptions::default()
         };
         let mut sim = cluster(seed, options);
-        let (founder, all) = (NodeId(1), sim.node_ids().collect::<Vec<_>>());
+        let founder = NodeId(1);
+        let all = sim.node_ids().collect::<Vec<_>>();
         sim.place(FIRST, all);
         while !sim.is_placed(FIRST) {
             sim.reconcile();
@@ -117,7 +118,8 @@ fn node_with_a_damaged_replica_hands_all_groups_over() {
 fn leaders_gather_and_stay_if_no_node_should_lead() {
     for seed in 1..20 {
         let mut sim = together(seed);
-        let (old, other) = (leader(&sim), followers(&sim)[0]);
+        let old = leader(&sim);
+        let other = followers(&sim)[0];
         sim.transfer_leader(old, GROUP, other);
         until(&mut sim, "the leaders are apart", |sim| sim.leader(GROUP) == Some(other));
         sim.node_ids().for_each(|node| sim.set_draining(node, true));

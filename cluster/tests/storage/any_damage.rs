@@ -14,7 +14,8 @@ const GROUPS: std::ops::Range<u32> = 1..4;
 /// The rows of each group, or the error of a group that cannot be read.
 fn read(store: &RocksStore) -> Vec<Result<Vec<u8>, StorageError>> {
     let rows = |group: u32| {
-        let (from, to) = (group.to_be_bytes(), (group + 1).to_be_bytes());
+        let from = group.to_be_bytes();
+        let to = (group + 1).to_be_bytes();
         let mut rows = Vec::new();
         for area in [Area::Records, Area::Events] {
             store.scan(area, &from, &to, &mut |key, value| {
@@ -38,7 +39,8 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn any_damage_of_a_file_costs_no_more_than_replicas() {
-    let (origin, directory) = (Directory::new("sound"), Directory::new("any-damage"));
+    let origin = Directory::new("sound");
+    let directory = Directory::new("any-damage");
     let store = origin.open();
     let mut states = BTreeSet::new();
     for round in 0..3 {
@@ -54,7 +56,8 @@ fn any_damage_of_a_file_costs_no_more_than_replicas() {
         states.insert(read(&store).into_iter().map(Result::unwrap).collect::<Vec<_>>());
     }
     drop(store);
-    let (source, target) = (origin.0.join("state"), directory.0.join("state"));
+    let source = origin.0.join("state");
+    let target = directory.0.join("state");
     let is_read = |name: &String| !name.starts_with("LOG") && !name.starts_with("OPTIONS");
     let names = fs::read_dir(&source).unwrap().map(|file| file.unwrap().file_name());
     for file in names.map(|name| name.into_string().unwrap()).filter(is_read) {

@@ -23,7 +23,8 @@ impl Mount {
     fn new(name: &str, mebibytes: u32) -> Option<Mount> {
         let path = std::env::temp_dir().join(format!("ironhub-full-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&path).expect("create the mount point");
-        let (target, kind) = (c_path(&path), c"tmpfs".as_ptr());
+        let target = c_path(&path);
+        let kind = c"tmpfs".as_ptr();
         let size = CString::new(format!("size={mebibytes}m")).expect("no NUL");
         // SAFETY: all pointers are to NUL-terminated strings that outlive the call.
         let result = unsafe { libc::mount(kind, target.as_ptr(), kind, 0, size.as_ptr().cast()) };

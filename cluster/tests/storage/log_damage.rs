@@ -181,7 +181,8 @@ fn damaged_frame_costs_only_the_groups_that_need_it() {
             .collect::<Vec<_>>()
     };
     let data_of = |group: u8| bytes.windows(50).position(|data| data == vec![group; 50]).unwrap();
-    let (fine, lost) = (Some((0, false)), Some((0, true)));
+    let fine = Some((0, false));
+    let lost = Some((0, true));
     assert_eq!(damage(data_of(2)), [fine, lost, fine], "its newest entry is lost");
     assert_eq!(damage(data_of(1)), [Some((1, false)), fine, fine], "an older entry is lost");
     // The header of the frame: nobody knows any more that group 2 was part of it.
@@ -215,7 +216,8 @@ fn first_version_segment() -> Vec<u8> {
     let mut segment = Vec::new();
     let mut frame = |sequence: u64, kind: u32, mut body: Vec<u8>| {
         body.push(0xff);
-        let (offset, length) = (segment.len() as u64, body.len() as u32);
+        let offset = segment.len() as u64;
+        let length = body.len() as u32;
         let mut place = 1_u32.to_le_bytes().to_vec();
         place.extend(offset.to_le_bytes());
         place.extend(sequence.to_le_bytes());

@@ -51,7 +51,8 @@ fn rows(group: u32, numbers: std::ops::Range<u64>, bytes: usize) -> Vec<Change> 
 }
 
 fn count(store: &RocksStore, group: u32) -> Result<usize, StorageError> {
-    let (from, to) = (group.to_be_bytes(), (group + 1).to_be_bytes());
+    let from = group.to_be_bytes();
+    let to = (group + 1).to_be_bytes();
     let mut count = 0;
     store.scan(Area::Events, &from, &to, &mut |_, _| {
         count += 1;
@@ -69,7 +70,8 @@ fn new_rows_of_a_deleted_range_survive_the_next_flush() {
         store.flush().unwrap();
     }
     // As a snapshot replaces the rows of a replica.
-    let (from, to) = (1_u32.to_be_bytes().to_vec(), 2_u32.to_be_bytes().to_vec());
+    let from = 1_u32.to_be_bytes().to_vec();
+    let to = 2_u32.to_be_bytes().to_vec();
     let mut changes = vec![Change::DeleteRange(Area::Events, from, to)];
     changes.extend(rows(1, 0..640, 16 << 10));
     store.write(&changes).unwrap();
@@ -86,7 +88,8 @@ fn new_rows_of_a_deleted_range_survive_the_next_flush() {
 fn writers_are_asked_to_wait_and_never_blocked() {
     let directory = Directory::new("crowded");
     let store = directory.open();
-    let (many, few) = (rows(1, 0..64, 1 << 20), rows(1, 64..66, 1 << 20));
+    let many = rows(1, 0..64, 1 << 20);
+    let few = rows(1, 64..66, 1 << 20);
     assert!(store.has_room());
     store.write(&many).unwrap();
     // RocksDB begins to flush, and counts, with the next write.

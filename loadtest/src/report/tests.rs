@@ -47,7 +47,8 @@ fn computes_percentiles() {
 
 #[test]
 fn merges_histograms_and_keeps_the_extremes() {
-    let (mut first, mut second) = (Latencies::new(), Latencies::new());
+    let mut first = Latencies::new();
+    let mut second = Latencies::new();
     first.add(1_000_000, 98);
     second.add(0, 1);
     second.add(u64::MAX, 1);

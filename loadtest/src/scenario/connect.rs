@@ -125,7 +125,8 @@ pub async fn run(args: ConnectArgs) -> anyhow::Result<bool> {
         let tls = args.target.tls_target(&fleet)?;
         let bar = bar(args.connections.into(), "registering");
         let done = registry::create(fleet.clone(), count, address, tls, bar).await?;
-        let (created, existing) = (grouped(done.created), grouped(done.existing));
+        let created = grouped(done.created);
+        let existing = grouped(done.existing);
         eprintln!("registered {created} devices, {existing} existed");
     }
     let mut clients = Clients::start(args.processes)?;
@@ -274,8 +275,10 @@ impl Clients {
         let connecting = bar(args.connections.into(), "connecting");
         let start = Instant::now();
         self.send_all(GO);
-        let (mut latencies, mut errors) = (Latencies::new(), Errors::default());
-        let (mut connected, mut open) = (0, 0);
+        let mut latencies = Latencies::new();
+        let mut errors = Errors::default();
+        let mut connected = 0;
+        let mut open = 0;
         while open < count {
             match self.receive().await? {
                 Message::Ready => bail!("a client process sent Ready twice"),
@@ -297,10 +300,12 @@ impl Clients {
 
     /// Keeps the connections open until the time has passed or the user presses Ctrl-C.
     async fn hold(&mut self, args: &ConnectArgs, monitor: &mut ProcessMonitor) -> HoldResult {
-        let (start, length) = (Instant::now(), Duration::from_secs(args.hold));
+        let start = Instant::now();
+        let length = Duration::from_secs(args.hold);
         let bar = time_bar(length);
         // The last significant change of memory: its value and time.
-        let (mut stable, mut last_change) = (None, (0u64, start));
+        let mut stable = None;
+        let mut last_change = (0u64, start);
         loop {
             tokio::select! {
                 () = sleep_until((start + length).into()) => break,

@@ -199,7 +199,8 @@ pub async fn measure(
             reconnect: args.reconnect,
             counters: Arc::new(Counters::default()),
         };
-        let (counters, phase) = (config.counters.clone(), phase.clone());
+        let counters = config.counters.clone();
+        let phase = phase.clone();
         let handle = std::thread::Builder::new()
             .name(format!("devices-{thread}"))
             .spawn(move || worker::run(config, phase))

@@ -116,7 +116,8 @@ fn measure_appends(
     let mut temporary = TemporaryFile::create(directory)?;
     let bytes: Vec<u8> =
         (0..size).map(|at| (at as u32).wrapping_mul(2_654_435_761) as u8).collect();
-    let (mut latencies, mut count) = (Latencies::new(), 0);
+    let mut latencies = Latencies::new();
+    let mut count = 0;
     let start = Instant::now();
     while start.elapsed() < length && count * (size as u64) < FILE_BYTES_MAX {
         let append_start = Instant::now();

@@ -55,7 +55,8 @@ pub async fn run(args: GatewayArgs) -> anyhow::Result<bool> {
         Ok(GatewayLogin { address, tls, token })
     };
     let login = Arc::new(login()?);
-    let (mut mqtt, mut gateway) = (Vec::new(), Vec::new());
+    let mut mqtt = Vec::new();
+    let mut gateway = Vec::new();
     for _ in 0..args.rounds {
         mqtt.push(d2c::measure(&d2c, None).await?);
         d2c.create = false;

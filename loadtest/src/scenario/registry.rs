@@ -87,7 +87,8 @@ pub async fn run(args: RegistryArgs) -> anyhow::Result<bool> {
         done: Vec::new(),
         json: args.json,
     };
-    let (devices, prefix) = (args.devices, args.target.id_prefix.clone());
+    let devices = args.devices;
+    let prefix = args.target.id_prefix.clone();
     if !args.no_create {
         let start = Instant::now();
         create(&service, &prefix, devices, args.connections).await?;
@@ -161,8 +162,10 @@ async fn create(
     let progress = bar(devices, "creating");
     let mut tasks = JoinSet::new();
     for _ in 0..connections {
-        let (mut service, next) = (service.with_new_connection(), next.clone());
-        let (prefix, progress) = (prefix.to_owned(), progress.clone());
+        let mut service = service.with_new_connection();
+        let next = next.clone();
+        let prefix = prefix.to_owned();
+        let progress = progress.clone();
         tasks.spawn(async move {
             loop {
                 let first = next.fetch_add(BULK, Ordering::Relaxed);

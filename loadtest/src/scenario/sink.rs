@@ -53,7 +53,8 @@ pub async fn run(args: SinkArgs) -> anyhow::Result<bool> {
 
 async fn serve_connection(mut stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
-    let (mut input, mut output) = (Vec::with_capacity(READ_BYTES), Vec::new());
+    let mut input = Vec::with_capacity(READ_BYTES);
+    let mut output = Vec::new();
     loop {
         if stream.read_buf(&mut input).await? == 0 {
             return Ok(());

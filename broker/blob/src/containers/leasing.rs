@@ -26,7 +26,8 @@ impl Containers {
     /// Checks the lease id of a request that reads or changes the properties of a container. Those without an id are always
     /// permitted.
     pub fn check_lease(&self, container: &Record, id: Option<&str>) -> Result<(), BlobError> {
-        let (lease, now) = (self.lease_of(container)?, self.state.lease_clock());
+        let lease = self.lease_of(container)?;
+        let now = self.state.lease_clock();
         lease::check_read(lease.as_ref(), id, now).map_err(BlobError::ContainerLease)
     }
 

@@ -112,7 +112,8 @@ impl Container {
         }
         let keys = keys.keys;
         let mut page = Page::default();
-        let (mut bytes, mut taken) = (0, 0);
+        let mut bytes = 0;
+        let mut taken = 0;
         for key in keys {
             if taken == max || bytes > PAGE_BYTES_MAX {
                 page.next = Some(key);

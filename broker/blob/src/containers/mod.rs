@@ -91,7 +91,8 @@ impl Container {
         if found.segment_file.is_none() {
             return Ok(Some(found));
         }
-        let (container, name) = (self.clone(), name.clone());
+        let container = self.clone();
+        let name = name.clone();
         let read = blocking(move || match container.folder.files() {
             Some(files) => Ok(files.read(&name)?),
             None => Ok(None),
@@ -128,7 +129,8 @@ impl Container {
         name: &BlobName,
     ) -> Result<(Vec<Listed>, Vec<Listed>), BlobError> {
         let small = self.state.blob(&self.id, name.as_str())?;
-        let (container, name) = (self.clone(), name.clone());
+        let container = self.clone();
+        let name = name.clone();
         let files = blocking(move || match container.folder.files() {
             Some(files) => files.blocks(&name),
             None => Err(BlobError::NotFound),
@@ -151,7 +153,8 @@ impl Container {
     }
 
     async fn file(self: &Arc<Self>, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
-        let (container, name) = (self.clone(), name.clone());
+        let container = self.clone();
+        let name = name.clone();
         blocking(move || container.read_file(&name)).await
     }
 

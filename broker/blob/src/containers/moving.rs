@@ -22,7 +22,8 @@ impl Container {
         if self.folder.files().is_none() {
             return Ok(false);
         }
-        let (container, name) = (self.clone(), name.clone());
+        let container = self.clone();
+        let name = name.clone();
         blocking(move || match container.folder.files() {
             Some(files) => Ok(files.has_files(&name)?),
             None => Ok(false),
@@ -42,7 +43,8 @@ impl Container {
         let _alone = self.lock(name).write().await;
         // The rules for files compare the new version with files.
         let current = self.state.content(&self.id, name.as_str())?;
-        let (container, of) = (self.clone(), name.clone());
+        let container = self.clone();
+        let of = name.clone();
         let written = blocking(move || {
             let files = container.folder.create()?;
             if let Some((blob, content)) = &current {
@@ -116,7 +118,9 @@ impl Container {
         found: &Manifest,
         stamp: Stamp,
     ) -> Result<bool, BlobError> {
-        let (container, of, blob) = (self.clone(), name.clone(), found.clone());
+        let container = self.clone();
+        let of = name.clone();
+        let blob = found.clone();
         let content = blocking(move || {
             let files = container.folder.files().ok_or(BlobError::NotFound)?;
             Ok(files.read_small(&of, &blob)?)
@@ -133,7 +137,8 @@ impl Container {
 
     /// Deletes the files of a blob, but not its uncommitted blocks.
     pub(super) async fn discard_files(self: &Arc<Self>, name: &BlobName) -> Result<(), BlobError> {
-        let (container, name) = (self.clone(), name.clone());
+        let container = self.clone();
+        let name = name.clone();
         blocking(move || match container.folder.files() {
             Some(files) => Ok(files.discard(&name)?),
             None => Ok(()),

@@ -192,7 +192,8 @@ impl Containers {
         now: UnixMs,
     ) -> Result<Record, BlobError> {
         let action = BlobAction::SetMetadata { etag: new_etag(), metadata, conditions };
-        let (container, stamp) = (self.facts(name)?.id, self.uploads.1.stamp(now));
+        let container = self.facts(name)?.id;
+        let stamp = self.uploads.1.stamp(now);
         record(self.state.apply(BlobCommand { container, stamp, action }).await?)
     }
 
@@ -209,7 +210,8 @@ impl Containers {
         }
         let _changing = self.changing.lock().await;
         let container = self.get(name)?;
-        let (id, stamp) = (container.id().clone(), container.stamp(now));
+        let id = container.id().clone();
+        let stamp = container.stamp(now);
         if let Some(Claim(shown)) = conditions.claim.take() {
             let lease = self.lease_of(&self.facts(name)?)?;
             lease::check_write(lease.as_ref(), shown.as_deref(), stamp.lease_clock)

@@ -167,7 +167,8 @@ async fn readers_find_every_version_in_order_while_a_blob_moves() {
     let done = Arc::new(AtomicBool::new(false));
     let readers: Vec<_> = (0..3)
         .map(|_| {
-            let (container, done) = (container.clone(), done.clone());
+            let container = container.clone();
+            let done = done.clone();
             tokio::spawn(async move {
                 let mut last = 0;
                 while !done.load(Ordering::Relaxed) {
@@ -195,7 +196,8 @@ async fn readers_find_every_version_in_order_while_a_blob_moves() {
 async fn a_short_block_list_becomes_part_of_the_state_and_its_blocks_can_be_listed_again() {
     let node = Node::new().await;
     let container = node.create("abc").await;
-    let (a, b) = (BlockId::parse("AAAA").unwrap(), BlockId::parse("BBBB").unwrap());
+    let a = BlockId::parse("AAAA").unwrap();
+    let b = BlockId::parse("BBBB").unwrap();
     let block = |id: &BlockId, text: &str| {
         let files = container.folder.create().unwrap();
         let mut file = files.receive().unwrap();

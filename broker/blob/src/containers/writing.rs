@@ -95,7 +95,9 @@ impl Container {
             let content = Content::Small(content.clone());
             return self.put(name, content, with_headers_of(&blob, new), stamp).await;
         }
-        let (source, source_name, of) = (source.clone(), source_name.clone(), name.clone());
+        let source = source.clone();
+        let source_name = source_name.clone();
+        let of = name.clone();
         self.write_files(name, stamp, true, move |files| {
             let source = source.folder.files().ok_or(BlobError::NotFound)?;
             files.copy(&of, (source, &source_name, &source_conditions), new, stamp)
@@ -176,7 +178,8 @@ impl Container {
             }
         }
         let _alone = self.lock(name).write().await;
-        let (container, of) = (self.clone(), name.clone());
+        let container = self.clone();
+        let of = name.clone();
         if self.state.blob(&self.id, name.as_str())?.is_none() {
             return blocking(move || {
                 let files = container.folder.files().ok_or(BlobError::NotFound)?;

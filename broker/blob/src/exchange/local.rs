@@ -33,7 +33,8 @@ impl Container {
         url: &ContainerUrl,
         now: UnixMs,
     ) -> Result<Self, BlobError> {
-        let (name, token) = (url.container.clone(), Query::parse(&url.query));
+        let name = url.container.clone();
+        let token = Query::parse(&url.query);
         let container = Self { service: service.clone(), name, token };
         // Check only the signature and the expiry here. Each operation checks its own permission.
         match container.grant(Permission::Look, now) {

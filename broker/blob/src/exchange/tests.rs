@@ -92,7 +92,8 @@ async fn read(container: &SasContainer) -> Result<Vec<String>, BlobError> {
 async fn a_program_may_sign_the_url_itself() {
     let hub = Hub::new();
     let key = STANDARD.decode(hub.service.key.current().account_key()).unwrap();
-    let (version, until) = ("2021-12-02", "2026-01-02T04:00:00Z");
+    let version = "2021-12-02";
+    let until = "2026-01-02T04:00:00Z";
     let resource = format!("/blob/{ACCOUNT}/exports");
     let signed =
         ["rcw", "", until, &resource, "", "", "", version, "c", "", "", "", "", "", "", ""];

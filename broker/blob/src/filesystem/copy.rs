@@ -57,7 +57,8 @@ impl FileStore {
         let copied =
             self.replace(name, &digest, kept, new, blob.segments, stamp.now, |dir, segments| {
                 for segment in segments {
-                    let (file, place) = (from.join(&segment.file), dir.join(&segment.file));
+                    let file = from.join(&segment.file);
+                    let place = dir.join(&segment.file);
                     match fs::hard_link(&file, &place) {
                         // The block is listed twice, or the blob is copied onto itself.
                         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}

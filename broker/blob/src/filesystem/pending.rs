@@ -34,7 +34,8 @@ pub(super) struct Pending {
 impl Pending {
     fn parse(file: String) -> Option<Self> {
         let (until, hex) = file.split_once('-')?;
-        let (until, hex) = (u64::from_str_radix(until, 16).ok()?, hex.to_owned());
+        let until = u64::from_str_radix(until, 16).ok()?;
+        let hex = hex.to_owned();
         Some(Self { file, until, hex })
     }
 }

@@ -94,7 +94,8 @@ pub(super) async fn to_sink(
     if length > max {
         return Err(BlobError::TooLarge { max });
     }
-    let (reading, writing) = (call.slot(service)?, call.slot(service)?);
+    let reading = call.slot(service)?;
+    let writing = call.slot(service)?;
     let blob = download::with_segments(blob, &from, &name, service).await?;
     let expected = headers::expected_of_source(asked)?;
     let mut sink = Sink::begin(service, &call.container, writing, expected, length)?;

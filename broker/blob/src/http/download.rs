@@ -58,7 +58,8 @@ pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<R
     }
     set(reply.headers_mut(), CONTENT_LENGTH, &sent.to_string());
     let range_md5 = headers::text(asked, "x-ms-range-get-content-md5")?;
-    let (container, name) = (call.container.clone(), call.name.clone());
+    let container = call.container.clone();
+    let name = call.name.clone();
     let mut reading = Reading::new(container, name, blob, wanted, slot);
     if part && range_md5.is_some_and(|wish| wish.eq_ignore_ascii_case("true")) {
         if length > RANGE_MD5_BYTES_MAX {

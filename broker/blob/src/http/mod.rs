@@ -178,7 +178,8 @@ fn admit(
 ) -> Result<(Operation, Target, Call, Option<Bearer>), BlobError> {
     let operation = operation?;
     let target = Target::of(head.uri.path(), operation.of_blob())?;
-    let (asked, needed) = (target.resource(), operation.permission());
+    let asked = target.resource();
+    let needed = operation.permission();
     let check = |key: &SasKey| key.check_request(&head, &query, asked, needed, now);
     let (grant, key) = service.key.check(now, check)?;
     let bearer = match &target {

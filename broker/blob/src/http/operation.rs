@@ -44,7 +44,8 @@ impl Operation {
                 Ok(value)
             }
         };
-        let (restype, comp) = (one("restype")?, one("comp")?);
+        let restype = one("restype")?;
+        let comp = one("comp")?;
         let found = match (method.as_str(), restype.as_deref(), comp.as_deref()) {
             ("PUT", None, None) => Self::PutBlob,
             ("PUT", None, Some("block")) => Self::PutBlock,

@@ -33,7 +33,8 @@ fn parse(text: &str, size: u64) -> Result<Option<Range<u64>>, BlobError> {
         // A number that is too large for a u64 is after the end of every blob.
         plain.then(|| digits.parse::<u64>().unwrap_or(u64::MAX))
     };
-    let (first, last) = (first.trim(), last.trim());
+    let first = first.trim();
+    let last = last.trim();
     let range = match (number(first), number(last)) {
         (Some(start), Some(end)) if start <= end => start..end.saturating_add(1).min(size),
         (Some(start), None) if last.is_empty() => start..size,

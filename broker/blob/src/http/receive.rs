@@ -54,7 +54,8 @@ where
     let mut sink = Sink::begin(service, &call.container, slot, expected, announced)?;
     let mut decoder = headers::is_structured(&call.head.headers)?.then(Decoder::default);
     let mut deadline = Instant::now() + PROGRESS_TIME;
-    let (mut taken, mut progress) = (0u64, 0);
+    let mut taken = 0u64;
+    let mut progress = 0;
     loop {
         let frame = timeout_at(deadline, body.frame()).await.map_err(|_| BlobError::TooSlow)?;
         let Some(frame) = frame else { break };

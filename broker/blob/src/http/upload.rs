@@ -78,7 +78,8 @@ pub(super) async fn put_block<B: Body<Data = Bytes>>(
         receive::to_sink(body, BLOCK_BYTES_MAX, expected, service, call).await?
     };
     let (file, md5) = sink.finish().await?;
-    let (container, name) = (call.container.clone(), call.name.clone());
+    let container = call.container.clone();
+    let name = call.name.clone();
     // Blocks are kept for a week at most, even if the token is valid for longer.
     let until = call.grant.expires.min(UnixMs(call.now().0.saturating_add(BLOCK_WAITS_MS_MAX)));
     service
@@ -154,7 +155,8 @@ pub(super) fn conditions(call: &BlobCall) -> Conditions {
 /// Refuses a request before its body is received. The write checks the conditions again.
 async fn check_early(call: &BlobCall, conditions: &Conditions) -> Result<(), BlobError> {
     let blob = call.container.find(&call.name).await?;
-    let (current, now) = (blob.as_ref().map(Manifest::current), call.stamp().lease_clock);
+    let current = blob.as_ref().map(Manifest::current);
+    let now = call.stamp().lease_clock;
     // A missing lease id is reported first, as by the service: the client learns why it cannot replace the blob.
     conditions.clone().lease_only().check_write(current, now)?;
     Ok(conditions.check_write(current, now)?)

@@ -57,7 +57,8 @@ pub(super) async fn run(args: &RecoverArgs, recover: RecoverNode) -> Result<(), 
     }
     let unusable = list(&outcome["partitions"]).filter(|one| !one["failure"].is_null());
     let unusable = unusable.map(|one| {
-        let (id, failure) = (&one["id"], text(&one["failure"]));
+        let id = &one["id"];
+        let failure = text(&one["failure"]);
         format!("the hub works without partition {id}, because its copy cannot be used: {failure}")
     });
     super::refuse(unusable.collect())

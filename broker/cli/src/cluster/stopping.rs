@@ -26,7 +26,9 @@ pub(super) async fn wait(
     patience: Duration,
 ) -> Result<(), CommandError> {
     let start = Instant::now();
-    let (mut last_needed, mut is_drained, mut is_reported) = (start, false, false);
+    let mut last_needed = start;
+    let mut is_drained = false;
+    let mut is_reported = false;
     loop {
         // Also if the node need not wait, so that the others know that it stops.
         is_drained = is_drained || drain(source, node).await;
@@ -116,7 +118,8 @@ pub(super) fn obstacle(status: &Value, node: u64) -> Option<String> {
     }
     let staying = nodes_that_stay(status, node);
     list(&status["partitions"]).find_map(|partition| {
-        let (voters, behind) = (ids(&partition["replicas"]), ids(&partition["behind"]));
+        let voters = ids(&partition["replicas"]);
+        let behind = ids(&partition["behind"]);
         let left = voters
             .iter()
             .filter(|voter| **voter != node && staying.contains(voter) && !behind.contains(voter));

@@ -51,7 +51,8 @@ impl ReceivedEvent {
             Err(_) => binary(&self.body),
         };
         for (key, value) in &self.application.0 {
-            let (key, value) = (key.as_text().unwrap_or_default(), value.as_text());
+            let key = key.as_text().unwrap_or_default();
+            let value = value.as_text();
             let pair = value.map_or_else(|| key.to_owned(), |value| format!("{key}={value}"));
             line += "  ";
             line += &paint("33", &escaped(&pair));

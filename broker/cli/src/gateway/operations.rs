@@ -215,7 +215,8 @@ impl<'a> Check<'a> {
             response_timeout: EFFECT_TIMEOUT,
             connect_timeout: Duration::from_secs(5),
         };
-        let (rest, program) = (&self.rest, &mut self.program);
+        let rest = &self.rest;
+        let program = &mut self.program;
         let device = async {
             let event = program.event("method").await?;
             let (id, call) = event.split_once(' ').ok_or("the event has no name")?;

@@ -99,7 +99,8 @@ impl Device {
                 (waited.map(|_| Event::Rejected { number, reason }), None)
             }
             HubEvent::Received(received) => {
-                let (ticket, id) = (received.ticket.clone(), received.id.clone());
+                let ticket = received.ticket.clone();
+                let id = received.id.clone();
                 (Some(Event::Received(received)), Some(Action::Complete { ticket, id }))
             }
             HubEvent::Completed { id } => (Some(Event::Completed { id }), None),
@@ -111,7 +112,8 @@ impl Device {
             HubEvent::Twin(twin) => {
                 self.twin_requests = self.twin_requests.saturating_sub(1);
                 let version = |part: &str| twin[part]["$version"].as_u64().unwrap_or_default();
-                let (desired, reported) = (version("desired"), version("reported"));
+                let desired = version("desired");
+                let reported = version("reported");
                 (Some(Event::Twin { desired, reported }), self.apply(desired, &twin["desired"]))
             }
             HubEvent::Desired { version, patch } => {
@@ -162,7 +164,8 @@ mod tests {
 
     #[test]
     fn a_device_is_finished_when_all_messages_are_acknowledged() {
-        let (mut device, now) = (Device::new("mqtt", Some(2)), Instant::now());
+        let mut device = Device::new("mqtt", Some(2));
+        let now = Instant::now();
         assert_eq!((send(&mut device, now), send(&mut device, now)), (1, 2));
         assert_eq!((device.due(), device.is_finished()), (None, false));
         let later = now + Duration::from_millis(5);
@@ -181,7 +184,8 @@ mod tests {
 
     #[test]
     fn unacknowledged_messages_are_limited() {
-        let (mut device, now) = (Device::new("mqtt", None), Instant::now());
+        let mut device = Device::new("mqtt", None);
+        let now = Instant::now();
         for _ in 0..IN_FLIGHT_MAX {
             send(&mut device, now);
         }
@@ -193,7 +197,8 @@ mod tests {
 
     #[test]
     fn unacknowledged_messages_are_sent_again_after_a_reconnect() {
-        let (mut device, now) = (Device::new("mqtt", None), Instant::now());
+        let mut device = Device::new("mqtt", None);
+        let now = Instant::now();
         assert_eq!(device.connected(true), [Action::ReadTwin]);
         for _ in 0..3 {
             send(&mut device, now);
@@ -239,7 +244,8 @@ mod tests {
 
     #[test]
     fn desired_properties_are_reported_once_per_version() {
-        let (mut device, now) = (Device::new("amqp", None), Instant::now());
+        let mut device = Device::new("amqp", None);
+        let now = Instant::now();
         let twin = json!({"desired": {"a": 1, "$version": 3}, "reported": {"$version": 7}});
         let (event, action) = device.handle(HubEvent::Twin(twin.clone()), now);
         assert_eq!(event, Some(Event::Twin { desired: 3, reported: 7 }));

@@ -67,7 +67,8 @@ impl Mqtt {
     async fn log_in(&mut self) -> Result<(), Failure> {
         let account = &self.identity.account;
         let agent = concat!("ironhub%20simulate%2F", env!("CARGO_PKG_VERSION"));
-        let (host, device) = (&account.host, &account.device);
+        let host = &account.host;
+        let device = &account.device;
         let username = format!("{host}/{device}/?api-version=2021-04-12&DeviceClientType={agent}");
         let token = account.token()?;
         let login = ConnectOptions {

@@ -68,7 +68,8 @@ pub(super) fn read<'t>(device: &str, topic: &'t str) -> Option<Topic<'t>> {
 
 /// Parses the property bag of a cloud-to-device message. Names that start with `$.` or `iothub-` are system properties.
 fn message<'t>(bag: &str) -> Option<Topic<'t>> {
-    let (mut id, mut properties) = (None, Vec::new());
+    let mut id = None;
+    let mut properties = Vec::new();
     for pair in property_bag::pairs(bag) {
         let pair = pair.ok()?;
         let value = pair.value.map(|value| value.into_owned());

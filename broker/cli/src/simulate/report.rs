@@ -159,7 +159,9 @@ impl Counts {
     fn text(&self, devices: usize, protocol: &str, time: Duration) -> String {
         let Self { stored, rejected, unanswered, received, completed, .. } = self;
         let Self { connected, lost, gave_up, called, desired, reported, .. } = self;
-        let (rate, mean, longest) = (self.per_second(time), ms(self.mean()), ms(self.latency_max));
+        let rate = self.per_second(time);
+        let mean = ms(self.mean());
+        let longest = ms(self.latency_max);
         let seconds = time.as_secs_f64();
         let noun = if devices == 1 { "device" } else { "devices" };
         format!(

@@ -206,7 +206,8 @@ impl Simulation<'_> {
 
     /// Opens and uses one connection. Returns `Ok` when the device has finished.
     async fn connect(&self, client: &mut Client<'_>) -> Result<(), ConnectionEnd> {
-        let (identity, trust) = (client.identity, &self.fleet.trust);
+        let identity = client.identity;
+        let trust = &self.fleet.trust;
         let https = &self.fleet.addresses.https;
         match self.args.protocol {
             Protocol::Mqtt | Protocol::MqttWs => {
@@ -231,7 +232,8 @@ impl Simulation<'_> {
 
     /// Opens the byte stream for MQTT or AMQP.
     async fn stream(&self) -> Result<Box<dyn Stream>, ClientError> {
-        let (addresses, trust) = (&self.fleet.addresses, &self.fleet.trust);
+        let addresses = &self.fleet.addresses;
+        let trust = &self.fleet.trust;
         Ok(match self.args.protocol {
             Protocol::Mqtt => Box::new(tls::connect(&addresses.mqtts, trust, &[]).await?),
             Protocol::Amqp => Box::new(tls::connect(&addresses.amqps, trust, &[]).await?),

@@ -111,7 +111,8 @@ async fn report(
     container: &mut BlobContainer,
     mut job: Value,
 ) -> Result<Value, CommandError> {
-    let (mut lines, mut errors) = (LogLines::default(), Vec::new());
+    let mut lines = LogLines::default();
+    let mut errors = Vec::new();
     let mut take = |error: Value| match args.transfer.json {
         true => errors.push(error),
         false => eprintln!("{}", shown(&error)),
@@ -161,7 +162,8 @@ fn shown(error: &Value) -> String {
 
 fn conclude(job: &Value, where_to_look: &str) -> Result<(), CommandError> {
     let count = |name: &str| job[name].as_u64().unwrap_or_default();
-    let (lines, failed) = (count("processedCount"), count("failedCount"));
+    let lines = count("processedCount");
+    let failed = count("failedCount");
     if failed > 0 {
         let why = format!("{failed} of {lines} lines failed{where_to_look}");
         return Err(CommandError::Refused(why));
@@ -186,7 +188,8 @@ mod tests {
     fn lines_are_joined_from_pieces_of_any_size() {
         let text = b"{\"line\":1}\n{\"line\":2}\n";
         for size in 1..=text.len() {
-            let (mut lines, mut found) = (LogLines::default(), Vec::new());
+            let mut lines = LogLines::default();
+            let mut found = Vec::new();
             for piece in text.chunks(size) {
                 lines.read(piece, &mut |error| found.push(error["line"].as_u64()));
             }

@@ -60,7 +60,10 @@ impl SasToken {
         if !scheme.eq_ignore_ascii_case("SharedAccessSignature") {
             return Err(SasError::Scheme);
         }
-        let (mut sr, mut sig, mut se, mut skn) = (None, None, None, None);
+        let mut sr = None;
+        let mut sig = None;
+        let mut se = None;
+        let mut skn = None;
         for field in fields.trim_start().split('&') {
             let (name, value) = field.split_once('=').unwrap_or((field, ""));
             let (slot, name) = match name {
@@ -76,8 +79,9 @@ impl SasToken {
         }
         let required =
             |field: Option<&str>, name| field.map(str::to_owned).ok_or(SasError::Missing(name));
-        let (resource_raw, sig, expiry_raw) =
-            (required(sr, "sr")?, required(sig, "sig")?, required(se, "se")?);
+        let resource_raw = required(sr, "sr")?;
+        let sig = required(sig, "sig")?;
+        let expiry_raw = required(se, "se")?;
         Ok(Self {
             signature: signature(&sig)?,
             expires: expiry(&expiry_raw)?,

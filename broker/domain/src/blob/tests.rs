@@ -191,7 +191,8 @@ fn a_blob_of_a_deleted_container_is_never_changed() {
 fn a_container_has_limited_room_and_its_blobs_can_always_shrink() {
     let mut rig = Rig::new();
     rig.write("e1", "twelve bytes", Conditions::default()).unwrap();
-    let (id, used) = (rig.container.clone(), rig.records.usage[&rig.container]);
+    let id = rig.container.clone();
+    let used = rig.records.usage[&rig.container];
     for usage in [
         Usage { blobs: SMALL_BLOBS_MAX, bytes: used.bytes },
         Usage { blobs: 1, bytes: SMALL_BLOBS_BYTES_MAX },

@@ -90,7 +90,8 @@ impl Queue {
         now: UnixMs,
         must_release: impl Fn(&Lock) -> bool,
     ) -> (u32, Vec<RemovedMessage>) {
-        let (mut released, mut removed) = (0, Vec::new());
+        let mut released = 0;
+        let mut removed = Vec::new();
         for mut entry in std::mem::take(&mut self.entries) {
             let lock = entry.lock.take_if(|lock| must_release(lock));
             let counts = lock.is_some_and(|lock| delivery_policy.counts(&lock));

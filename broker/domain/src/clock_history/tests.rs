@@ -88,7 +88,8 @@ impl Hub {
     }
 
     fn send(&mut self) {
-        let (now, time) = (self.history.now(), self.queue_time().now);
+        let now = self.history.now();
+        let time = self.queue_time().now;
         if now == time {
             let expires = UnixMs(now.0 + TTL);
             if self.queue.enqueue(&C2dMessage::default(), expires, now).is_ok() {

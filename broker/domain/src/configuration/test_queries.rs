@@ -39,7 +39,8 @@ impl TestQueries {
         let metrics = self.metrics.iter().filter_map(|(name, query)| {
             Some((name.clone(), Query::parse(query).err()?.to_string().into()))
         });
-        let (target, metrics) = (target.map(|error| error.to_string()), metrics.collect());
+        let target = target.map(|error| error.to_string());
+        let metrics = metrics.collect();
         json!({"targetConditionError": target, "customMetricQueryErrors": Value::Object(metrics)})
     }
 }

@@ -93,7 +93,8 @@ impl ScopePage {
             return;
         }
         let last = self.at.after.as_ref().filter(|after| after.device == device.id);
-        let (is_new, last) = (last.is_none(), last.and_then(|after| after.module.clone()));
+        let is_new = last.is_none();
+        let last = last.and_then(|after| after.module.clone());
         let has_modules = is_own || !device.iot_edge;
         if is_new {
             if self.room() == 0 {

@@ -34,7 +34,8 @@ fn scope(device: &str) -> String {
 }
 
 fn module_of(device: &str, name: &str) -> ModuleIdentity {
-    let (device, keys) = (id(device), fresh("1").keys);
+    let device = id(device);
+    let keys = fresh("1").keys;
     ModuleIdentity {
         device,
         id: module(name),

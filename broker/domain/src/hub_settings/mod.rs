@@ -166,7 +166,8 @@ impl HubSettings {
     /// The settings that differ, in the order of [`SETTINGS`].
     pub fn differences(&self, other: &Self) -> Vec<Difference> {
         let compare = |setting: &'static Setting| {
-            let (from, to) = (setting.read(self), setting.read(other));
+            let from = setting.read(self);
+            let to = setting.read(other);
             (from != to).then_some(Difference { setting, from, to })
         };
         SETTINGS.iter().filter_map(compare).collect()

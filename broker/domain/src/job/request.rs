@@ -149,7 +149,8 @@ fn max_execution(members: &Members) -> Result<Duration, HubError> {
             .map_err(|_| invalid(format!("{name} must be an integer number of seconds")))?,
     };
     if !JOB_EXECUTION_SECONDS.contains(&seconds) {
-        let (min, max) = (JOB_EXECUTION_SECONDS.start(), JOB_EXECUTION_SECONDS.end());
+        let min = JOB_EXECUTION_SECONDS.start();
+        let max = JOB_EXECUTION_SECONDS.end();
         return Err(invalid(format!("{name} must be from {min} to {max}")));
     }
     Ok(Duration::from_secs(seconds))

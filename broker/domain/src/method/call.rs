@@ -113,7 +113,8 @@ fn check_timeout(
     timeout: Duration,
     seconds: &RangeInclusive<u64>,
 ) -> Result<(), HubError> {
-    let (min, max) = (seconds.start(), seconds.end());
+    let min = seconds.start();
+    let max = seconds.end();
     if (Duration::from_secs(*min)..=Duration::from_secs(*max)).contains(&timeout) {
         return Ok(());
     }

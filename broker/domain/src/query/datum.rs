@@ -156,7 +156,8 @@ pub(super) fn compare_numbers(a: &Number, b: &Number) -> Ordering {
     match (whole(a), whole(b)) {
         (Some(a), Some(b)) => a.cmp(&b),
         _ => {
-            let (a, b) = (a.as_f64().unwrap_or_default(), b.as_f64().unwrap_or_default());
+            let a = a.as_f64().unwrap_or_default();
+            let b = b.as_f64().unwrap_or_default();
             // JSON numbers are never NaN.
             a.partial_cmp(&b).unwrap_or(Ordering::Equal)
         }

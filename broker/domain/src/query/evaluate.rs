@@ -40,7 +40,8 @@ impl Expression {
             Self::And(parts) => connect(parts, row, false),
             Self::Not(part) => part.truth(row).map(|value| Datum::Bool(!value)),
             Self::Compare(left, comparison, right) => {
-                let (left, right) = (left.evaluate(row)?, right.evaluate(row)?);
+                let left = left.evaluate(row)?;
+                let right = right.evaluate(row)?;
                 compare(&left, *comparison, &right).map(Datum::Bool)
             }
             Self::In(part, is_in, array) => {
@@ -114,7 +115,8 @@ fn compute(a: &Number, operator: Arithmetic, b: &Number) -> Option<Number> {
     {
         return Some(exact);
     }
-    let (a, b) = (a.as_f64()?, b.as_f64()?);
+    let a = a.as_f64()?;
+    let b = b.as_f64()?;
     Number::from_f64(match operator {
         Arithmetic::Add => a + b,
         Arithmetic::Subtract => a - b,

@@ -182,7 +182,8 @@ impl<'a> Lexer<'a> {
     }
 
     fn number(&mut self) -> Result<Kind, QueryError> {
-        let (begin, bytes) = (self.byte, self.rest().as_bytes());
+        let begin = self.byte;
+        let bytes = self.rest().as_bytes();
         let digits = |from: usize| bytes[from..].iter().take_while(|b| b.is_ascii_digit()).count();
         let hexadecimal = bytes.len() > 1 && bytes[1].eq_ignore_ascii_case(&b'x');
         let end = if hexadecimal {

@@ -81,7 +81,8 @@ impl Row for TwinRow<'_> {
 
 impl TwinRow<'_> {
     fn scalar(&self, name: &str) -> Option<Datum<'_>> {
-        let (device, presence) = (self.device, self.presence);
+        let device = self.device;
+        let presence = self.presence;
         let time = |time: UnixMs| Datum::owned(time.registry_time());
         Some(match name {
             "deviceId" => Datum::text(device.id.as_str()),

@@ -56,7 +56,8 @@ impl Routing {
     /// together with the whole document.
     pub fn put_part(&mut self, part: Part<'_>, body: &[u8]) -> Result<bool, HubError> {
         if body.len() > ROUTING_JSON_BYTES_MAX {
-            let (size, max) = (body.len(), ROUTING_JSON_BYTES_MAX);
+            let size = body.len();
+            let max = ROUTING_JSON_BYTES_MAX;
             return Err(HubError::MessageTooLarge { size, max });
         }
         let mut value: Value = serde_json::from_slice(body).map_err(|error| {

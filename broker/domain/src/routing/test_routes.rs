@@ -143,7 +143,8 @@ fn read_message(fields: &Fields<'_>) -> Result<D2cMessage, HubError> {
             "creation-time-utc" => &mut system.creation_time,
             // Values that the hub normally sets. Conditions find them as application properties.
             _ => {
-                let (name, value) = (format!("${name}"), Some(text.to_owned()));
+                let name = format!("${name}");
+                let value = Some(text.to_owned());
                 message.properties.push(AppProperty { name, value });
                 continue;
             }

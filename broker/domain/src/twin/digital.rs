@@ -25,7 +25,8 @@ const STEPS_MAX: usize = 1000;
 /// values.
 pub fn view(device: &DeviceId, model_id: &str, twin: &Twin) -> Object {
     let none = Metadata::default();
-    let (desired, reported) = (&twin.desired, &twin.reported);
+    let desired = &twin.desired;
+    let reported = &twin.reported;
     let (mut view, mut metadata) = level(
         (Some(&desired.values), &desired.metadata),
         (Some(&reported.values), &reported.metadata),
@@ -46,13 +47,16 @@ fn level(
 ) -> (Object, Object) {
     let names: BTreeSet<&String> =
         [desired.0, reported.0].into_iter().flatten().flat_map(Object::keys).collect();
-    let (mut values, mut metadata) = (Object::new(), Object::new());
+    let mut values = Object::new();
+    let mut metadata = Object::new();
     for name in names.into_iter().filter(|name| *name != MARK) {
         let of = |half: SectionLevel<'_>| half.1.members.get(name).cloned();
-        let (wanted, reported_value) =
-            (desired.0.and_then(|d| d.get(name)), reported.0.and_then(|r| r.get(name)));
-        let (wanted_at, reported_at) = (of(desired), of(reported));
-        let (inner_wanted, inner_reported) = (component(wanted), component(reported_value));
+        let wanted = desired.0.and_then(|d| d.get(name));
+        let reported_value = reported.0.and_then(|r| r.get(name));
+        let wanted_at = of(desired);
+        let reported_at = of(reported);
+        let inner_wanted = component(wanted);
+        let inner_reported = component(reported_value);
         if inner_wanted.is_some() || inner_reported.is_some() {
             let (mut inside, inside_metadata) = level(
                 (inner_wanted, wanted_at.as_ref().unwrap_or(none)),

@@ -138,8 +138,10 @@ pub(crate) fn read(body: &[u8], bytes_max: usize) -> Result<Object, HubError> {
 fn has_wide_integer(json: &[u8]) -> bool {
     /// The length of the longest 64-bit integer.
     const DIGITS_MAX: usize = 19;
-    let (mut in_text, mut escaped) = (false, false);
-    let (mut digits, mut is_integer) = (0, true);
+    let mut in_text = false;
+    let mut escaped = false;
+    let mut digits = 0;
+    let mut is_integer = true;
     for &byte in json {
         if in_text {
             in_text = escaped || byte != b'"';

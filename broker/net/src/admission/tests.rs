@@ -41,7 +41,8 @@ async fn a_connection_ends_unless_its_client_logs_in_in_time() {
     assert_eq!(expired(&mut silent).await, Some(Expired::Deadline));
     assert_eq!(start.elapsed(), LOGIN_TIME + LOGIN_TIME_EXTRA);
     for (allowed, expected) in [(2 * LOGIN_TIME, 2 * LOGIN_TIME), (LOGIN_TIME / 2, LOGIN_TIME)] {
-        let (mut slow, start) = (admit(&gate, "192.0.2.1").unwrap(), Instant::now());
+        let mut slow = admit(&gate, "192.0.2.1").unwrap();
+        let start = Instant::now();
         slow.login().allow(allowed);
         assert_eq!(expired(&mut slow).await, Some(Expired::Deadline));
         assert_eq!(start.elapsed(), expected + LOGIN_TIME_EXTRA);
@@ -135,7 +136,8 @@ async fn a_device_has_a_bound_over_all_its_connections() {
         let slot = admit(&gate, "192.0.2.1").unwrap();
         log_in(&slot, device).map(|()| slot)
     };
-    let (first, _second) = (connect("d").unwrap(), connect("d").unwrap());
+    let first = connect("d").unwrap();
+    let _second = connect("d").unwrap();
     assert!(connect("d").is_err());
     // A second login on the same connection does not count as another connection.
     log_in(&first, "d").unwrap();

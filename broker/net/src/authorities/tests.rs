@@ -47,7 +47,8 @@ fn check(authorities: &[Authority], chain: &[&Made], now: UnixMs, why: &str) {
 
 #[test]
 fn a_device_is_certified_by_an_authority_or_by_one_that_it_certified() {
-    let (root, other) = (self_signed(authority("root")), self_signed(authority("other")));
+    let root = self_signed(authority("root"));
+    let other = self_signed(authority("other"));
     let all = [registered(&other), registered(&root)];
     check(&all, &[&signed(device("dev1"), &root)], NOW, "");
     let mut plain = device("dev1");
@@ -124,7 +125,8 @@ fn all_of_the_chain_counts_now() {
 
 #[test]
 fn the_outcome_names_the_authority_that_certified() {
-    let (old, new) = (self_signed(authority("root")), self_signed(authority("root")));
+    let old = self_signed(authority("root"));
+    let new = self_signed(authority("root"));
     let all = [registered(&old), registered(&new)];
     let leaf = signed(device("dev1"), &new);
     assert_eq!(verify(&all, &shown(&[&leaf]), NOW), Ok(all[1].thumbprint.clone()));

@@ -42,8 +42,8 @@ fn a_second_start_keeps_ca_and_certificate() {
 fn a_new_hostname_keeps_the_ca_and_renews_the_certificate() {
     let dir = dir("rename");
     ensure(&dir, "localhost", now()).unwrap();
-    let (ca, server) =
-        (fs::read(dir.join("ca.pem")).unwrap(), fs::read(dir.join("server.pem")).unwrap());
+    let ca = fs::read(dir.join("ca.pem")).unwrap();
+    let server = fs::read(dir.join("server.pem")).unwrap();
     ensure(&dir, "hub.example.net", now()).unwrap();
     assert_eq!(ca, fs::read(dir.join("ca.pem")).unwrap());
     assert_ne!(server, fs::read(dir.join("server.pem")).unwrap());
@@ -185,14 +185,16 @@ fn a_deleted_authority_is_issued_again_for_the_same_clients() {
 
 #[test]
 fn clients_can_connect_during_a_renewal_of_the_authorities() {
-    let (now, dir) = (now(), dir("renewal"));
+    let now = now();
+    let dir = dir("renewal");
     let trusted = || fs::read_to_string(dir.join("ca.pem")).unwrap();
     let check = |trusted: &str, expected: bool, step: &str| {
         ensure(&dir, "localhost", now).unwrap();
         assert_eq!(is_accepted(trusted, &dir, now), expected, "{step}");
     };
     ensure(&dir, "localhost", now).unwrap();
-    let (old, served) = (trusted(), fs::read(dir.join("server.pem")).unwrap());
+    let old = trusted();
+    let served = fs::read(dir.join("server.pem")).unwrap();
     renewal::start(&dir, "localhost", now).unwrap();
     check(&old, true, "started");
     assert_eq!(served, fs::read(dir.join("server.pem")).unwrap(), "unchanged until the switch");

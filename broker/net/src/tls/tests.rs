@@ -110,7 +110,8 @@ fn shows(chain: &[&Made], key: &Made) -> Option<Arc<dyn ResolvesClientCert>> {
 #[tokio::test]
 async fn a_client_may_show_a_certificate_or_none() {
     let server = Server::new("shown");
-    let (root, alone) = (self_signed(authority("CA")), self_signed(device("dev1")));
+    let root = self_signed(authority("CA"));
+    let alone = self_signed(device("dev1"));
     let leaf = signed(device("dev1"), &root);
     for version in VERSIONS {
         for (resolver, expected) in
@@ -140,7 +141,8 @@ async fn a_resumed_session_keeps_what_was_shown() {
 #[tokio::test]
 async fn a_certificate_without_its_key_is_refused() {
     let server = Server::new("forged");
-    let (own, other) = (self_signed(device("dev1")), self_signed(device("dev1")));
+    let own = self_signed(device("dev1"));
+    let other = self_signed(device("dev1"));
     for version in VERSIONS {
         let client = Arc::new(server.client(version, shows(&[&own], &other)));
         let error = server.meet(&client).await.unwrap_err();
@@ -224,7 +226,8 @@ async fn records_have_at_most_2_kb() {
             let config = Arc::new(server.client(version, None));
             let name = ServerName::try_from("localhost").unwrap();
             let mut client = ClientConnection::new(config, name).unwrap();
-            let (mut received, mut data) = (Vec::new(), Vec::new());
+            let mut received = Vec::new();
+            let mut data = Vec::new();
             loop {
                 let mut sent = Vec::new();
                 while client.wants_write() {
@@ -279,7 +282,8 @@ fn certificates_are_valid_only_for_their_host_names() {
 #[test]
 fn certificates_are_replaced_when_the_clock_changes() {
     let server = Server::new("clock");
-    let (dir, now) = (server.dir.clone(), UnixTime::now().as_secs() * 1000);
+    let dir = server.dir.clone();
+    let now = UnixTime::now().as_secs() * 1000;
     let clock = Arc::new(AtomicU64::new(now));
     let read = clock.clone();
     let source = Box::new(move || {

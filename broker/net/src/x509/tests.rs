@@ -19,7 +19,8 @@ fn thumbprints_are_upper_case_hex_of_the_der_form() {
 #[test]
 fn the_common_name_is_the_clients_own() {
     for name in ["dev1", "dev-1.a:b", "gr\u{fc}n"] {
-        let (issuer, other) = (self_signed(authority("CA")), self_signed(authority("other")));
+        let issuer = self_signed(authority("CA"));
+        let other = self_signed(authority("other"));
         let own = signed(device(name), &issuer);
         let shown = [&own, &other, &issuer].map(|made| made.der.clone());
         let shown = peer_certificate(&shown).unwrap();

@@ -265,7 +265,8 @@ impl Device {
             },
             Call::Twin => match self.session.twin() {
                 Ok(twin) => Ok(Box::pin(answer(twin, |twin| {
-                    let (json, desired_version) = (twin.body, twin.desired_version);
+                    let json = twin.body;
+                    let desired_version = twin.desired_version;
                     Some(response::Result::Twin(v1::Twin { json, desired_version }))
                 }))),
                 Err(error) => Err((error.into(), Some(Call::Twin))),

@@ -43,14 +43,16 @@ where
     S: AsyncRead + AsyncWrite + Unpin + 'static,
 {
     let mut draining = context.draining.clone();
-    let (name, login) = (peer.clone(), peer.login.clone());
+    let name = peer.clone();
+    let login = peer.login.clone();
     let peer_login = login.clone();
     let gateway = GatewayServer::new(GatewayService::new(peer, context))
         .max_decoding_message_size(service::BATCH_BYTES_MAX);
     let reflection = Arc::new(Semaphore::new(1));
     let service = service_fn(move |request: Request<Incoming>| {
         login.request();
-        let (gateway, reflection) = (gateway.clone(), reflection.clone());
+        let gateway = gateway.clone();
+        let reflection = reflection.clone();
         async move { Ok::<_, Infallible>(respond(request, gateway, reflection).await) }
     });
     let connection = Builder::new(WorkerExecutor(peer_login))

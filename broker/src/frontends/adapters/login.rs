@@ -63,7 +63,8 @@ impl AdapterLogin {
                 Self::Policy(renewed)
             }
             Self::EdgeDevice(current) => {
-                let (device, credentials) = (current.device.clone(), Credentials::token(token));
+                let device = current.device.clone();
+                let credentials = Credentials::token(token);
                 Self::EdgeDevice(router.call(LogInEdgeDevice { device, credentials }).await?)
             }
         })

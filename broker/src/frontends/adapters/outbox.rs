@@ -146,7 +146,8 @@ impl Stream for EventStream {
             return Poll::Pending;
         }
         self.has_yielded = false;
-        let (mut events, mut size) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut size = 0;
         while size < BATCH_BYTES {
             match self.events.poll_recv(cx) {
                 Poll::Ready(Some(Outgoing::Event { event, bytes, .. })) => {

@@ -101,8 +101,10 @@ impl AdapterStream {
         outbox: Outbox,
         logins: Arc<Semaphore>,
     ) -> Self {
-        let (devices, tasks) = (HashMap::new(), JoinSet::new());
-        let (login, counters) = (Rc::new(RefCell::new(login)), RequestCounters::default());
+        let devices = HashMap::new();
+        let tasks = JoinSet::new();
+        let login = Rc::new(RefCell::new(login));
+        let counters = RequestCounters::default();
         let load = Rc::new(StreamLoad::new(connection.clone()));
         Self { context, login, connection, outbox, counters, devices, tasks, load, logins }
     }
@@ -110,8 +112,10 @@ impl AdapterStream {
     /// Serves the adapter until the stream ends, and disconnects its devices.
     pub(super) async fn run(mut self, batches: Streaming<AdapterBatch>) {
         let _open = OpenStream::new();
-        let (context, login) = (self.context.clone(), self.login.clone());
-        let (outbox, connection) = (self.outbox.clone(), self.connection.clone());
+        let context = self.context.clone();
+        let login = self.login.clone();
+        let outbox = self.outbox.clone();
+        let connection = self.connection.clone();
         // Independent of `serve`, which waits for an adapter that does not read.
         let end = tokio::select! {
             end = review(&context, &login, &connection) => end,
@@ -148,7 +152,8 @@ impl AdapterStream {
     }
 
     async fn serve(&mut self, mut batches: Streaming<AdapterBatch>) -> End {
-        let (mut draining, mut is_draining) = (self.context.draining.clone(), false);
+        let mut draining = self.context.draining.clone();
+        let mut is_draining = false;
         loop {
             // The actors close the sessions of all devices.
             if is_draining && self.tasks.is_empty() {
@@ -244,9 +249,11 @@ impl AdapterStream {
         let (requests, received) = mpsc::channel(weight::REQUESTS_MAX + 1);
         let name: Rc<str> = device.into();
         self.devices.insert(name.clone(), Attached { requests, load: Rc::default() });
-        let (context, login, outbox) =
-            (self.context.clone(), self.login.borrow().clone(), self.outbox.clone());
-        let (logins, held) = (self.logins.clone(), self.connection.hold(DEVICE_BYTES));
+        let context = self.context.clone();
+        let login = self.login.borrow().clone();
+        let outbox = self.outbox.clone();
+        let logins = self.logins.clone();
+        let held = self.connection.hold(DEVICE_BYTES);
         self.tasks.spawn_local(async move {
             let _held = held;
             let expires = shown.as_ref().is_some_and(|(_, expires)| *expires);

@@ -63,7 +63,8 @@ impl Weight {
         device: &Rc<DeviceLoad>,
         stream: &Rc<StreamLoad>,
     ) -> Option<Self> {
-        let (requests, waiting) = (device.requests.get(), device.bytes.get());
+        let requests = device.requests.get();
+        let waiting = device.bytes.get();
         if requests >= REQUESTS_MAX || (requests > 0 && waiting + bytes > DEVICE_BYTES_MAX) {
             return None;
         }
@@ -91,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_device_has_limits_for_number_and_size() {
-        let (device, stream) = (Rc::default(), Rc::default());
+        let device = Rc::default();
+        let stream = Rc::default();
         let admit = |bytes| Weight::admit(bytes, &device, &stream);
         let large = admit(2 * DEVICE_BYTES_MAX);
         assert!(large.is_some(), "a single request is always accepted");

@@ -110,7 +110,9 @@ mod tests {
     }
 
     fn partition(entity: &str, group: &str, partition: &str) -> Address {
-        let (entity, group, partition) = (entity.into(), group.into(), partition.into());
+        let entity = entity.into();
+        let group = group.into();
+        let partition = partition.into();
         Address::Partition { entity, group, partition }
     }
 

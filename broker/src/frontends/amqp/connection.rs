@@ -134,7 +134,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
         });
         let mut timer = pin!(sleep_until(self.deadline()));
-        let (mut is_closing, mut must_leave) = (false, false);
+        let mut is_closing = false;
+        let mut must_leave = false;
         loop {
             self.work();
             if self.is_dropped {
@@ -171,7 +172,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Writes what the client takes now.
     async fn write_once(&mut self) {
         let now = self.now();
-        let (socket, connection) = (&mut self.socket, &mut self.connection);
+        let socket = &mut self.socket;
+        let connection = &mut self.connection;
         let _ = poll_fn(|cx| Poll::Ready(socket.poll_write(cx, connection, now))).await;
     }
 
@@ -349,7 +351,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             deadline = deadline.min(due);
         }
         let services = self.services.as_ref().and_then(|services| services.due());
-        let (devices, own) = (self.devices.deadline(), [self.review_due, self.redirect_due]);
+        let devices = self.devices.deadline();
+        let own = [self.review_due, self.redirect_due];
         let dues = [self.socket.stalls_at(), devices, services].into_iter().chain(own);
         for due in dues.flatten() {
             deadline = deadline.min(due);

@@ -29,7 +29,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Returns the identity among these candidates for which the client has a token or certificate. The device actor
     /// verifies the credentials.
     fn credentials(&self, identities: Vec<IdentityId>) -> Option<(IdentityId, Credentials)> {
-        let (now, certificate) = (clock::now(), &self.certificate);
+        let now = clock::now();
+        let certificate = &self.certificate;
         let token = |identity: &IdentityId| self.grants.token_of(identity, now);
         let at = identities.iter().position(|identity| token(identity).is_some());
         // The certificate does not replace an expired token: it was not verified for the open session.
@@ -58,7 +59,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
             }
         }
-        let (taken_over, revoked) = (self.devices.was_taken_over(), self.devices.was_revoked());
+        let taken_over = self.devices.was_taken_over();
+        let revoked = self.devices.was_revoked();
         let cbs = |link: &Link| matches!(link, Link::CbsRequests | Link::CbsReplies);
         if !(taken_over || revoked) || self.grants.len() > 1 || !self.links.values().all(cbs) {
             return;

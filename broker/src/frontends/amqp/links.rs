@@ -64,7 +64,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
             Event::Attach { link, attach } => self.on_attach(link, &attach),
             Event::Transfer { link, delivery, settled, format, message, .. } => {
-                let (how, connection) = ((delivery, settled), &mut self.connection);
+                let how = (delivery, settled);
+                let connection = &mut self.connection;
                 if !self.devices.on_transfer(link, how, format, &message, connection)
                     && !self.service_transfer(link, how, &message)
                 {
@@ -287,7 +288,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         if self.replies.0.is_empty() {
             return;
         }
-        let (connection, links) = (&mut self.connection, &self.links);
+        let connection = &mut self.connection;
+        let links = &self.links;
         self.replies.0.retain(|(link, answer)| {
             if !links.contains(*link) {
                 return false;

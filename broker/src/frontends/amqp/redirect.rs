@@ -25,7 +25,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         match attach.role {
             Role::Sender => self.connection.refuse(link, attach, error),
             Role::Receiver => {
-                let (refused, max_message_size) = (true, REQUEST_BYTES_MAX);
+                let refused = true;
+                let max_message_size = REQUEST_BYTES_MAX;
                 let reply = AttachReply { refused, max_message_size, ..AttachReply::default() };
                 self.connection.accept(link, attach, reply);
                 self.links.insert(link, Link::Redirected(Box::new(error)));

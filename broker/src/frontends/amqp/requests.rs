@@ -33,7 +33,8 @@ impl Request {
         if keys.0.len() > KEYS_MAX {
             return Err(DecodeError::TooLong("application-properties"));
         }
-        let (id, reply_to) = (properties.message_id, properties.reply_to);
+        let id = properties.message_id;
+        let reply_to = properties.reply_to;
         Ok(Self { bytes: bytes.len(), message, keys, id, reply_to })
     }
 

@@ -54,7 +54,8 @@ impl ValidToken {
     /// A token that was signed with the key of a shared access policy.
     pub(super) fn of_policy(presented: PresentedToken, principal: Principal) -> Self {
         let PresentedToken { audience, token, .. } = presented;
-        let (expires, bearer) = (principal.expires, Bearer::Policy(principal));
+        let expires = principal.expires;
+        let bearer = Bearer::Policy(principal);
         Self { audience, token, bearer, credential: None, gateway: None, expires }
     }
 }
@@ -146,7 +147,8 @@ async fn validate(actors: Arc<dyn DeviceActors>, presented: PresentedToken) -> V
             Ok(connected) => {
                 let expires = connected.token_expires.unwrap_or_default();
                 let bearer = policy.map_or(Bearer::Identity(identity), Bearer::Policy);
-                let (credential, gateway) = (Some(connected.credential), connected.gateway);
+                let credential = Some(connected.credential);
+                let gateway = connected.gateway;
                 return Ok(ValidToken { audience, token, bearer, credential, gateway, expires });
             }
             // The token has a valid signature, so it belongs to no other identity.

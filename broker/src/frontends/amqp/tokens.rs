@@ -255,7 +255,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             self.detach(link, Error::new(condition::UNAUTHORIZED_ACCESS, text));
         }
         self.expire_services();
-        let (grants, now) = (&self.grants, clock::now());
+        let grants = &self.grants;
+        let now = clock::now();
         let may_stay = |identity: &_| grants.keep_links_of(identity, now);
         self.devices.expire(may_stay, &mut self.connection);
     }

@@ -200,7 +200,9 @@ impl HttpError {
             _ => None,
         };
         if let Some(waited) = waited {
-            let (hours, minutes, seconds) = (waited / 3600, waited / 60 % 60, waited % 60);
+            let hours = waited / 3600;
+            let minutes = waited / 60 % 60;
+            let seconds = waited % 60;
             message["info"] = json!({"timeout": format!("{hours:02}:{minutes:02}:{seconds:02}")});
         }
         (message.to_string(), String::new())

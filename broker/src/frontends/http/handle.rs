@@ -96,7 +96,8 @@ fn revoked<'a>(
     head: &'a Parts,
     context: &'a HttpContext,
 ) -> impl Future<Output = ()> + use<'a> {
-    let (policies, began) = (context.registry.policies(), clock::now());
+    let policies = context.registry.policies();
+    let began = clock::now();
     let is_of_policy = || authorize::is_of_policy(&head.headers, &*context.registry, began);
     let sender = device::sender(matched, is_of_policy);
     async move {

@@ -85,7 +85,8 @@ mod tests {
         const TIME: Duration = Duration::from_secs(30);
         let activity = Activity::new();
         advance(TIME / 2).await;
-        let (first, second) = (activity.begin_request(), activity.begin_request());
+        let first = activity.begin_request();
+        let second = activity.begin_request();
         drop(first);
         assert!(timeout(10 * TIME, activity.idle(TIME)).await.is_err(), "a request is in progress");
         drop(second);

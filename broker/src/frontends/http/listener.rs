@@ -87,7 +87,8 @@ where
     let mut draining = context.draining.clone();
     let pending_upgrade = Arc::new(Mutex::new(None));
     let slot = Arc::clone(&pending_upgrade);
-    let (certificate, address) = (peer.certificate.clone(), peer.addr);
+    let certificate = peer.certificate.clone();
+    let address = peer.addr;
     let context =
         Arc::new(HttpContext { login: peer.login.clone(), ..HttpContext::clone(&context) });
     let activity = Activity::new();
@@ -98,7 +99,8 @@ where
     let stream = HeaderCaseStream::new(stream, header_case.clone());
     let stream = WatchedStream::new(stream);
     let client = stream.client();
-    let (turn, abort) = (BodyTurn::default(), Abort::default());
+    let turn = BodyTurn::default();
+    let abort = Abort::default();
     let aborted = abort.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         let is_too_long = request.headers().len() > HEADERS_MAX;
@@ -117,7 +119,8 @@ where
         if let Some(certificate) = &certificate {
             request.extensions_mut().insert(Arc::clone(certificate));
         }
-        let (context, slot) = (Arc::clone(&context), Arc::clone(&slot));
+        let context = Arc::clone(&context);
+        let slot = Arc::clone(&slot);
         let in_progress = requests.begin_request();
         async move {
             let login = context.login.clone();

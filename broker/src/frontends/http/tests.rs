@@ -91,8 +91,9 @@ impl Hub {
             let value = reply.headers().get(name).map(|value| value.to_str().unwrap());
             value.unwrap_or_default().to_owned()
         };
-        let (status, error_code, etag) =
-            (reply.status(), header("iothub-errorcode"), header("etag"));
+        let status = reply.status();
+        let error_code = header("iothub-errorcode");
+        let etag = header("etag");
         let body = reply.into_body().collect().await.unwrap().to_bytes();
         let body: Value =
             if body.is_empty() { Value::Null } else { serde_json::from_slice(&body).unwrap() };

@@ -60,7 +60,8 @@ impl C2dWindow {
                 None => return WriteOutcome::TooLarge,
             },
         };
-        let (body, out) = (&message.message.body, write_buffer.end());
+        let body = &message.message.body;
+        let out = write_buffer.end();
         let dup = message.sent_before && delivery != Delivery::AtMostOnce;
         if let Err(error) = encode::publish_header(out, &topic, delivery, dup, false, body.len()) {
             tracing::debug!(%error, "cloud-to-device message too large for MQTT");
@@ -69,7 +70,8 @@ impl C2dWindow {
         out.extend_from_slice(body);
         match delivery {
             Delivery::AtLeastOnce(id) => {
-                let (sequence, lock) = (message.sequence, message.lock);
+                let sequence = message.sequence;
+                let lock = message.lock;
                 self.sent.push(Sent { id, sequence, lock });
                 WriteOutcome::AwaitsPuback
             }
@@ -95,7 +97,8 @@ fn packet_id(sequence: u64) -> Option<PacketId> {
 }
 
 fn topic(delivery: &Locked, identity: &Identity) -> String {
-    let (message, system) = (&delivery.message, &delivery.message.system);
+    let message = &delivery.message;
+    let system = &delivery.message.system;
     let mut topic =
         C2dTopic::new(identity.device.as_str(), identity.module(), system.to.as_deref());
     let expires = UnixMs::iso8601(delivery.expires);
@@ -217,7 +220,8 @@ mod tests {
 
     #[test]
     fn qos_0_is_complete_and_long_topics_are_too_large() {
-        let (mut c2d_window, mut write_buffer) = (C2dWindow::default(), WriteBuffer::default());
+        let mut c2d_window = C2dWindow::default();
+        let mut write_buffer = WriteBuffer::default();
         let mut message = locked(1, 1);
         let mut write =
             |message: &Locked, qos| c2d_window.write(message, &identity(), qos, &mut write_buffer);

@@ -100,7 +100,8 @@ impl Downlink {
         write_buffer: &mut WriteBuffer,
     ) {
         let before = self.subscriptions.clone();
-        let (name, module) = (identity.device.as_str(), identity.module());
+        let name = identity.device.as_str();
+        let module = identity.module();
         let mut requested = Subscriptions::default();
         let codes = filters
             .map(|(filter, qos)| {
@@ -129,7 +130,8 @@ impl Downlink {
         write_buffer: &mut WriteBuffer,
     ) {
         let before = self.subscriptions.clone();
-        let (name, module) = (identity.device.as_str(), identity.module());
+        let name = identity.device.as_str();
+        let module = identity.module();
         filters.for_each(|(filter, _)| self.subscriptions.remove(filter, name, module));
         self.changed(&before, SubscriptionAck::Unsuback { id }, identity, device, write_buffer);
     }
@@ -168,7 +170,8 @@ impl Downlink {
             IothubTopic::TwinGet { rid } => self.enqueue(Request::Twin { rid: rid.into() }),
             IothubTopic::TwinPatch { rid, version } => {
                 let (acknowledge, reply) = oneshot::channel();
-                let (rid, version) = (rid.into(), version.map(Into::into));
+                let rid = rid.into();
+                let version = version.map(Into::into);
                 self.enqueue(Request::Patch { rid, version, patch: payload, acknowledge });
                 return Some(reply);
             }

@@ -145,8 +145,8 @@ mod tests {
     /// `send 1 2 -> a` sends a batch with packet ids 1 and 2; `ok a` and `fail a` complete it. The result is the list
     /// of acknowledged packet ids after each step.
     fn check(script: &str, expected: &str) {
-        let (mut pending_acks, mut replies) =
-            (PendingAcks::default(), std::collections::BTreeMap::new());
+        let mut pending_acks = PendingAcks::default();
+        let mut replies = std::collections::BTreeMap::new();
         let mut shown = Vec::new();
         for line in script.lines() {
             let words: Vec<&str> = line.split_whitespace().collect();
@@ -186,8 +186,8 @@ mod tests {
 
     #[test]
     fn requests_are_acknowledged_in_order() {
-        let (mut pending_acks, mut batch) =
-            (PendingAcks::default(), crate::frontends::mqtt::packets::Batch::default());
+        let mut pending_acks = PendingAcks::default();
+        let mut batch = crate::frontends::mqtt::packets::Batch::default();
         let (patched, reply) = oneshot::channel();
         for (id, reply) in [(1, None), (2, Some(reply)), (3, None)] {
             pending_acks.add_ack(PacketId::new(id).unwrap());

@@ -132,7 +132,8 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         });
-        let (mut read_buffer, mut bodies) = (ReadBuffer::default(), Vec::new());
+        let mut read_buffer = ReadBuffer::default();
+        let mut bodies = Vec::new();
         loop {
             let mut input = poll_fn(|cx| read_buffer.poll_read(&mut server, cx)).await.unwrap();
             if input.is_empty() {

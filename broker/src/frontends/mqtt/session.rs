@@ -248,7 +248,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     /// Processes the data of a read. Messages before a protocol violation are still sent to the device actor.
     fn take(&mut self, mut input: Bytes) -> Result<(), Cause> {
-        let (arrived, mut batch) = (input.len(), Batch::default());
+        let arrived = input.len();
+        let mut batch = Batch::default();
         let taken = Packets {
             identity: &self.identity,
             device: &self.device,

@@ -169,7 +169,8 @@ mod tests {
 
     #[test]
     fn filters_select_the_messages() {
-        let (zero, one) = (QoS::AtMostOnce, QoS::AtLeastOnce);
+        let zero = QoS::AtMostOnce;
+        let one = QoS::AtLeastOnce;
         check(None, &[], "");
         check(None, &[("devices/d/messages/devicebound/#", one)], "c2d1");
         let both =

@@ -84,7 +84,8 @@ pub fn answer<B>(request: &Request<B>) -> (Reply, Option<Subprotocol>) {
 }
 
 fn negotiate<B>(request: &Request<B>) -> Result<(Reply, Subprotocol), Refusal> {
-    let (headers, path) = (request.headers(), request.uri().path());
+    let headers = request.headers();
+    let path = request.uri().path();
     if !is_endpoint(path) {
         return Err(RouteError::unknown(path).into());
     }

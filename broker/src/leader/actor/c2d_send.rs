@@ -51,7 +51,9 @@ impl DeliveredMessages {
         if self.0.len() == DELIVERED_MAX {
             self.0.pop_front();
         }
-        let (module, sequence, lock) = (module.cloned(), delivery.sequence, delivery.lock);
+        let module = module.cloned();
+        let sequence = delivery.sequence;
+        let lock = delivery.lock;
         self.0.push_back(DeliveredMessage { module, digest, sequence, lock, completed: None });
     }
 

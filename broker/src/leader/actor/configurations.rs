@@ -174,7 +174,8 @@ impl DeviceActor {
         round: ConfigurationRun,
         ctx: &mut Ctx,
     ) {
-        let (now, update) = (now(), update(&application));
+        let now = now();
+        let update = update(&application);
         let event = self.twin_update_event(module.as_ref(), &update, &IfMatch::Any, now);
         let command = Command::UpdateTwin(Box::new(UpdateTwin {
             identity: self.identity_id(module.as_ref()),

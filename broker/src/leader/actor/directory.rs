@@ -44,7 +44,8 @@ impl Directory {
         }
         // Loaded under the lock, so that two activations of a device cannot see different states.
         let identity = self.context.load_identity(device)?;
-        let (context, id) = (self.context.clone(), device.clone());
+        let context = self.context.clone();
+        let id = device.clone();
         let addr = DeviceActor::start_in_arbiter(&self.arbiter, move |_| {
             DeviceActor::new(id, context, identity)
         });

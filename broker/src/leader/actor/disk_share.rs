@@ -114,7 +114,8 @@ mod tests {
     #[test]
     fn a_heavy_sender_waits_and_a_light_one_does_not() {
         let shares = DiskShares::default();
-        let (heavy, light) = (WrittenBytes::default(), WrittenBytes::default());
+        let heavy = WrittenBytes::default();
+        let light = WrittenBytes::default();
         heavy.add(1 << 30, &shares);
         assert_eq!(heavy.check(&shares), Ok(()), "nothing counts while there is space");
         shares.update(Some(1000), SECOND, false);

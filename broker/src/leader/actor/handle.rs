@@ -56,10 +56,12 @@ impl DeviceHandle {
                 return Err(busy);
             }
             // A client without valid credentials must not learn whether the device exists.
-            let (module, credentials) = (request.identity.module, request.credentials);
+            let module = request.identity.module;
+            let credentials = request.credentials;
             return Err(self.authenticate(module, credentials).await.err().unwrap_or(busy));
         }
-        let (request, handle) = (Box::new(request), self.clone());
+        let request = Box::new(request);
+        let handle = self.clone();
         let opened =
             self.call(|reply| Call::Connect { request, handle, gateway_login, reply }).await?;
         // Only after the login: a client without credentials must not use up the share of the device.

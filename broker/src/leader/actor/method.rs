@@ -186,7 +186,8 @@ impl DeviceHandle {
         module: Option<ModuleId>,
         call: MethodCall,
     ) -> Result<MethodAnswer, HubError> {
-        let (connect, response) = (call.connect_timeout, call.response_timeout);
+        let connect = call.connect_timeout;
+        let response = call.response_timeout;
         let answer = self.dispatched(module, call, connect).await?;
         match timeout(response, answer).await {
             Ok(Ok(answer)) => answer,

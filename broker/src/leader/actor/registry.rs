@@ -161,7 +161,8 @@ impl DeviceActor {
         reply: Reply<ModuleView>,
         ctx: &mut Ctx,
     ) {
-        let (now, id) = (put.fresh.now, put.request.id.clone());
+        let now = put.fresh.now;
+        let id = put.request.id.clone();
         let before = self.load_module(&id).ok();
         let event = before.is_none().then(|| self.lifecycle_event(Some(&id), true, now)).flatten();
         self.change_with_event(&Command::PutModule(put), event, ctx, move |actor, outcome, ctx| {

@@ -155,7 +155,9 @@ impl PartitionContext {
         let sender = self.sender(origin, &routes);
         let row = sender.as_ref().map(IdentityWithTwin::row);
         let row = row.as_ref().map(|row| row as &dyn Row);
-        let (mut bundles, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut bundles = Vec::new();
+        let mut copies = Vec::new();
+        let mut bytes = 0;
         for message in messages {
             let more = routes.copies(origin, message, now, row);
             let more_bytes = more.iter().map(|copy| copy.message.counted_size()).sum::<usize>();

@@ -95,7 +95,8 @@ impl DeviceActor {
         resumed: Option<StoredSession>,
         ctx: &mut Ctx,
     ) -> OpenedSession {
-        let (module, model_id) = (request.identity.module, request.model_id.clone());
+        let module = request.identity.module;
+        let model_id = request.model_id.clone();
         let key =
             SessionKey { module: module.clone(), number: self.context.facts().next_session() };
         let live = Box::new(ActiveSession {
@@ -143,8 +144,9 @@ impl DeviceActor {
             Some(module) => (RegisteredCredentials::module(module, device), &module.generation),
             None => (RegisteredCredentials::device(device), &device.generation),
         };
-        let (identity, facts, ids) =
-            (self.identity_id(module), self.context.facts(), self.context.ids());
+        let identity = self.identity_id(module);
+        let facts = self.context.facts();
+        let ids = self.context.ids();
         let login = match gateway_login {
             Some(gateway_login) => VerifiedLogin::through_gateway(gateway_login, &identity),
             None => verify_credentials(facts, &identity, &registered, credentials, &ids, now())?,

@@ -89,7 +89,8 @@ impl SessionHandle {
         login: impl Future<Output = Result<Option<GatewayLogin>, HubError>> + 'static,
     ) -> Pending<Connected> {
         let (reply, answer) = oneshot::channel();
-        let (handle, session) = (self.handle.clone(), self.session.clone());
+        let handle = self.handle.clone();
+        let session = self.session.clone();
         actix_rt::spawn(async move {
             let renewed = match login.await {
                 Ok(gateway_login) => {

@@ -75,7 +75,8 @@ impl Counts {
         let etag = configuration.etag();
         let entry = Entry { etag: etag.clone(), results: results.clone(), is_counting: true };
         entries.insert(id.to_owned(), entry);
-        let (router, configuration) = (router.clone(), configuration.clone());
+        let router = router.clone();
+        let configuration = configuration.clone();
         tokio::spawn(async move {
             let counted = router.count(&configuration).await;
             let mut entries = router.state.counts().entries.lock();

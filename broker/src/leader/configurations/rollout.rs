@@ -113,7 +113,8 @@ impl Leader {
 
     /// Updates all twins of the target. If some fail, the others are still updated, and the first error is returned.
     async fn visit(&self, target: &Target) -> Result<(), HubError> {
-        let (mut after, mut outcome) = (None, Ok(()));
+        let mut after = None;
+        let mut outcome = Ok(());
         loop {
             let (found, next) = match self.queries().targets(target, after, PAGE).await {
                 // The rollout continues with the next partition. This one gets everything at the start of the hub that

@@ -134,7 +134,8 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_the_maximum_number_of_attempts() {
-        let (mut attempts, webhook) = (Attempts::new(), webhook(6));
+        let mut attempts = Attempts::new();
+        let webhook = webhook(6);
         let down = Failure::no_response("down".into());
         let pauses: Vec<f64> =
             (0..7).map(|_| seconds(attempts.failed(&webhook, &down, 9, 0.0))).collect();
@@ -162,7 +163,8 @@ mod tests {
 
     #[test]
     fn refused_batches_are_halved_and_grow_again_after_success() {
-        let (mut attempts, webhook) = (Attempts::new(), webhook(100));
+        let mut attempts = Attempts::new();
+        let webhook = webhook(100);
         for expected in [50, 25, 12, 6, 3, 1, 1, 1] {
             let refused = Failure::status(400, None);
             let next = attempts.failed(&webhook, &refused, attempts.size(), 0.0);

@@ -70,7 +70,8 @@ impl EndpointLog {
     }
 
     fn cursor(&self) -> Result<u64, HubError> {
-        let (group, stream) = (self.partition.group(), self.reader.stream());
+        let group = self.partition.group();
+        let stream = self.reader.stream();
         records::cursor(&*self.store, group, stream).map_err(hub_error)
     }
 
@@ -159,7 +160,8 @@ impl EndpointLog {
     /// Stores the cursor, and periodically deletes delivered events. If this fails, a later call repeats it.
     pub(super) async fn save(&mut self) {
         self.saved_at = Instant::now();
-        let (stream, sequence) = (self.reader.stream(), self.next());
+        let stream = self.reader.stream();
+        let sequence = self.next();
         match self.partition.change(&Command::MoveCursor { stream, sequence }).await {
             Ok(_) => self.saved = sequence,
             Err(error) => {

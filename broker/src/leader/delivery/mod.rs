@@ -125,7 +125,8 @@ impl Deliveries {
                 store,
                 self.health.clone(),
             );
-            let (number, next) = (endpoint_log.number(), endpoint_log.next.clone());
+            let number = endpoint_log.number();
+            let next = endpoint_log.next.clone();
             let handle = match &config.endpoint.kind {
                 EndpointKind::Webhook(webhook) => {
                     let outbound = self.outbound.clone();

@@ -44,7 +44,8 @@ pub(super) fn numbered(partition: u32, source: &Event) -> Value {
 
 /// The system properties of the message and those that the hub adds.
 pub(super) fn system(event: &Event) -> Vec<(&'static str, String)> {
-    let (origin, system) = (&event.origin, &event.message.system);
+    let origin = &event.origin;
+    let system = &event.message.system;
     let mut all = vec![("connectionDeviceId", origin.device.to_string())];
     all.extend(origin.module.as_ref().map(|module| ("connectionModuleId", module.to_string())));
     all.push(("connectionDeviceGenerationId", origin.generation.clone()));

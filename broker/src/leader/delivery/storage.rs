@@ -54,7 +54,8 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, targe
             Ok(None) => continue,
             Err(error) => Err(error),
         };
-        let (endpoint, number) = (endpoint_log.endpoint.clone(), endpoint_log.number());
+        let endpoint = endpoint_log.endpoint.clone();
+        let number = endpoint_log.number();
         match written {
             Ok(end) => {
                 drop(spans);
@@ -119,7 +120,8 @@ async fn write(
     first: Event,
     spans: &mut Spans,
 ) -> Result<u64, WriteError> {
-    let (end, now) = (endpoint_log.bounds().next_sequence, clock::now());
+    let end = endpoint_log.bounds().next_sequence;
+    let now = clock::now();
     let container = open(&settings.container, &target.blobs, now)?;
     let name = settings.name_format.name(&target.hub, endpoint_log.number(), first.enqueued);
     let name = BlobName::new(with_number(&name, first.sequence))?;

@@ -30,7 +30,8 @@ pub(super) async fn run(
     let mut client = match WebhookClient::new(&webhook, outbound) {
         Ok(client) => client,
         Err(why) => {
-            let (endpoint, number) = (endpoint_log.endpoint.clone(), endpoint_log.number());
+            let endpoint = endpoint_log.endpoint.clone();
+            let number = endpoint_log.number();
             return endpoint_log.health.failed(&endpoint, number, &why, clock::now());
         }
     };
@@ -69,7 +70,8 @@ async fn deliver(
         events.truncate(attempts.size());
         let (Some(first), Some(last)) = (events.first(), events.last()) else { return };
         let end = last.sequence + 1;
-        let (number, stream) = (endpoint_log.number(), endpoint_log.reader.stream().0);
+        let number = endpoint_log.number();
+        let stream = endpoint_log.reader.stream().0;
         let id = format!("{stream}-{number}-{}-{}", first.sequence, last.sequence);
         let body: Vec<Value> = events.iter().map(|event| render::numbered(number, event)).collect();
         let body = Value::Array(body).to_string().into();

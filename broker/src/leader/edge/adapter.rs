@@ -19,7 +19,8 @@ impl Leader {
     ) -> Result<EdgeDeviceLogin, HubError> {
         let identity = IdentityId::device(device.clone());
         let connected = self.authenticate(&identity, credentials).await?;
-        let (credential, expires) = (connected.credential, connected.token_expires);
+        let credential = connected.credential;
+        let expires = connected.token_expires;
         let login = EdgeDeviceLogin { device, credential, expires };
         gateway_login(&login)?;
         if !self.record(&login.device).await?.is_some_and(|device| device.iot_edge) {
@@ -35,7 +36,8 @@ impl Leader {
         request: ConnectRequest,
         adapter: &EdgeDeviceLogin,
     ) -> Result<LocalSession, HubError> {
-        let (protocol, model_id) = (request.protocol, request.model_id.clone());
+        let protocol = request.protocol;
+        let model_id = request.model_id.clone();
         let opened = async {
             self.check_admits_sessions()?;
             let login = gateway_login(adapter)?;

@@ -131,7 +131,8 @@ impl Leader {
         };
         let context = directory.context().clone();
         let read = move || {
-            let (store, group) = (context.store(), context.partition().group());
+            let store = context.store();
+            let group = context.partition().group();
             let place = (index::PARENT, value.as_slice());
             let behind = after.clone().map(IdentityId::device);
             let found = records::indexed(store, group, place, behind.as_ref(), max)?;

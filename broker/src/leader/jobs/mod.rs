@@ -141,7 +141,8 @@ impl Leader {
             targets.push(identity);
         }
         for (directory, identities) in of_partition.into_values() {
-            let (job, now) = (job.clone(), clock::now());
+            let job = job.clone();
+            let now = clock::now();
             let target = Command::Job(JobCommand::Target { job, job_type, identities, now });
             directory.context().partition().change(&target).await?;
         }
@@ -157,7 +158,8 @@ impl Leader {
         for directory in self.state.directories() {
             let mut after = None;
             loop {
-                let (job, now) = (job.clone(), clock::now());
+                let job = job.clone();
+                let now = clock::now();
                 let command = Command::Job(JobCommand::UpdateRows { job, action, after, now });
                 match directory.context().partition().change(&command).await? {
                     Outcome::JobRows { last: Some(last), .. } => after = Some(last),
@@ -181,11 +183,13 @@ impl Leader {
         use std::ops::ControlFlow::{Break, Continue};
         let state = self.state.clone();
         let read = move || {
-            let (mut open, mut last) = (Vec::new(), None);
+            let mut open = Vec::new();
+            let mut last = None;
             let Some(directory) = state.directories().get(partition as usize) else {
                 return Ok((open, None));
             };
-            let (store, group) = (state.store(), group(directory));
+            let store = state.store();
+            let group = group(directory);
             records::visit_device_jobs(store, group, &job, after.as_ref(), &mut |row| {
                 if !row.status.is_final() {
                     open.push(row.identity);
@@ -225,7 +229,8 @@ impl Leader {
         identity: &IdentityId,
         update: DeviceJobUpdate,
     ) -> Result<bool, HubError> {
-        let (job, now) = (job.clone(), clock::now());
+        let job = job.clone();
+        let now = clock::now();
         let identity = identity.clone();
         let partition = self.state.directory(&identity.device).context().partition();
         let command = Command::Job(JobCommand::UpdateDeviceJob { job, identity, update, now });
@@ -245,8 +250,10 @@ impl Leader {
     ) -> Result<(), HubError> {
         let directory = self.state.directory(&identity.device);
         let handle = directory.handle(&identity.device)?;
-        let (module, job) = (identity.module.clone(), job.clone());
-        let (update, precondition) = (twin.update.clone(), twin.precondition());
+        let module = identity.module.clone();
+        let job = job.clone();
+        let update = twin.update.clone();
+        let precondition = twin.precondition();
         let change = |actor: &mut DeviceActor, reply: Reply<()>, ctx: &mut Ctx| {
             actor.update_twin_of_job(module, job, update, precondition, reply, ctx);
         };

@@ -49,7 +49,8 @@ impl TokenKey {
         bytes.extend_from_slice(&at.partition.to_be_bytes());
         bytes.extend_from_slice(&rows_left.unwrap_or(u64::MAX).to_be_bytes());
         let key = at.after.as_ref();
-        let (job, identity) = (key.and_then(|k| k.job.as_ref()), key.map(|k| &k.identity));
+        let job = key.and_then(|k| k.job.as_ref());
+        let identity = key.map(|k| &k.identity);
         let module = identity.and_then(|identity| identity.module.as_ref());
         for part in [
             job.map_or("", JobId::as_str),

@@ -81,7 +81,8 @@ impl CountPlan {
         context: &PartitionContext,
         selection: &Selection,
     ) -> Result<Option<Vec<ValueCount>>, StorageError> {
-        let (store, group) = (context.store(), context.partition().group());
+        let store = context.store();
+        let group = context.partition().group();
         let counts = records::counts(store, group)?;
         let value_count =
             |value: Option<Value>, rows| ValueCount { path: self.path.clone(), value, rows };
@@ -124,8 +125,10 @@ fn indexed(
     name: &str,
     plan: &Plan,
 ) -> Result<Option<Vec<(Value, u64)>>, StorageError> {
-    let (store, group) = (context.store(), context.partition().group());
-    let (mut found, mut is_exact) = (Vec::new(), true);
+    let store = context.store();
+    let group = context.partition().group();
+    let mut found = Vec::new();
+    let mut is_exact = true;
     let mut see = |form: &[u8], rows| match index::value_of(form) {
         Some(value) if found.len() < VALUES_MAX => {
             found.push((value, rows));

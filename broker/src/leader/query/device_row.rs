@@ -92,7 +92,8 @@ impl DeviceRow {
         context: &PartitionContext,
         wanted: Parts,
     ) -> Result<(), StorageError> {
-        let (store, group) = (context.store(), context.partition().group());
+        let store = context.store();
+        let group = context.partition().group();
         let identity = self.identity();
         if wanted.twin && !self.loaded.twin {
             self.give_twin(records::twin(store, group, &identity)?);

@@ -63,7 +63,8 @@ impl<'a> Filter<'a> {
         &mut self,
         candidates: Vec<Candidate>,
     ) -> Result<SinkStatus, HubError> {
-        let (count, needed) = (candidates.len(), self.selection.parts());
+        let count = candidates.len();
+        let needed = self.selection.parts();
         let mut found = Vec::with_capacity(count);
         for candidate in candidates {
             match candidate {
@@ -101,7 +102,8 @@ impl<'a> Filter<'a> {
     }
 
     fn with_presences(&self, rows: Vec<Boxed>) -> Result<Vec<Boxed>, HubError> {
-        let (store, group) = (self.context.store(), self.context.partition().group());
+        let store = self.context.store();
+        let group = self.context.partition().group();
         let mut read = Vec::with_capacity(rows.len());
         let rows = rows.into_iter().map(|row| (row.identity(), row)).collect();
         records::visit_with_presences(store, group, rows, &mut |mut row, presence| {
@@ -114,7 +116,8 @@ impl<'a> Filter<'a> {
     }
 
     fn apply_with_twins(&mut self, rows: Vec<Boxed>) -> Result<SinkStatus, HubError> {
-        let (store, group) = (self.context.store(), self.context.partition().group());
+        let store = self.context.store();
+        let group = self.context.partition().group();
         let rows = rows.into_iter().map(|row| (row.identity(), row)).collect();
         let mut outcome = Ok(SinkStatus::Ready);
         records::visit_with_twins(store, group, rows, &mut |mut row, twin| {

@@ -178,9 +178,11 @@ impl Queries {
         selection: Selection,
         counter: T,
     ) -> Result<Option<T>, HubError> {
-        let (mut counter, shared) = (counter, Arc::new((count_plan, selection)));
+        let mut counter = counter;
+        let shared = Arc::new((count_plan, selection));
         for context in &*self.contexts {
-            let (context, shared) = (context.clone(), shared.clone());
+            let context = context.clone();
+            let shared = shared.clone();
             let kind = if shared.0.reads_index() { StepKind::Scan } else { StepKind::Short };
             let step = move || -> Result<Option<T>, HubError> {
                 let (count_plan, selection) = &*shared;
@@ -206,7 +208,8 @@ impl Queries {
     pub fn is_target(&self, identity: &IdentityId, target: &Target) -> Result<bool, HubError> {
         let selection = Selection::Target(target.clone());
         let context = &self.contexts[scan::partition(&self.contexts, &identity.device)];
-        let (store, group) = (context.store(), context.partition().group());
+        let store = context.store();
+        let group = context.partition().group();
         let found = device_row::DeviceRow::read(store, group, identity, selection.source());
         let Some(mut found) = found.map_err(hub_error)? else { return Ok(false) };
         found.load(context, selection.parts()).map_err(hub_error)?;

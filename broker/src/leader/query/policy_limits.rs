@@ -38,7 +38,8 @@ impl PolicyLimits {
         let mut policy_limits = self.0.lock();
         policy_limits.retain(|_, policy_limit| Arc::strong_count(policy_limit) > 1);
         let new = || {
-            let (queries, scans) = (Semaphore::new(QUERIES_MAX), Semaphore::new(SCANS_MAX));
+            let queries = Semaphore::new(QUERIES_MAX);
+            let scans = Semaphore::new(SCANS_MAX);
             Arc::new(PolicyLimit { queries: Arc::new(queries), scans: Arc::new(scans) })
         };
         let policy_limit = policy_limits.entry(policy.to_owned()).or_insert_with(new).clone();

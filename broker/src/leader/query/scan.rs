@@ -98,8 +98,10 @@ impl Scan {
                 Some(access_path) => access_path,
                 None => self.choose_access_path(&context)?,
             };
-            let (store, group) = (context.store(), context.partition().group());
-            let (source, after) = (self.selection.source(), self.at.after.as_ref());
+            let store = context.store();
+            let group = context.partition().group();
+            let source = self.selection.source();
+            let after = self.at.after.as_ref();
             // Without a condition, read only the rows that the sink accepts, and one more that shows whether there are
             // others.
             let max = if self.selection.is_all() {

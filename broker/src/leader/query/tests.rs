@@ -213,7 +213,8 @@ fn targets_can_be_listed_counted_and_checked() {
             ("FROM devices.modules", DEVICES / 10 + 1),
         ] {
             let target = Target::of_job(text).unwrap();
-            let (mut found, mut after) = (Vec::new(), None);
+            let mut found = Vec::new();
+            let mut after = None;
             loop {
                 let (more, next) = queries.targets(&target, after, 50).await.unwrap();
                 assert!(more.len() <= 50);

@@ -76,7 +76,9 @@ pub(crate) fn encode(command: &Command) -> Bytes {
             (kind::DELETE_DEVICE, message.encode_to_vec())
         }
         Command::TrimEvents(TrimMark { stream, sequence, offset }) => {
-            let (sequence, offset, stream) = (*sequence, *offset, stream.0);
+            let sequence = *sequence;
+            let offset = *offset;
+            let stream = stream.0;
             let message = proto::TrimEventsCommand { sequence, offset, stream };
             (kind::TRIM_EVENTS, message.encode_to_vec())
         }

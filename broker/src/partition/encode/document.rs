@@ -48,7 +48,8 @@ pub(super) fn decode_put(message: &[u8]) -> Result<Command, HubError> {
     let message: proto::PutDocumentCommand = read(message)?;
     let mode = mode_from_proto(message.mode(), message.if_match.clone())?;
     let document = message.document.ok_or_else(|| unreadable("no document"))?;
-    let (kind, document) = (kind_from_proto(message.kind)?, from_proto(document));
+    let kind = kind_from_proto(message.kind)?;
+    let document = from_proto(document);
     Ok(Command::PutDocument { kind, document, mode })
 }
 

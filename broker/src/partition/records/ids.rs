@@ -74,7 +74,8 @@ impl AppliedIds<'_> {
     /// Returns the first id of a partition that is not lower than `from`.
     fn first_device(&self, group: GroupId, from: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let start = keys::devices_after(group, None);
-        let (first, end) = ([&start, from].concat(), keys::devices_end(group));
+        let first = [&start, from].concat();
+        let end = keys::devices_end(group);
         let mut found = None;
         self.store.scan(Area::Records, &first, &end, &mut |key, _| {
             found = key.get(start.len()..).map(<[u8]>::to_vec);

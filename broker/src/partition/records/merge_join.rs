@@ -55,7 +55,9 @@ fn merge_join<T, R>(
         && let Some((from, _)) = rows.peek()
     {
         let from = from.clone();
-        let (mut passed, mut is_early, mut failed) = (0, false, None);
+        let mut passed = 0;
+        let mut is_early = false;
+        let mut failed = None;
         store.scan(Area::Records, &from, &end, &mut |key, record| {
             while flow.is_continue()
                 && let Some((_, row)) = rows.next_if(|(next, _)| next.as_slice() < key)

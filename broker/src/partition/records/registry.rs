@@ -66,7 +66,8 @@ pub fn count_indexed(
         Some(form) => keys::index::of_value(group, name, form, None),
         None => keys::index::of_name(group, name),
     };
-    let (mut at, mut count) = (Vec::new(), 0);
+    let mut at = Vec::new();
+    let mut count = 0;
     let mut flow = ControlFlow::Continue(());
     store.scan(Area::Records, &from, &to, &mut |key, _| {
         let Some((value, is_device)) = keys::index::value_in(name, key) else { return flow };
@@ -96,7 +97,8 @@ pub fn visit_devices(
     after: Option<&DeviceId>,
     visit: &mut dyn FnMut(DeviceIdentity) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    let (from, to) = (keys::devices_after(group, after), keys::devices_end(group));
+    let from = keys::devices_after(group, after);
+    let to = keys::devices_end(group);
     visit_records(store, &from, &to, &device::decode, visit)
 }
 

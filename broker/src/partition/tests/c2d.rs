@@ -50,7 +50,8 @@ pub(super) fn send(device: &str, name: &str, expires: u64) -> Command {
 
 fn lock(device: &str, tokens: &[u8], now: u64) -> Command {
     let tokens = tokens.iter().map(|number| LockToken([*number; 16])).collect();
-    let (identity, now) = (identity(device), UnixMs(now));
+    let identity = identity(device);
+    let now = UnixMs(now);
     Command::LockC2d { identity, tokens, holder: Holder::Session, now }
 }
 
@@ -231,7 +232,8 @@ fn commands_can_be_decoded() {
         ..message("m")
     };
     let enqueue = |identity: IdentityId, message, expires, now| {
-        let (expires, now) = (UnixMs(expires), UnixMs(now));
+        let expires = UnixMs(expires);
+        let now = UnixMs(now);
         Command::EnqueueC2d(Box::new(EnqueueC2d { identity, message, expires, now }))
     };
     let stored = |device: &str| Command::CloseUpload {

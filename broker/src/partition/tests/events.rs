@@ -63,7 +63,8 @@ fn outcomes_contain_the_positions_of_the_events() {
 
 #[test]
 fn the_same_log_entries_produce_the_same_bytes() {
-    let (mut one, mut two) = (Rig::new(), Rig::new());
+    let mut one = Rig::new();
+    let mut two = Rig::new();
     assert_eq!(fill(&mut one), fill(&mut two));
     assert_eq!(one.digest(), two.digest());
     one.apply(&[batch("d", 4000, &["x"])]);
@@ -75,7 +76,8 @@ fn the_same_log_entries_produce_the_same_bytes() {
 fn a_restart_continues_with_the_stored_state() {
     let mut rig = Rig::new();
     fill(&mut rig);
-    let (log, events) = (rig.reader().bounds(), rig.all());
+    let log = rig.reader().bounds();
+    let events = rig.all();
     let mut rig = Rig::over(rig.store);
     assert_eq!(rig.reader().bounds(), log, "published before the first entry is applied");
     assert_eq!(rig.all(), events);

@@ -27,7 +27,8 @@ fn a_start_position_resolves_to_the_first_event_after_it() {
             all.iter().find(|e| e.sequence == trimmed).map_or(log.next_offset, |e| e.offset);
         let mark = TrimMark { stream: Stream::BUILT_IN, sequence: trimmed, offset };
         rig.apply_one(commands::encode(&Command::TrimEvents(mark)));
-        let (all, reader) = (rig.all(), rig.reader());
+        let all = rig.all();
+        let reader = rig.reader();
         let log = reader.bounds();
         assert_eq!(log.first_sequence, trimmed);
         let check = |position: StartPosition, wanted: &dyn Fn(&Event) -> bool| {

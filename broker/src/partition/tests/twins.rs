@@ -236,7 +236,8 @@ fn the_modules_of_a_device_do_not_include_those_of_similar_ids() {
     rig.apply_one(create_module("d", "$edgeHub"));
     assert_eq!(modules(&rig, "d"), ["$edgeHub", "m1", "m2"]);
     let delete = |if_match: &str| {
-        let (device, module) = (id("d"), module_id("m1"));
+        let device = id("d");
+        let module = module_id("m1");
         let precondition = IfMatch::parse(if_match);
         commands::encode(&Command::DeleteModule { device, module, precondition })
     };

@@ -29,7 +29,8 @@ impl Transaction<'_, '_> {
         counts.disabled -= before.iter().map(is_disabled).sum::<u64>();
         counts.disabled += after.into_iter().map(is_disabled).sum::<u64>();
         self.put_counts(&counts);
-        let (old, new) = (index::of_device(before.as_ref()), index::of_device(after));
+        let old = index::of_device(before.as_ref());
+        let new = index::of_device(after);
         self.move_entries(&id.clone().into(), old, new);
         Ok(())
     }
@@ -41,7 +42,8 @@ impl Transaction<'_, '_> {
         after: Option<&Presence>,
     ) -> Result<(), StorageError> {
         let before = self.presence(identity)?;
-        let (old, new) = (index::of_presence(before.as_ref()), index::of_presence(after));
+        let old = index::of_presence(before.as_ref());
+        let new = index::of_presence(after);
         if old.len() != new.len() && identity.module.is_none() {
             let mut counts = self.counts()?;
             counts.connected -= old.len() as u64;
@@ -61,8 +63,8 @@ impl Transaction<'_, '_> {
         let paths = self.indexed_tags()?;
         if !paths.is_empty() {
             let before = self.twin(identity)?;
-            let (old, new) =
-                (index::of_twin(before.as_ref(), &paths), index::of_twin(after, &paths));
+            let old = index::of_twin(before.as_ref(), &paths);
+            let new = index::of_twin(after, &paths);
             self.move_entries(identity, old, new);
         }
         Ok(())

@@ -59,7 +59,8 @@ impl Caller {
         adapter: Option<&EdgeDeviceLogin>,
     ) -> Result<RemoteSession, HubError> {
         let ConnectRequest { identity, credentials, start, model_id, protocol, sink } = request;
-        let (protocol, adapter) = (protocol.to_owned(), adapter.cloned());
+        let protocol = protocol.to_owned();
+        let adapter = adapter.cloned();
         let request = OpenSession { identity, credentials, start, model_id, protocol, adapter };
         let open = |number| ToLeader::Open { number, request };
         // The first events can arrive together with the reply.

@@ -45,7 +45,8 @@ impl Server {
 
     /// Handles a message. Must be called within an actix runtime.
     pub(super) fn receive(&self, message: Bytes) {
-        let (leader, out) = (self.leader.clone(), self.out.clone());
+        let leader = self.leader.clone();
+        let out = self.out.clone();
         match wire::decode(message) {
             // Tasks of a thread start in the order in which they were created, so the requests stay in order.
             Ok(ToLeader::Call { number, kind, request }) => {

@@ -92,7 +92,8 @@ impl RemoteSession {
     }
 
     fn send<T: wire::Member + Send + 'static>(&self, request: &SessionRequest) -> Pending<T> {
-        let (session, request) = (self.link.number, request.clone());
+        let session = self.link.number;
+        let request = request.clone();
         self.link.caller.send(|number| ToLeader::Session { session, number, request }, |_| {}).1
     }
 }

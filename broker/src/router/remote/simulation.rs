@@ -33,7 +33,8 @@ pub(in crate::router) fn is_requested() -> bool {
 pub(in crate::router) fn simulated(leader: Leader) -> Caller {
     let (to_leader, requests) = mpsc::unbounded_channel();
     let (to_caller, replies) = mpsc::unbounded_channel();
-    let (caller, server) = (Caller::new(to_leader), Server::new(leader, to_caller));
+    let caller = Caller::new(to_leader);
+    let server = Server::new(leader, to_caller);
     let receiver = caller.clone();
     let deliver = move |end: usize, message| match end {
         0 => receiver.receive(message),

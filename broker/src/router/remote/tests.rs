@@ -35,8 +35,10 @@ const SOCKET: &str = "IRONHUB_TEST_SOCKET";
 #[test]
 fn messages_arrive_once_and_in_order_although_connections_break() {
     let mut random = StdRng::seed_from_u64(7);
-    let (mut sender, mut receiver) = (Endpoint::default(), Endpoint::default());
-    let (mut line, mut arrived) = (Vec::new(), Vec::new());
+    let mut sender = Endpoint::default();
+    let mut receiver = Endpoint::default();
+    let mut line = Vec::new();
+    let mut arrived = Vec::new();
     for number in 0..5000u32 {
         line.push(sender.send(Bytes::copy_from_slice(&number.to_be_bytes())));
         if random.random_ratio(1, 20) {
@@ -99,7 +101,8 @@ fn the_leader_ends_a_call_for_which_nobody_waits() {
         let hub = Hub::new().await;
         let (to_leader, mut messages) = mpsc::unbounded_channel();
         let (to_caller, _replies) = mpsc::unbounded_channel();
-        let (caller, server) = (Caller::new(to_leader), Server::new(hub.router.clone(), to_caller));
+        let caller = Caller::new(to_leader);
+        let server = Server::new(hub.router.clone(), to_caller);
         let call = MethodCall {
             name: "m".into(),
             payload: "7".into(),
@@ -162,7 +165,8 @@ async fn exercise(caller: &Caller) {
     let patch = client.session.patch_reported(r#"{"a":1.50}"#.into(), None).unwrap();
     assert_eq!(patch.await.unwrap(), Ok(2));
     let body = br#"{"tags":{"t":[1]},"properties":{"desired":{"b":{"c":2}}}}"#;
-    let (update, if_match) = (TwinUpdate::parse_patch(body).unwrap(), IfMatch::Any);
+    let update = TwinUpdate::parse_patch(body).unwrap();
+    let if_match = IfMatch::Any;
     let updated = UpdateTwin { identity: identity.clone(), update, if_match };
     assert_eq!(caller.call(updated).await.unwrap().twin.desired.version, 2);
     assert_eq!(client.desired().await.version, 2);
@@ -195,7 +199,8 @@ async fn exercise(caller: &Caller) {
     let (answer, ()) = tokio::join!(invoked, respond);
     assert_eq!(answer, Ok(MethodAnswer { status: -1, payload: "8".into() }));
 
-    let (device, id) = (identity.device.clone(), module().module.clone().unwrap());
+    let device = identity.device.clone();
+    let id = module().module.clone().unwrap();
     let authentication = AuthenticationRequest::default();
     let request = ModuleRequest { device, id, authentication, managed_by: None };
     let refused = caller.call(PutModule { mode: PutMode::Create, request }).await;

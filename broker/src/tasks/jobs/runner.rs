@@ -121,7 +121,9 @@ impl Runner {
     fn start(&mut self, job: &Job) {
         let (stop, stopped) = watch::channel(false);
         self.running.insert(job.id.clone(), stop);
-        let (router, id, job_ended) = (self.router.clone(), job.id.clone(), self.job_ended.clone());
+        let router = self.router.clone();
+        let id = job.id.clone();
+        let job_ended = self.job_ended.clone();
         actix_rt::spawn(async move {
             work::carry_out(&router, &id, stopped).await;
             // Sending fails if the runner is gone.

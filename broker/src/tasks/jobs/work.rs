@@ -150,7 +150,8 @@ async fn find_targets(
             }
             Err(error) => return Err(error),
         };
-        let (id, job_type) = (job.id.clone(), job.action.job_type());
+        let id = job.id.clone();
+        let job_type = job.action.job_type();
         router.call(AddTargets { job: id, job_type, identities }).await?;
         from = next;
         if from.is_none() || *stopped.borrow() {
@@ -177,7 +178,8 @@ async fn update_row(
     identity: &IdentityId,
     update: DeviceJobUpdate,
 ) -> Result<bool, HubError> {
-    let (job, identity) = (id.clone(), identity.clone());
+    let job = id.clone();
+    let identity = identity.clone();
     router.call(UpdateDeviceJob { job, identity, update }).await
 }
 
@@ -205,7 +207,8 @@ async fn pass(router: &Router, job: &Job, partition: u32, stopped: &watch::Recei
         .for_each_concurrent(at_once, |identity| async move {
             let done = match &job.action {
                 JobAction::UpdateTwin(twin) => {
-                    let (job, twin) = (job.id.clone(), twin.clone());
+                    let job = job.id.clone();
+                    let twin = twin.clone();
                     let identity = identity.clone();
                     router.call(UpdateTwinOfJob { job, identity, twin }).await
                 }

@@ -116,7 +116,8 @@ fn piece(path: &Path, from: u64) -> io::Result<Vec<u8>> {
 fn keep(path: &Path, lines: u64) -> io::Result<u64> {
     let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
     let mut reader = BufReader::new(&file);
-    let (mut found, mut end) = (0, 0);
+    let mut found = 0;
+    let mut end = 0;
     while found < lines {
         let bytes = reader.skip_until(b'\n')?;
         if bytes == 0 {

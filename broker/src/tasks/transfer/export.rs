@@ -28,7 +28,9 @@ pub(super) async fn run(
     };
     let mut writer = container.write(&name, clock::now()).await.map_err(of_blob(blob))?;
     let devices = work.router.call(CountRegistry {}).await?.devices;
-    let (mut done, mut devices_done, mut reported) = (0, 0, Instant::now());
+    let mut done = 0;
+    let mut devices_done = 0;
+    let mut reported = Instant::now();
     for partition in 0..work.router.partitions() {
         let read = |after| work.router.call(ReadEntries { partition, after });
         let mut page = read(None).await?;
@@ -75,7 +77,8 @@ pub(super) fn percent(done: u64, all: u64) -> u8 {
 
 /// Returns the lines of the identities, and the number of devices among them.
 fn lines(entries: &[RegistryEntry], without_keys: bool) -> (String, u64) {
-    let (mut text, mut devices) = (String::new(), 0);
+    let mut text = String::new();
+    let mut devices = 0;
     for entry in entries {
         match entry {
             RegistryEntry::Device { identity, twin } => {

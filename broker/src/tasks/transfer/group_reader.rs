@@ -69,7 +69,9 @@ impl<'a> GroupReader<'a> {
 
     /// Returns the next lines, or `None` at the end. Empty lines are counted but not returned.
     pub(super) async fn group(&mut self) -> Result<Option<Vec<Numbered>>, Stop> {
-        let (mut group, from, begin) = (Vec::new(), self.read, self.number);
+        let mut group = Vec::new();
+        let from = self.read;
+        let begin = self.number;
         while self.number - begin < GROUP_LINES && self.read - from < GROUP_BYTES {
             let Some(line) = self.next().await? else { break };
             // Some editors write a byte order mark.

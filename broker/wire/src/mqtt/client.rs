@@ -153,7 +153,8 @@ fn read(first: u8, body: Bytes) -> Result<HubPacket, HubPacketError> {
         0x30..=0x3f => {
             let frame = Frame { kind: PacketType::Publish, flags: first & 0x0f, body };
             let read = publish(&frame)?;
-            let (topic, delivery) = (read.topic.to_owned(), read.delivery);
+            let topic = read.topic.to_owned();
+            let delivery = read.delivery;
             return Ok(HubPacket::Publish { topic, delivery, payload: read.payload });
         }
         0x40 => HubPacket::Puback(input.packet_id()?),
@@ -260,7 +261,8 @@ mod tests {
             HubPacket::Publish { topic: "a/b".into(), delivery, payload: vec![7; 200].into() },
         ];
         for piece in [1, 2, 3, bytes.len()] {
-            let (mut buffer, mut found) = (BytesMut::new(), Vec::new());
+            let mut buffer = BytesMut::new();
+            let mut found = Vec::new();
             for piece in bytes.chunks(piece) {
                 buffer.extend_from_slice(piece);
                 while let Some(packet) = next_packet(&mut buffer).unwrap() {

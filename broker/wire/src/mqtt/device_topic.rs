@@ -63,7 +63,8 @@ struct Query<'a> {
 /// Parses `?$rid={rid}[&$version={n}]`. The order does not matter, and `$` may be percent-encoded.
 fn query(text: &str) -> Result<Query<'_>, IothubTopicError> {
     let text = text.strip_prefix('?').ok_or(IothubTopicError::NoRequestId)?;
-    let (mut rid, mut version) = (None, None);
+    let mut rid = None;
+    let mut version = None;
     for pair in text.split('&') {
         let Some((key, value)) = pair.split_once('=') else { continue };
         match key.strip_prefix('$').or_else(|| key.strip_prefix("%24")) {

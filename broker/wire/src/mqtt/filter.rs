@@ -37,7 +37,8 @@ impl TopicSet {
                 may_match(filter, &[&start[..], rest].concat())
             }
         };
-        let (text, query) = (Prefix(""), Prefix("?$"));
+        let text = Prefix("");
+        let query = Prefix("?$");
         Self {
             c2d: own(&[Exact("messages"), Exact("devicebound"), Variable]),
             inputs: module.is_some() && own(&[Exact("inputs"), text, Variable]),

@@ -103,7 +103,8 @@ fn header(bytes: &[u8], limit: usize) -> Result<Parsed<Header>, FrameError> {
 }
 
 fn first_byte(byte: u8) -> Result<(PacketType, u8), FrameError> {
-    let (bits, flags) = (byte >> 4, byte & 0x0f);
+    let bits = byte >> 4;
+    let flags = byte & 0x0f;
     let (kind, reserved) = match bits {
         1 => (PacketType::Connect, Some(0)),
         3 => (PacketType::Publish, None),

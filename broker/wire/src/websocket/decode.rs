@@ -54,7 +54,8 @@ impl Decoder {
     ///
     /// `bytes` may start and end within a frame. Returns 0 after the stream has ended; see [`Decoder::end`].
     pub fn decode(&mut self, bytes: &mut [u8]) -> usize {
-        let (mut from, mut to) = (0, 0);
+        let mut from = 0;
+        let mut to = 0;
         while from < bytes.len() && self.end.is_none() {
             let Some(frame) = &mut self.frame else {
                 self.take_header(bytes[from]);
@@ -109,7 +110,8 @@ impl Decoder {
 
     /// Checked before the rest of the header arrives, so that invalid frames are rejected early.
     fn check_first(&self, byte: u8) -> Result<(), Violation> {
-        let (fin, opcode) = (byte & 0x80 != 0, byte & 0x0f);
+        let fin = byte & 0x80 != 0;
+        let opcode = byte & 0x0f;
         if byte & 0x70 != 0 {
             return Err(Violation::ReservedBits);
         }
@@ -157,7 +159,8 @@ impl Decoder {
         }
         let mut mask = [0; 4];
         mask[..mask_bytes].copy_from_slice(&self.header[mask_at..mask_at + mask_bytes]);
-        let (fin, opcode) = (self.header[0] & 0x80 != 0, self.header[0] & 0x0f);
+        let fin = self.header[0] & 0x80 != 0;
+        let opcode = self.header[0] & 0x0f;
         if !is_control(opcode) {
             self.in_message = !fin;
         }

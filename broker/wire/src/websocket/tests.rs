@@ -176,7 +176,9 @@ fn decoder_is_small() {
 fn conversation() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
     let part = (vec(any::<u8>(), 0..300), any::<[u8; 4]>(), any::<bool>(), 0..4u8);
     vec(part, 0..12).prop_map(|parts| {
-        let (mut bytes, mut stream, mut inside) = (Vec::new(), Vec::new(), false);
+        let mut bytes = Vec::new();
+        let mut stream = Vec::new();
+        let mut inside = false;
         for (data, mask, fin, between) in parts {
             match between {
                 0 => bytes.extend(frame(0x89, &data[..data.len().min(125)], mask)),
@@ -199,7 +201,9 @@ proptest! {
         (bytes, stream) in conversation(),
         cuts in vec(1..40usize, 1..200),
     ) {
-        let (mut decoder, mut found, mut rest) = (Decoder::default(), Vec::new(), &bytes[..]);
+        let mut decoder = Decoder::default();
+        let mut found = Vec::new();
+        let mut rest = &bytes[..];
         for cut in cuts.iter().cycle() {
             if rest.is_empty() {
                 break;

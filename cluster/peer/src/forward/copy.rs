@@ -29,8 +29,10 @@ pub(super) async fn copy_both(
     leader: &mut TcpStream,
     leave: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let (mut there, mut back) = (Direction::default(), Direction::default());
-    let (mut leave, mut has_left) = (pin!(leave), false);
+    let mut there = Direction::default();
+    let mut back = Direction::default();
+    let mut leave = pin!(leave);
+    let mut has_left = false;
     let mut stall: Option<Stall> = None;
     poll_fn(|context| {
         if !has_left && leave.as_mut().poll(context).is_ready() {

@@ -157,7 +157,8 @@ fn canonical(address: SocketAddr) -> SocketAddr {
 
 /// The header has room for addresses of one family. A load balancer may report an IPv4 client on an IPv6 connection.
 fn same_family(one: SocketAddr, other: SocketAddr) -> (SocketAddr, SocketAddr) {
-    let (one, other) = (canonical(one), canonical(other));
+    let one = canonical(one);
+    let other = canonical(other);
     if one.is_ipv4() == other.is_ipv4() {
         return (one, other);
     }
@@ -213,7 +214,9 @@ mod tests {
 
     #[test]
     fn members_understand_each_other_during_a_renewal() {
-        let (before, during, after) = (keys(&["old"]), keys(&["new", "old"]), keys(&["new"]));
+        let before = keys(&["old"]);
+        let during = keys(&["new", "old"]);
+        let after = keys(&["new"]);
         for (from, to, is_valid) in [
             (&before, &during, true),
             (&during, &before, true),

@@ -46,7 +46,8 @@ impl Setup {
     async fn client(&self) -> (TcpStream, Forwarding) {
         let client = TcpStream::connect(self.listener.local_addr().unwrap()).await.unwrap();
         let (accepted, _) = self.listener.accept().await.unwrap();
-        let (forwarder, leave) = (self.forwarder.clone(), self.leave.clone());
+        let forwarder = self.forwarder.clone();
+        let leave = self.leave.clone();
         let forward =
             async move { forwarder.forward(accepted, CLIENT, "mqtts", leave.notified()).await };
         (client, tokio::spawn(forward))

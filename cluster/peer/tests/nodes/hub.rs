@@ -141,7 +141,8 @@ impl TestNode {
     pub fn send(&self, to: u64, kind: MessageKind, payload: impl Into<Bytes>) {
         let Identity { hub, node, incarnation, .. } = self.identity;
         let message = PeerMessage { group: GroupId(1), kind, payload: payload.into() };
-        let (report, log) = (NodeReport::default(), Default::default());
+        let report = NodeReport::default();
+        let log = Default::default();
         let sender = Sender { hub, node, incarnation, report, log };
         self.port.transport().send(NodeId(to), Envelope { sender, messages: vec![message] });
     }

@@ -158,7 +158,8 @@ async fn proofs_cannot_be_relayed() {
     let hub = TestHub::new();
     let one = hub.start(1);
     let (middle, middle_address) = listener();
-    let (target, victim) = (one.address(), hub.clone());
+    let target = one.address();
+    let victim = hub.clone();
     std::thread::spawn(move || {
         let key = KeyPair::generate().unwrap();
         let certificate = CertificateParams::default().self_signed(&key).unwrap();

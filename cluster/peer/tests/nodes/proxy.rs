@@ -22,8 +22,8 @@ impl Proxy {
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(server) = TcpStream::connect(target) else { continue };
-                let (from_client, from_server) =
-                    (client.try_clone().unwrap(), server.try_clone().unwrap());
+                let from_client = client.try_clone().unwrap();
+                let from_server = server.try_clone().unwrap();
                 for (from, to) in [(from_client, server), (from_server, client)] {
                     let flag = Arc::clone(&flag);
                     thread::spawn(move || copy(from, to, &flag));

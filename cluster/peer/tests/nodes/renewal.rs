@@ -29,7 +29,8 @@ fn start(hub: &TestHub, node: u64, known: &Arc<Secrets>) -> (TestHub, TestNode) 
 #[test]
 fn members_work_together_during_a_renewal_and_afterwards() {
     let hub = TestHub::new();
-    let (old, new) = (authority(), authority());
+    let old = authority();
+    let new = authority();
     let before = secrets(vec![old.clone()], &[TOKEN]);
     let during = secrets(vec![new.clone(), old], &[TOKEN]);
     let after = secrets(vec![new], &[TOKEN]);
@@ -62,7 +63,8 @@ fn members_work_together_during_a_renewal_and_afterwards() {
 #[test]
 fn an_ended_authority_opens_nothing_and_its_connections_are_closed() {
     let hub = TestHub::new();
-    let (old, new) = (authority(), authority());
+    let old = authority();
+    let new = authority();
     let before = secrets(vec![old], &[TOKEN]);
     let (view, one) = start(&hub, 1, &before);
     // Somebody who copied the files of node 2.
@@ -120,7 +122,8 @@ async fn both_join_tokens_work_until_the_old_one_is_ended() {
 #[tokio::test]
 async fn an_ended_authority_forwards_no_clients() {
     let hub = TestHub::new();
-    let (old, new) = (authority(), authority());
+    let old = authority();
+    let new = authority();
     let before = secrets(vec![old.clone()], &[TOKEN]);
     let (view, mut leader) = start(&hub, 1, &secrets(vec![new.clone(), old], &[TOKEN]));
     let now = Leader { node: NodeId(1), address: leader.address().to_string(), term: 7 };

@@ -172,8 +172,11 @@ pub(super) fn parse(bytes: &[u8], segment: u32, offset: usize) -> Result<Frame<'
         return Err("no frame begins here");
     }
     let mut fields = Fields(&header[4..]);
-    let (kind, sequence) = (fields.u32()?, fields.u64()?);
-    let (count, length, crc) = (fields.u32()? as usize, fields.u32()? as usize, fields.u32()?);
+    let kind = fields.u32()?;
+    let sequence = fields.u64()?;
+    let count = fields.u32()? as usize;
+    let length = fields.u32()? as usize;
+    let crc = fields.u32()?;
     let body = rest.get(..length).ok_or("frame is longer than its segment")?;
     let directory_bytes =
         count.checked_mul(DIRECTORY_BYTES).and_then(|bytes| bytes.checked_add(END_BYTES));
@@ -191,7 +194,9 @@ pub(super) fn parse(bytes: &[u8], segment: u32, offset: usize) -> Result<Frame<'
     let mut fields = Fields(&body[directory..]);
     let mut from = 0;
     for _ in 0..count {
-        let (group, length, crc) = (fields.group()?, fields.u32()? as usize, fields.u32()?);
+        let group = fields.group()?;
+        let length = fields.u32()? as usize;
+        let crc = fields.u32()?;
         let bytes = body[..directory].get(from..from + length).ok_or("a part exceeds its frame")?;
         let is_sound = crc32c::crc32c(bytes) == crc;
         parts.push(Part { group: Some(group), at: HEADER_BYTES + from, bytes, is_sound });

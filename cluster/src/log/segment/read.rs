@@ -91,7 +91,8 @@ fn plan(
         }
         let file = index.segments.get(&location.segment).map(|segment| segment.file.clone());
         let file = file.ok_or(LogError::Unavailable { group, index: at })?;
-        let (segment, from) = (location.segment, location.offset);
+        let segment = location.segment;
+        let from = location.offset;
         runs.push(Run { file, segment, from, to: end, entries: vec![(at, location)] });
     }
     Ok(runs)

@@ -161,8 +161,11 @@ fn record(part: &[u8], at: usize) -> Result<(Record, usize), &'static str> {
     let record = match tag {
         ENTRY | MOVED => {
             let _kind = fields.u8()?;
-            let (group, index, term) = (fields.group()?, fields.u64()?, fields.u64()?);
-            let (length, _crc) = (fields.u32()? as usize, fields.u32()?);
+            let group = fields.group()?;
+            let index = fields.u64()?;
+            let term = fields.u64()?;
+            let length = fields.u32()? as usize;
+            let _crc = fields.u32()?;
             fields.skip(length)?;
             let bytes = ENTRY_HEADER_BYTES + length;
             if tag == MOVED {
@@ -173,8 +176,10 @@ fn record(part: &[u8], at: usize) -> Result<(Record, usize), &'static str> {
         }
         HEAD => {
             let group = fields.group()?;
-            let (replica, previous) = (fields.replica()?, fields.u64()?);
-            let (base, state) = (fields.start()?, fields.hard_state()?);
+            let replica = fields.replica()?;
+            let previous = fields.u64()?;
+            let base = fields.start()?;
+            let state = fields.hard_state()?;
             Record::Head { group, head: Head { replica, previous, base, state } }
         }
         HARD_STATE => Record::HardState { group: fields.group()?, state: fields.hard_state()? },
@@ -182,19 +187,28 @@ fn record(part: &[u8], at: usize) -> Result<(Record, usize), &'static str> {
         START => Record::Start { group: fields.group()?, start: fields.start()? },
         REMOVE => Record::Remove { group: fields.group()? },
         CHECKPOINT => {
-            let (group, replica, head) = (fields.group()?, fields.replica()?, fields.u64()?);
-            let (start, last, state) = (fields.start()?, fields.start()?, fields.hard_state()?);
+            let group = fields.group()?;
+            let replica = fields.replica()?;
+            let head = fields.u64()?;
+            let start = fields.start()?;
+            let last = fields.start()?;
+            let state = fields.hard_state()?;
             let flags = fields.u8()?;
-            let (is_damaged, is_removed) = (flags & 1 != 0, flags & 2 != 0);
+            let is_damaged = flags & 1 != 0;
+            let is_removed = flags & 2 != 0;
             let checkpoint =
                 Checkpoint { replica, head, start, last, state, is_damaged, is_removed };
             Record::Checkpoint { group, checkpoint }
         }
         BASE => {
-            let (group, start) = (fields.group()?, fields.start()?);
+            let group = fields.group()?;
+            let start = fields.start()?;
             let last = LogStart { index: fields.u64()?, term: 0 };
             let state = fields.hard_state()?;
-            let (replica, head, is_damaged, is_removed) = (None, 0, false, false);
+            let replica = None;
+            let head = 0;
+            let is_damaged = false;
+            let is_removed = false;
             let checkpoint =
                 Checkpoint { replica, head, start, last, state, is_damaged, is_removed };
             Record::Checkpoint { group, checkpoint }

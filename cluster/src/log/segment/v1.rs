@@ -14,8 +14,10 @@ pub(super) fn parse(rest: &[u8], segment: u32, offset: usize) -> Result<Frame<'_
         return Err("the segment ends");
     };
     let mut fields = Fields(&header[4..]);
-    let (length, sequence, crc, kind) =
-        (fields.u32()?, fields.u64()?, fields.u32()?, fields.u32()?);
+    let length = fields.u32()?;
+    let sequence = fields.u64()?;
+    let crc = fields.u32()?;
+    let kind = fields.u32()?;
     let body = rest.get(..length as usize).ok_or("frame is longer than its segment")?;
     if checksum(segment, offset as u64, sequence, kind, body) != crc {
         return Err("frame checksum does not match");

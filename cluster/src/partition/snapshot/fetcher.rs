@@ -63,7 +63,8 @@ enum Step {
 
 impl Fetcher {
     pub(super) fn new(state: Arc<dyn StateStore>, config: SnapshotConfig) -> Self {
-        let (next_transfer, defects) = (config.seed, config.defects);
+        let next_transfer = config.seed;
+        let defects = config.defects;
         Self { state, next_transfer, queue: VecDeque::new(), current: None, defects }
     }
 
@@ -187,7 +188,8 @@ impl Fetcher {
             None => stream_ends(fetch.request.group, &*self.state.view()?)?,
             Some(_) => Vec::new(),
         };
-        let (transfer, step) = (fetch.transfer, fetch.step);
+        let transfer = fetch.transfer;
+        let step = fetch.step;
         Ok(proto::SnapshotRequest { transfer, step, consistent, next, streams })
     }
 
@@ -252,7 +254,8 @@ impl Fetcher {
             }
             (Phase::State | Phase::StateFrom(_), None) => {
                 let members = ConfState::decode(&*reply.members).unwrap_or_default();
-                let (index, term) = (reply.index, reply.term);
+                let index = reply.index;
+                let term = reply.term;
                 changes.push(Applied { index, term, members, is_partial: false }.put(group));
                 Step::Complete
             }

@@ -63,7 +63,8 @@ pub(super) fn compare(
     view: &dyn StateView,
     other: &[proto::StreamEnd],
 ) -> Result<(Vec<Range>, Vec<Range>), StorageError> {
-    let (mut kept, mut missing) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut missing = Vec::new();
     for Stream { prefix, first_key, last } in streams(group, view)? {
         let end = after(&last.last_key);
         let same_stream = |known: &&proto::StreamEnd| {
@@ -138,7 +139,8 @@ mod tests {
     #[test]
     fn only_rows_that_the_other_replica_lacks_are_sent() {
         let check = |own: &str, other: &str, kept: &str, missing: &str| {
-            let (own_store, other_store) = (store(own), store(other));
+            let own_store = store(own);
+            let other_store = store(other);
             let ends = stream_ends(GROUP, &*other_store.view().unwrap()).unwrap();
             let found = compare(GROUP, &*own_store.view().unwrap(), &ends).unwrap();
             assert_eq!(text(&other_store, &found.0), kept, "kept: {own} - {other}");

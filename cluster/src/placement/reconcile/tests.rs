@@ -47,7 +47,8 @@ use MemberChange::{AddLearner, AddVoter, Remove};
 
 #[test]
 fn second_node_stays_a_learner() {
-    let (first, second) = (id(1, 0), id(2, 1));
+    let first = id(1, 0);
+    let second = id(2, 1);
     let hub = wanted(&[1, 2]);
     let alone = leader(&[first], &[]);
     assert_eq!(reconcile(&alone, &hub, &[has(first)]), []);
@@ -59,8 +60,11 @@ fn second_node_stays_a_learner() {
 
 #[test]
 fn one_voter_becomes_three_in_one_change() {
-    let (first, second, third) = (id(1, 0), id(2, 1), id(3, 2));
-    let (hub, up) = (wanted(&[1, 2, 3]), [has(first), has(second), has(third)]);
+    let first = id(1, 0);
+    let second = id(2, 1);
+    let third = id(3, 2);
+    let hub = wanted(&[1, 2, 3]);
+    let up = [has(first), has(second), has(third)];
     let mut status = leader(&[first], &[second, third]);
     status.lag[1].1 = Some(PROMOTION_LAG_MAX + 1);
     assert_eq!(reconcile(&status, &hub, &up), [], "two voters are worse than one");
@@ -99,7 +103,10 @@ fn node_that_is_down_keeps_its_replica() {
 
 #[test]
 fn replica_on_a_new_disk_replaces_the_lost_one_when_it_has_caught_up() {
-    let (first, second, lost, again) = (id(1, 0), id(2, 0), id(3, 0), id(3, 7));
+    let first = id(1, 0);
+    let second = id(2, 0);
+    let lost = id(3, 0);
+    let again = id(3, 7);
     let hub = wanted(&[1, 2, 3]);
     let status = leader(&[first, second, lost], &[]);
     let up = [has(first), has(second), nothing(3)];
@@ -117,7 +124,8 @@ fn replica_on_a_new_disk_replaces_the_lost_one_when_it_has_caught_up() {
 #[test]
 fn damaged_replica_is_destroyed_and_one_that_needs_an_upgrade_is_not() {
     let voters = [id(1, 0), id(2, 0), id(3, 0)];
-    let (status, hub) = (leader(&voters, &[]), wanted(&[1, 2, 3]));
+    let status = leader(&voters, &[]);
+    let hub = wanted(&[1, 2, 3]);
     let mut up = voters.map(has);
     assert_eq!(reconcile(&status, &hub, &up), []);
     up[1].replica.as_mut().unwrap().is_damaged = true;
@@ -126,7 +134,8 @@ fn damaged_replica_is_destroyed_and_one_that_needs_an_upgrade_is_not() {
 
 #[test]
 fn replica_moves_and_the_former_one_is_destroyed() {
-    let (voters, new) = ([id(1, 0), id(2, 0), id(3, 0)], id(4, 1));
+    let voters = [id(1, 0), id(2, 0), id(3, 0)];
+    let new = id(4, 1);
     let hub = wanted(&[1, 2, 4]);
     let up = [has(voters[0]), has(voters[1]), has(voters[2]), has(new)];
     let moving = leader(&voters, &[new]);
@@ -137,7 +146,8 @@ fn replica_moves_and_the_former_one_is_destroyed() {
 
 #[test]
 fn leader_hands_over_before_its_replica_moves() {
-    let (voters, new) = ([id(1, 0), id(2, 0), id(3, 0)], id(4, 1));
+    let voters = [id(1, 0), id(2, 0), id(3, 0)];
+    let new = id(4, 1);
     let up = [has(voters[0]), has(voters[1]), has(voters[2]), has(new)];
     let mut status = leader(&voters, &[new]);
     status.lag[0].1 = None;
@@ -147,7 +157,8 @@ fn leader_hands_over_before_its_replica_moves() {
 
 #[test]
 fn former_member_with_data_is_not_added_again() {
-    let (first, former) = (id(1, 0), id(2, 1));
+    let first = id(1, 0);
+    let former = id(2, 1);
     let status = leader(&[first], &[]);
     let up = [has(first), has(former)];
     assert_eq!(reconcile(&status, &wanted(&[1, 2]), &up), [Action::Destroy(former)]);
@@ -155,8 +166,10 @@ fn former_member_with_data_is_not_added_again() {
 
 #[test]
 fn follower_and_joint_state_change_nothing() {
-    let (first, second) = (id(1, 0), id(2, 0));
-    let (hub, up) = (wanted(&[1]), [has(first), has(second)]);
+    let first = id(1, 0);
+    let second = id(2, 0);
+    let hub = wanted(&[1]);
+    let up = [has(first), has(second)];
     let mut status = leader(&[first], &[second]);
     Arc::make_mut(&mut status.members).outgoing = vec![first, second];
     assert_eq!(reconcile(&status, &hub, &up), []);

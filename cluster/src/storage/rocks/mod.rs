@@ -273,7 +273,8 @@ impl StateStore for RocksStore {
     }
 
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
-        let (records, events) = (family(&self.db, Area::Records)?, family(&self.db, Area::Events)?);
+        let records = family(&self.db, Area::Records)?;
+        let events = family(&self.db, Area::Events)?;
         let family = |area: &Area| match area {
             Area::Records => records,
             Area::Events => events,

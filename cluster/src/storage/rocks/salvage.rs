@@ -105,7 +105,8 @@ enum CopyError {
 fn copy_group(source: &RocksStore, target: &RocksStore, group: u32) -> Result<(), CopyError> {
     let (from, to) = range(group);
     for area in [Area::Records, Area::Events] {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         let mut result = Ok(());
         let scanned = source.scan(area, &from, &to, &mut |key, value| {
             bytes += key.len() + value.len();

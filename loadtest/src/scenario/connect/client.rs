@@ -37,7 +37,8 @@ struct Shared {
 }
 
 pub async fn run(args: ConnectArgs, number: u16) -> anyhow::Result<bool> {
-    let (count, parts) = (args.connections as usize, usize::from(args.processes));
+    let count = args.connections as usize;
+    let parts = usize::from(args.processes);
     check_files(count.div_ceil(parts), "use more --processes")?;
     let fleet = args.target.fleet(count)?;
     let target = args.target.target(&fleet)?;
@@ -92,7 +93,8 @@ async fn run_commands(
     while commands.recv().await.is_some_and(|command| command != RELEASE) {}
     release.send_replace(true);
     while holders.join_next().await.is_some() {}
-    let (lost, pings) = (shared.lost.get(), shared.pings.get());
+    let lost = shared.lost.get();
+    let pings = shared.pings.get();
     send(&Message::Closed { lost, pings, errors: shared.errors.take() })
 }
 
@@ -122,7 +124,9 @@ async fn open_all(
     holders: &mut JoinSet<()>,
 ) -> anyhow::Result<()> {
     let semaphore = Arc::new(Semaphore::new(CONCURRENT_CONNECTS_MAX));
-    let (start, mut connects, mut reported) = (Instant::now(), JoinSet::new(), 0);
+    let start = Instant::now();
+    let mut connects = JoinSet::new();
+    let mut reported = 0;
     let mut progress = interval(PROGRESS_INTERVAL);
     let mut rest = part.iter();
     let mut next = rest.next();

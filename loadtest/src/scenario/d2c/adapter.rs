@@ -94,7 +94,8 @@ impl Adapter {
             // If the stream has ended, the next event is an error.
             let _ = requests.send(batch);
         }
-        let (mut devices, mut answered) = (Vec::new(), 0);
+        let mut devices = Vec::new();
+        let mut answered = 0;
         while answered < config.devices.len() {
             let batch = events.message().await?.ok_or(GatewayError::Closed)?;
             for event in batch.events {
@@ -152,7 +153,9 @@ impl Adapter {
 
     /// Sends all messages that are due and fit into the windows of their devices.
     fn send(&mut self) {
-        let (now, mut batch, mut bytes) = (self.controller.now(), Vec::new(), 0);
+        let now = self.controller.now();
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         for (position, Device { name, state, in_flight }) in self.devices.iter_mut().enumerate() {
             let allowed = self.controller.allowed_messages(state.slot, state.taken);
             let count = allowed.min(state.quota).min(in_flight.free_count() as u64);
@@ -184,7 +187,8 @@ impl Adapter {
     }
 
     fn receive(&mut self, batch: HubBatch) {
-        let (now, mut total) = (self.controller.now(), 0);
+        let now = self.controller.now();
+        let mut total = 0;
         for event in batch.events {
             let Some(event::Event::Response(Response { id, error, .. })) = event.event else {
                 self.controller.count_errors(format!("unexpected event {:?}", event.event), 1);

@@ -183,7 +183,8 @@ impl Controller {
         if self.state.get() != State::Running || devices == 0 {
             return;
         }
-        let (before, now) = (self.due.get(), self.now());
+        let before = self.due.get();
+        let now = self.now();
         let mut due = before.max((now as f64 / 1e9 * rate) as u64);
         // This estimate can be wrong by rounding errors, so `due_at` corrects it.
         while due > before && due_at(due - 1, rate) > now {
@@ -282,7 +283,8 @@ mod tests {
             let interval = nanoseconds(interval(rate)) as f64;
             let mut last = 0;
             for number in 0..1_000u64 {
-                let (exact, due) = (number as f64 / rate * 1e9, due_at(number, rate));
+                let exact = number as f64 / rate * 1e9;
+                let due = due_at(number, rate);
                 assert!(due as f64 >= exact - 1.0, "{rate} {number}");
                 assert!((due as f64) < exact + interval + 1.0, "{rate} {number}");
                 assert!(due >= last, "{rate} {number}");

@@ -106,7 +106,8 @@ impl WorkerPool {
     }
 
     async fn measure(&self, args: &D2cArgs, monitor: &mut ProcessMonitor) -> Measurement {
-        let (warmup, length) = (args.warmup_time(), Duration::from_secs(args.duration));
+        let warmup = args.warmup_time();
+        let length = Duration::from_secs(args.duration);
         let running = time_bar(warmup + length);
         let from = controller::nanoseconds(warmup);
         let until = controller::nanoseconds(warmup + length);
@@ -172,8 +173,10 @@ impl WorkerPool {
             results = joined => results?,
             never = second_interrupt() => match never {},
         };
-        let (mut latencies, mut errors) = (Latencies::new(), Errors::default());
-        let (mut unsent, mut last_ack) = (0, 0);
+        let mut latencies = Latencies::new();
+        let mut errors = Errors::default();
+        let mut unsent = 0;
+        let mut last_ack = 0;
         for result in results {
             let result = match result {
                 Ok(result) => result?,

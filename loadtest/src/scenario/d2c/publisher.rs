@@ -226,7 +226,9 @@ impl<'a> Publisher<'a> {
         }
         let now = controller.now();
         // Consecutive messages often have the same send time. Their latencies are recorded together.
-        let (mut run_sent_at, mut run, mut total) = (0, 0, 0);
+        let mut run_sent_at = 0;
+        let mut run = 0;
+        let mut total = 0;
         let in_flight = &mut self.in_flight;
         let fed = self.decoder.feed(bytes, |reply| match reply {
             Reply::PubAck(id) => {
@@ -324,7 +326,9 @@ mod tests {
         for id in [7, 8, 9] {
             batch.push(id);
         }
-        let (mut rest, mut ids, mut payloads) = (&batch.bytes[..batch.filled], vec![], vec![]);
+        let mut rest = &batch.bytes[..batch.filled];
+        let mut ids = vec![];
+        let mut payloads = vec![];
         while let Some((request, length)) = mqtt::next_request(rest).unwrap() {
             ids.push(request);
             payloads.push(rest[length - 100..length].to_vec());

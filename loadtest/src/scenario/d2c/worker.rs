@@ -138,7 +138,8 @@ async fn open_all(
         }
         // Cannot fail, because the semaphore is never closed.
         let Ok(permit) = semaphore.clone().acquire_owned().await else { return };
-        let (config, controller) = (config.clone(), controller.clone());
+        let config = config.clone();
+        let controller = controller.clone();
         devices.spawn_local(run_device(config, controller, index, permit));
     }
 }
@@ -181,7 +182,8 @@ pub fn message_quota(config: &WorkerConfig, index: usize) -> u64 {
     match config.messages {
         None => u64::MAX,
         Some(all) => {
-            let (devices, index) = (config.total_devices as u64, index as u64);
+            let devices = config.total_devices as u64;
+            let index = index as u64;
             all / devices + u64::from(index < all % devices)
         }
     }

@@ -80,8 +80,10 @@ pub async fn read(request: Request) -> Result<Value> {
     let mut events = Map::new();
     for id in hub.partition_ids {
         let known = client.get_partition_properties(&id).await?;
-        let (first, last) = (known.beginning_sequence_number, known.last_enqueued_sequence_number);
-        let (offset, empty) = (known.last_enqueued_offset, known.is_empty);
+        let first = known.beginning_sequence_number;
+        let last = known.last_enqueued_sequence_number;
+        let offset = known.last_enqueued_offset;
+        let empty = known.is_empty;
         properties.insert(
             id.clone(),
             json!({ "first": first, "last": last, "offset": offset, "empty": empty }),

@@ -60,7 +60,8 @@ fn results_are_the_same_whether_blocks_are_remembered_or_not() {
         (|f| f.store.sweep(LATER).unwrap().to_string(), "2"),
         (|f| shown(f.block("d1/a", "AAAA", "x", LATER)), "done"),
     ];
-    let (with, without) = (Folder::new(), Folder::remembering(0));
+    let with = Folder::new();
+    let without = Folder::remembering(0);
     for (number, (step, expected)) in steps.iter().enumerate() {
         assert_eq!(step(&with), *expected, "step {number}");
         assert_eq!(step(&without), *expected, "step {number}, nothing remembered");

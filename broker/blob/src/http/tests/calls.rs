@@ -195,7 +195,8 @@ async fn ranges_cross_the_borders_of_blocks() {
     let list = endpoint.put_list("d1/a", &format!("<BlockList>{latest}</BlockList>")).await;
     assert_eq!(list.summary(), "201");
     assert_eq!(endpoint.get("d1/a", "").await.text(), whole);
-    let (part, size) = (parts[0].len(), whole.len());
+    let part = parts[0].len();
+    let size = whole.len();
     for (first, last) in
         [(0, 0), (part - 1, part), (part / 2, size - 1), (part, 2 * part - 1), (5, 9)]
     {

@@ -96,7 +96,8 @@ async fn what_makes_no_sense_of_a_container_is_refused() {
 async fn elements_without_content_are_written_as_older_clients_expect() {
     let endpoint = Endpoint::new();
     check(&endpoint, "PUT /abc?restype=container", "201").await;
-    let (blobs, containers) = ("/abc?restype=container&comp=list", "/?comp=list");
+    let blobs = "/abc?restype=container&comp=list";
+    let containers = "/?comp=list";
     let empty = check(&endpoint, &format!("GET {blobs}"), "200").await;
     assert!(empty.text().ends_with("<Blobs /><NextMarker /></EnumerationResults>"));
     check(&endpoint, &format!("PUT /abc/a{TYPED}"), "201").await;
@@ -127,7 +128,8 @@ async fn lists_are_paged_by_name_and_cut_at_a_delimiter() {
     };
     let all = ["a&amp;1", "a/1/x", "a/1/y", "a/2", "b"];
     assert_eq!(names("").await, (all.map(str::to_owned).into(), String::new()));
-    let (mut seen, mut marker) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut marker = String::new();
     for _ in 0..3 {
         let (page, next) = names(&format!("&maxresults=2&marker={marker}")).await;
         seen.extend(page);

@@ -163,9 +163,11 @@ fn token_has_the_current_permissions_of_its_policy() {
         keys: SymmetricKeys { primary: primary.into(), secondary: OTHER_KEY.into() },
         permissions,
     };
-    let (all, read) = (Permissions::ALL, Permissions::REGISTRY_READ);
+    let all = Permissions::ALL;
+    let read = Permissions::REGISTRY_READ;
     let old = policy("p", KEY, all);
-    let (by_primary, by_secondary) = (old.mark(KEY), old.mark(OTHER_KEY));
+    let by_primary = old.mark(KEY);
+    let by_secondary = old.mark(OTHER_KEY);
     for (policies, primary, secondary) in [
         (vec![old.clone()], all, all),
         (vec![policy("p", KEY, read)], read, read),

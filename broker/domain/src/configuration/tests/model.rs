@@ -143,7 +143,8 @@ proptest! {
         steps in vec(step(), 1..8),
     ) {
         let ids = ids();
-        let (mut assigned, mut desired) = (Assignments::default(), Object::new());
+        let mut assigned = Assignments::default();
+        let mut desired = Object::new();
         for step in &steps {
             if let Some((path, value)) = &step.change {
                 let mut patch = Object::new();

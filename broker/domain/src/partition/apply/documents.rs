@@ -19,7 +19,8 @@ pub(super) fn put<R: Records + ?Sized>(
         return Ok(Outcome::Refused(HubError::InvalidArgument(why)));
     }
     if document.body.len() > DOCUMENT_BYTES_MAX {
-        let (size, max) = (document.body.len(), DOCUMENT_BYTES_MAX);
+        let size = document.body.len();
+        let max = DOCUMENT_BYTES_MAX;
         return Ok(Outcome::Refused(HubError::MessageTooLarge { size, max }));
     }
     let existing = records.document(kind, &document.id)?;

@@ -61,7 +61,8 @@ fn change<R: Records + ?Sized>(
         Some(twin) => twin,
         None => first_twin(identity, &owner, records)?,
     };
-    let (version, assigned) = (twin.version, twin.assigned.clone());
+    let version = twin.version;
+    let assigned = twin.assigned.clone();
     Ok(match change(twin) {
         Ok(change) => {
             if change.twin.version != version || change.twin.assigned != assigned {

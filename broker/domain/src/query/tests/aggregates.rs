@@ -28,7 +28,8 @@ fn result(query: &Query, rows: &[Document]) -> Value {
 /// Checks the result. Aggregates all rows together, and in parts that are merged.
 #[track_caller]
 fn check(text: &str, expected: Value) {
-    let (query, rows) = (query(text), rows());
+    let query = query(text);
+    let rows = rows();
     assert_eq!(result(&query, &rows), expected, "{text}");
     let mut merged = query.aggregator().unwrap();
     for row in &rows {

@@ -27,7 +27,8 @@ fn device(authentication: Authentication) -> DeviceIdentity {
 }
 
 fn presence() -> Presence {
-    let (connection_updated, last_activity) = (NOW, NOW);
+    let connection_updated = NOW;
+    let last_activity = NOW;
     Presence { connected: true, connection_updated, last_activity, ..Presence::default() }
 }
 
@@ -55,7 +56,8 @@ fn device_row_has_the_members_of_its_twin() {
     let authentication =
         Authentication::SelfSigned(Thumbprints { primary: Some("AB".into()), secondary: None });
     let twin = Twin { assigned: configurations(), ..twin() };
-    let (device, presence) = (device(authentication), presence());
+    let device = device(authentication);
+    let presence = presence();
     let row = row(&device, &presence, &twin);
     let never = json!("0001-01-01T00:00:00Z");
     let now = json!("2026-01-02T03:04:05.6780000Z");
@@ -104,7 +106,9 @@ fn device_row_has_the_members_of_its_twin() {
 
 #[test]
 fn sections_of_a_row_have_versions_and_metadata() {
-    let (device, presence, twin) = (device(Authentication::None), presence(), twin());
+    let device = device(Authentication::None);
+    let presence = presence();
+    let twin = twin();
     let row = row(&device, &presence, &twin);
     let document = twin.service_view();
     let desired = &document["properties"]["desired"];
@@ -139,7 +143,8 @@ fn sections_of_a_row_have_versions_and_metadata() {
 
 #[test]
 fn row_of_a_child_contains_its_parent() {
-    let (presence, twin) = (presence(), Twin::new(NOW));
+    let presence = presence();
+    let twin = Twin::new(NOW);
     let device = DeviceIdentity {
         device_scope: Some("s".into()),
         parent_scopes: vec!["s".into()],
@@ -189,7 +194,9 @@ fn module_row_has_a_module_id() {
 
 #[test]
 fn projection_omits_undefined_columns() {
-    let (device, presence, twin) = (device(Authentication::None), presence(), twin());
+    let device = device(Authentication::None);
+    let presence = presence();
+    let twin = twin();
     let row = row(&device, &presence, &twin);
     for (columns, expected) in [
         ("DeviceId, CONNECTIONSTATE", json!({"deviceId": "d1", "connectionState": "Connected"})),

@@ -60,7 +60,8 @@ fn operation(object: &mut Object, mode: ImportMode) -> Result<RegistryOperation,
         let tag = text(object, name)?.filter(|tag| !tag.is_empty());
         Ok::<_, HubError>(tag.map(|tag| IfMatch::parse(&tag)))
     };
-    let (etag, twin_etag) = (tag("eTag")?, tag("twinETag")?);
+    let etag = tag("eTag")?;
+    let twin_etag = tag("twinETag")?;
     let any_twin = IfMatch::Any;
     // As in Azure IoT Hub, an `IfMatch` operation without ETag has no condition.
     match mode {

@@ -37,7 +37,8 @@ impl Routing {
     /// Parses a document. [`RoutingTable::compile`](crate::routing::RoutingTable::compile) checks its content.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         if body.len() > ROUTING_JSON_BYTES_MAX {
-            let (size, max) = (body.len(), ROUTING_JSON_BYTES_MAX);
+            let size = body.len();
+            let max = ROUTING_JSON_BYTES_MAX;
             return Err(HubError::MessageTooLarge { size, max });
         }
         match serde_json::from_slice(body) {

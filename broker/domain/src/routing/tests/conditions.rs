@@ -5,7 +5,8 @@ use crate::query::{Condition, Dialect};
 
 #[track_caller]
 fn check_on(message: &D2cMessage, text: &str, expected: bool) {
-    let (origin, twin) = (origin(), twin());
+    let origin = origin();
+    let twin = twin();
     let view = MessageView::new(message, Some(&origin), NOW, Some(&twin));
     let condition =
         Condition::parse(text, Dialect::Routing).unwrap_or_else(|error| panic!("{text}: {error}"));

@@ -4,7 +4,8 @@ use super::*;
 
 /// The names of the endpoints of a message.
 fn endpoints_of(table: &RoutingTable, source: MessageSource, message: &D2cMessage) -> String {
-    let (origin, twin) = (origin(), twin());
+    let origin = origin();
+    let twin = twin();
     let view = MessageView::new(message, Some(&origin), NOW, Some(&twin));
     let destinations = table.destinations(source, &view);
     let names: Vec<_> = destinations.iter().map(|place| table.name(place)).collect();

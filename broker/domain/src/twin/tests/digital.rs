@@ -24,7 +24,8 @@ fn digital_twin_has_reported_values_and_desired_metadata() {
             "part": {"__t": "c", "speed": {"x": 1}}}),
     );
     let view = digital::view(&DeviceId::new("d").unwrap(), "dtmi:m;1", &twin);
-    let (wanted, told) = (UnixMs(2).iso8601(), UnixMs(3).iso8601());
+    let wanted = UnixMs(2).iso8601();
+    let told = UnixMs(3).iso8601();
     let expected = json!({
         "$dtId": "d",
         "$metadata": {

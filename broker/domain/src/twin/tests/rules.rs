@@ -91,7 +91,8 @@ fn too_large_section_may_shrink_but_not_grow() {
 #[test]
 fn json_text_of_a_section_is_limited() {
     let nulls = |count: usize| object(&format!(r#"{{"k":[{}]}}"#, vec!["null"; count].join(",")));
-    let (small, large) = (nulls(TWIN_JSON_BYTES_MAX / 5 - 2), nulls(TWIN_JSON_BYTES_MAX / 5));
+    let small = nulls(TWIN_JSON_BYTES_MAX / 5 - 2);
+    let large = nulls(TWIN_JSON_BYTES_MAX / 5);
     check_growth("tags", &Object::new(), &small, 10).unwrap();
     refused(check_growth("tags", &small, &large, 10));
     check_growth("tags", &large, &large, 10).unwrap();

@@ -41,7 +41,8 @@ pub(super) struct C2dLink {
 impl C2dLink {
     pub(super) fn new(link: LinkId, attach: &Attach) -> Self {
         let settled = attach.snd_settle_mode == Some(SenderSettleMode::Settled);
-        let (unsettled, to_complete) = (VecDeque::new(), Vec::new());
+        let unsettled = VecDeque::new();
+        let to_complete = Vec::new();
         Self { link, settled, prefetched: 0, unsettled, to_complete }
     }
 

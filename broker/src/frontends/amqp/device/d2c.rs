@@ -68,7 +68,8 @@ fn message(message: &Message) -> Result<D2cMessage, BadMessage> {
             "iothub-interface-id" => &mut taken.system.interface_id,
             "dt-subject" => &mut taken.system.component_name,
             "Diagnostic-Id" | "Correlation-Context" | "tracestate" => {
-                let (name, value) = (key.to_owned(), text_of(&value)?);
+                let name = key.to_owned();
+                let value = text_of(&value)?;
                 taken.properties.push(AppProperty { name, value });
                 continue;
             }
@@ -246,7 +247,8 @@ mod tests {
             messages(0, &builder.data(b"").finish())
         };
         let large = condition::MESSAGE_SIZE_EXCEEDED;
-        let (argument, decode) = (condition::ARGUMENT_ERROR, condition::DECODE_ERROR);
+        let argument = condition::ARGUMENT_ERROR;
+        let decode = condition::DECODE_ERROR;
         assert_eq!(condition_of(messages(0, &of_size(262_145))), large);
         assert_eq!(condition_of(batch(&[of_size(131_072), of_size(131_073)])), large);
         assert_eq!(condition_of(property(Value::List(Vec::new()))), argument);

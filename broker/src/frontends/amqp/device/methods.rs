@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn responses_to_unknown_calls_are_ignored_and_malformed_ones_refused() {
-        let (own, other) = (nonce(), nonce());
+        let own = nonce();
+        let other = nonce();
         let id = Message::split(&render(&request(), &other)).unwrap().properties().unwrap();
         let ok = Value::Int(200);
         assert!(matches!(answer(&answered(id.correlation_id, ok.clone()), &own), Ok(None)));

@@ -104,7 +104,8 @@ impl Operation {
                 }
             }
             Self::Settle(mut settle) => {
-                let (lock, how) = (settle.lock, settle.how);
+                let lock = settle.lock;
+                let how = settle.how;
                 match poll_pending(cx, &mut settle.pending, || session.settle_c2d(lock, how)) {
                     PollResult::Done(result) => Progress::Done(Done::Settled(settle, result)),
                     PollResult::Waiting => Progress::Waiting(Self::Settle(settle)),

@@ -206,8 +206,8 @@ mod tests {
     #[test]
     fn a_woken_identity_is_queued_once_until_it_is_reset() {
         let wake_queue = Arc::new(WakeQueue::default());
-        let (one, two) =
-            (SessionWaker::new(wake_queue.clone(), 1), SessionWaker::new(wake_queue.clone(), 2));
+        let one = SessionWaker::new(wake_queue.clone(), 1);
+        let two = SessionWaker::new(wake_queue.clone(), 2);
         let cx = Context::from_waker(Waker::noop());
         assert!(!wake_queue.poll(&cx));
         one.task_waker().wake();

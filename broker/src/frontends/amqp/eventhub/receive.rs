@@ -337,7 +337,8 @@ impl Receiver {
             self.state = State::Tail(Box::pin(async move { watch.changed().await.is_ok() }));
             return Ok(());
         }
-        let (partition, next) = (self.partition, self.next);
+        let partition = self.partition;
+        let next = self.next;
         if end - next > RECENT_EVENTS {
             let source = self.source.clone();
             let read = move || source.read(partition, next, READ_BYTES);

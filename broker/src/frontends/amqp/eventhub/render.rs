@@ -59,7 +59,8 @@ fn runtime_metrics(map: &mut Compound<'_>, log: &EventLog, read_at: UnixMs) {
 }
 
 fn annotations(map: &mut Compound<'_>, event: &Event) {
-    let (origin, system) = (&event.origin, &event.message.system);
+    let origin = &event.origin;
+    let system = &event.message.system;
     let enqueued = long(event.enqueued.0);
     map.symbol("x-opt-sequence-number").long(long(event.sequence));
     map.symbol("x-opt-offset").text(&event.offset.to_string());

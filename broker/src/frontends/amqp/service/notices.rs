@@ -69,7 +69,8 @@ impl NoticeLinks {
     pub(super) fn open(&mut self, link: LinkId, attach: &Attach, kind: NoticeKind) {
         let settled = attach.snd_settle_mode == Some(SenderSettleMode::Settled);
         let unsettled = VecDeque::new();
-        let (requested, draining) = (None, false);
+        let requested = None;
+        let draining = false;
         self.links.push(NoticeLink { link, kind, settled, unsettled, requested, draining });
         self.next_poll = None;
     }

@@ -179,7 +179,8 @@ impl Client {
             filter: selector.map(|text| Map::default().with(SELECTOR, described(text))),
             ..Source::default()
         };
-        let (source, target) = (Some(source), Some(Target::default()));
+        let source = Some(source);
+        let target = Some(Target::default());
         Attach { handle, role: Role::Receiver, source, target, ..Attach::default() }
     }
 

@@ -32,7 +32,8 @@ fn begin(out: &mut BytesMut, channel: u16) {
 
 /// Attaches a link in one of many sessions. `other` is the address of the client's end.
 fn attach(n: usize, out: &mut BytesMut, role: Role, node: &str, other: &str) -> (u16, u32) {
-    let (channel, handle) = (10 + (n / 200) as u16, (n % 200) as u32);
+    let channel = 10 + (n / 200) as u16;
+    let handle = (n % 200) as u32;
     if handle == 0 {
         begin(out, channel);
     }

@@ -143,7 +143,8 @@ fn splits_large_events_into_frames() {
         assert_eq!(client.put_token(super::hub::HOST, "service", 60).await, 200);
         client.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         client.grant(2, 0, 1).await;
-        let (mut bytes, mut transfers) = (Vec::new(), 0);
+        let mut bytes = Vec::new();
+        let mut transfers = 0;
         loop {
             let read =
                 client.expect(|p| matches!(p, Performative::Transfer(t) if t.handle == 2)).await;

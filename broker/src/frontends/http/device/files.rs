@@ -64,7 +64,8 @@ async fn announce(call: Call<'_>) -> Result<Reply, HttpError> {
         })?;
     let name = BlobName::of_device(device.as_str(), &blob_name)
         .map_err(|error| HubError::InvalidArgument(format!("blobName: {error}")))?;
-    let (storage, now) = (storage(context)?, clock::now());
+    let storage = storage(context)?;
+    let now = clock::now();
     let expires = UnixMs(now.0.saturating_add(context.settings.load().upload_sas_seconds * 1000));
     let target = storage.upload_target(&name, expires, now, credential);
     let target = target.await.map_err(hub_error)?;

@@ -95,7 +95,8 @@ pub(super) async fn delete(
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, &asked.auth_chain, context).await?;
     let module = ModuleId::new(&asked.module_id).map_err(HubError::from)?;
-    let (hub, condition) = (context.hub()?, if_match(&head.headers)?);
+    let hub = context.hub()?;
+    let condition = if_match(&head.headers)?;
     hub.call(CountOwnChange { device: device.clone() }).await?;
     hub.call(DeleteModule { device, module, if_match: condition }).await?;
     Ok(no_content())

@@ -34,7 +34,8 @@ pub(super) async fn page(
     asked: &PageBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let (edge, from) = (target(&asked.auth_chain)?, asked.continuation_link.as_deref());
+    let edge = target(&asked.auth_chain)?;
+    let from = asked.continuation_link.as_deref();
     let page = read_page(gateway, &edge, from, asked.page_size, context).await?;
     Ok(page_reply(&page, page.next.as_ref().map(ToString::to_string)))
 }
@@ -45,12 +46,14 @@ pub(super) async fn own_page(
     head: &Parts,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let (from, count) = (parameter(head, "continuationToken"), parameter(head, "deviceCount"));
+    let from = parameter(head, "continuationToken");
+    let count = parameter(head, "deviceCount");
     let wrong = |_| HubError::InvalidArgument("deviceCount must be an integer".into());
     let count = count.map(|count| count.parse()).transpose().map_err(wrong)?;
     let page = read_page(gateway, &gateway.id, from.as_deref(), count, context).await?;
     let link = page.next.as_ref().map(|next| {
-        let (mut device, mut token) = (String::new(), String::new());
+        let mut device = String::new();
+        let mut token = String::new();
         percent::encode(gateway.id.as_str(), &mut device);
         percent::encode(&next.to_string(), &mut token);
         let count = count.unwrap_or(PAGE_SIZE);

@@ -71,7 +71,9 @@ fn document() -> Value {
 
 /// Converts a pattern of the routing table to a path of the document, and returns the names of its ids.
 fn template(pattern: &str) -> (String, Vec<&'static str>) {
-    let (mut path, mut names, mut before) = (String::new(), Vec::new(), "");
+    let mut path = String::new();
+    let mut names = Vec::new();
+    let mut before = "";
     for segment in pattern.split('/') {
         path.push('/');
         if segment == "{}" {

@@ -104,7 +104,8 @@ async fn patch(
             condition.check_tag(&etag)?;
         }
         tries += 1;
-        let (identity, if_match) = (identity.clone(), IfMatch::Tags(vec![etag]));
+        let identity = identity.clone();
+        let if_match = IfMatch::Tags(vec![etag]);
         match hub.call(UpdateTwin { identity, update, if_match }).await {
             Err(HubError::PreconditionFailed { .. }) if tries < PATCH_TRIES => {}
             outcome => return Ok(outcome?),

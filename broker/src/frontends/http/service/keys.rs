@@ -119,7 +119,8 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
     let key = HubKey::ALL.into_iter().find(|key| key.name() == call.id());
     let step = STEPS.into_iter().find(|(name, _)| *name == call.name()).map(|(_, step)| step);
     let (Some(key), Some(step)) = (key, step) else {
-        let (key, step) = (call.id(), call.name());
+        let key = call.id();
+        let step = call.name();
         return Err(
             HubError::InvalidArgument(format!("no key {key:?} with the step {step:?}")).into()
         );
@@ -157,7 +158,8 @@ async fn devices(call: Call<'_>) -> Result<Reply, HttpError> {
     cluster(&call)?;
     let headers = &call.head.headers;
     let continuation = continuation(headers)?.map(str::to_owned);
-    let (policy, rows_max) = (String::new(), page_rows(headers)?);
+    let policy = String::new();
+    let rows_max = page_rows(headers)?;
     let query = RunQuery { policy, text: DEVICES.into(), rows_max, continuation };
     let mut page = call.context.hub()?.call(query).await?;
     let login = &call.context.login;

@@ -82,7 +82,8 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
-    let (hub, name) = (call.context.hub()?, call.name());
+    let hub = call.context.hub()?;
+    let name = call.name();
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
     let (policy, is_new) = hub.call(PutPolicy { policy: read(name, &text)? }).await?;
     let mut reply = json_reply(&write(&policy));
@@ -98,7 +99,8 @@ async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
-    let (hub, name) = (call.context.hub()?, call.name().to_owned());
+    let hub = call.context.hub()?;
+    let name = call.name().to_owned();
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
     let body: Value = serde_json::from_slice(&text)
         .map_err(|error| HttpError::Json(format!("the body is not valid JSON: {error}")))?;

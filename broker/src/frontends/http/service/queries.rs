@@ -61,7 +61,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// `POST /devices/query`.
 async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
     let Call { sender, head, body, context, .. } = call;
-    let (rows_max, continuation) = (page_rows(&head.headers)?, continuation(&head.headers)?);
+    let rows_max = page_rows(&head.headers)?;
+    let continuation = continuation(&head.headers)?;
     let text = text(&body::read(body, JSON_BODY_BYTES_MAX).await?)?;
     let continuation = continuation.map(str::to_owned);
     // Each policy has its own share of the time for queries.

@@ -102,7 +102,9 @@ async fn pings_do_not_interrupt_data_frames() {
             }
         };
         let listen = async {
-            let (mut bytes, mut found, mut pongs) = (Vec::new(), Vec::new(), 0);
+            let mut bytes = Vec::new();
+            let mut found = Vec::new();
+            let mut pongs = 0;
             from_server.read_to_end(&mut bytes).await.unwrap();
             let (mut copy, mut server) = duplex(bytes.len());
             server.write_all(&bytes).await.unwrap();

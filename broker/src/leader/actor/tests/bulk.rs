@@ -90,7 +90,8 @@ fn a_session_is_notified_of_an_imported_twin() {
 fn regenerated_keys_replace_the_old_ones_and_close_their_sessions() {
     run(|| async {
         let hub = Hub::new().await;
-        let (of_device, of_module) = (hub.connect(device()).await, hub.connect(module()).await);
+        let of_device = hub.connect(device()).await;
+        let of_module = hub.connect(module()).await;
         let rotate = async |key: &str| {
             let body = json!({"policyKey": key, "devices": [
                 {"id": "d"}, {"id": "d", "moduleId": "m"}, {"id": "nobody"}, {"id": "d"},

@@ -216,12 +216,14 @@ fn a_session_with_a_full_buffer_is_closed_without_losing_messages() {
 fn a_device_and_its_module_have_separate_queues() {
     run(|| async {
         let hub = Hub::new().await;
-        let (of_device, of_module) = (hub.connect(device()).await, hub.connect(module()).await);
+        let of_device = hub.connect(device()).await;
+        let of_module = hub.connect(module()).await;
         of_device.want_c2d(5);
         of_module.want_c2d(5);
         hub.send_c2d(module(), "to the module").await;
         hub.send_c2d(device(), "to the device").await;
-        let (to_device, to_module) = (of_device.c2d(1).await, of_module.c2d(1).await);
+        let to_device = of_device.c2d(1).await;
+        let to_module = of_module.c2d(1).await;
         assert_eq!(bodies(&to_device), ["to the device"]);
         assert_eq!(bodies(&to_module), ["to the module"]);
         // A lock is valid only for its own identity.

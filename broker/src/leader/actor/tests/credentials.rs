@@ -83,7 +83,8 @@ fn the_registration_decides_which_credentials_are_valid() {
         let hub = Hub::new().await;
         put_authority(&hub, true).await;
         let sas = || AuthenticationRequest::Sas(keys(KEY));
-        let (ca, none) = (AuthenticationRequest::CertificateAuthority, AuthenticationRequest::None);
+        let ca = AuthenticationRequest::CertificateAuthority;
+        let none = AuthenticationRequest::None;
         let method = |scope, kind| Some(AuthMethod { scope, kind });
         let by_key = method(AuthScope::Device, AuthType::SymmetricKey);
         let by_policy = method(AuthScope::Hub, AuthType::Sas);

@@ -248,7 +248,8 @@ fn a_scope_lists_each_child_once_and_is_visible_to_gateways_above_it() {
         }
         let gateway = tree.device("gw1").await;
         for size in [1, 7, 1000] {
-            let (mut found, mut at) = (Vec::new(), ScopePosition::default());
+            let mut found = Vec::new();
+            let mut at = ScopePosition::default();
             while !router.is_scope_end(&at) {
                 let page = router.scope_page(&gateway, &gateway.id, at, size).await.unwrap();
                 assert!(page.devices.len() + page.modules.len() <= size);
@@ -303,7 +304,8 @@ fn a_parent_must_exist_and_not_be_a_descendant() {
         tree.0.router.delete_identity(&id("gw2"), None).await.unwrap();
         tree.change("leaf2", |device| device.status_reason = Some("moved".into())).await;
         let item = |json: String| ImportItem::parse(json.as_bytes());
-        let (new, ring) = ("ms-azure-iot-edge://new-7", "ms-azure-iot-edge://ring");
+        let new = "ms-azure-iot-edge://new-7";
+        let ring = "ms-azure-iot-edge://ring";
         let faults = tree.0.router.bulk(vec![
             item(format!(r#"{{"id":"below","deviceScope":"{new}"}}"#)),
             item(format!(r#"{{"id":"orphan","deviceScope":"{gone}"}}"#)),

@@ -10,7 +10,8 @@ use ironhub_api::session::CloseReason;
 fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
     run(|| async {
         let hub = Hub::new().await;
-        let (of_device, of_module) = (hub.connect(device()).await, hub.connect(module()).await);
+        let of_device = hub.connect(device()).await;
+        let of_module = hub.connect(module()).await;
         hub.update_device(|device| device.status = DeviceStatus::Disabled).await;
         for (client, identity) in [(&of_device, device()), (&of_module, module())] {
             assert_eq!(client.sink.close_reason(), Some(CloseReason::Disabled));
@@ -35,7 +36,8 @@ fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
 fn deleting_a_device_deletes_its_modules_queues_and_twins() {
     run(|| async {
         let hub = Hub::new().await;
-        let (of_device, of_module) = (hub.connect(device()).await, hub.connect(module()).await);
+        let of_device = hub.connect(device()).await;
+        let of_module = hub.connect(module()).await;
         of_device.want_c2d(5);
         hub.send_c2d(device(), "1").await;
         of_device.c2d(1).await;
@@ -59,7 +61,8 @@ fn deleting_a_device_deletes_its_modules_queues_and_twins() {
 fn deleting_a_module_closes_only_its_own_session() {
     run(|| async {
         let hub = Hub::new().await;
-        let (of_device, of_module) = (hub.connect(device()).await, hub.connect(module()).await);
+        let of_device = hub.connect(device()).await;
+        let of_module = hub.connect(module()).await;
         let id = module().module.clone().unwrap();
         let stale = hub
             .router
@@ -81,7 +84,8 @@ fn deleting_a_module_closes_only_its_own_session() {
 fn a_new_key_closes_only_the_session_of_its_identity() {
     run(|| async {
         let hub = Hub::new().await;
-        let (of_device, of_module) = (hub.connect(device()).await, hub.connect(module()).await);
+        let of_device = hub.connect(device()).await;
+        let of_module = hub.connect(module()).await;
         let any = || PutMode::Update(IfMatch::Any);
         hub.put_module(any(), AuthenticationRequest::Sas(keys(KEY))).await;
         assert_eq!(of_module.sink.close_reason(), None, "the key is unchanged");

@@ -110,7 +110,8 @@ fn job_results_can_be_queried_page_by_page() {
             (" WHERE jobId = 'i'", 0),
         ] {
             let text = format!("SELECT * FROM devices.jobs{condition}");
-            let (mut found, mut at) = (Vec::new(), None);
+            let mut found = Vec::new();
+            let mut at = None;
             loop {
                 let page =
                     hub.router.queries().page("service", &text, 7, at.as_deref()).await.unwrap();

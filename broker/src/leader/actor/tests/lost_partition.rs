@@ -26,7 +26,8 @@ fn is_refused<T>(result: Result<T, HubError>) -> bool {
 #[test]
 fn only_devices_of_a_partition_without_leader_are_refused() {
     run(|| async {
-        let (disks, names) = (Disks::new(), ["d0", "d1", "d2", "d3", "d4", "d5"]);
+        let disks = Disks::new();
+        let names = ["d0", "d1", "d2", "d3", "d4", "d5"];
         let hub = Hub::start(&disks, HubSettings::default()).await;
         for name in names {
             hub.create(name).await;

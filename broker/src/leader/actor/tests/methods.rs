@@ -203,7 +203,8 @@ fn if_a_session_is_full_one_waiting_call_fails_and_the_others_continue_to_wait()
     run(|| async {
         let hub = Hub::new().await;
         let waiting = (0..3).map(|n| {
-            let (hub, name) = (&hub, format!("m{n}"));
+            let hub = &hub;
+            let name = format!("m{n}");
             async move { hub.router.invoke_method(device(), call(&name, 300, 30)).await }
         });
         let devices = async {

@@ -120,8 +120,8 @@ fn a_credential_is_valid_until_it_or_the_device_is_removed() {
         let mark =
             async |shown| hub.router.authenticate(device(), &shown).await.unwrap().credential;
         let is_valid = |credential| hub.router.is_valid(device(), credential);
-        let (by_key, by_policy) =
-            (mark(key_token(device(), KEY)).await, mark(policy_token("mine")).await);
+        let by_key = mark(key_token(device(), KEY)).await;
+        let by_policy = mark(policy_token("mine")).await;
         assert!(is_valid(by_key) && is_valid(by_policy) && !is_valid(Default::default()));
         hub.update_device(|device| {
             device.authentication = AuthenticationRequest::Sas(keys(OTHER_KEY));

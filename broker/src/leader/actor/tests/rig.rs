@@ -149,7 +149,8 @@ impl Hub {
     }
 
     pub async fn put_module(&self, mode: PutMode, authentication: AuthenticationRequest) {
-        let (device, id) = (DeviceId::new("d").unwrap(), ModuleId::new("m").unwrap());
+        let device = DeviceId::new("d").unwrap();
+        let id = ModuleId::new("m").unwrap();
         let request = ModuleRequest { device, id, authentication, managed_by: None };
         self.router.put_module(mode, request).await.unwrap();
     }

@@ -154,7 +154,8 @@ fn requests_of_a_session_keep_their_order() {
 fn a_device_and_its_module_have_separate_twins() {
     run(|| async {
         let hub = Hub::new().await;
-        let (of_device, of_module) = (hub.connect(device()).await, hub.connect(module()).await);
+        let of_device = hub.connect(device()).await;
+        let of_module = hub.connect(module()).await;
         of_device.want(DESIRED);
         of_module.want(DESIRED);
         hub.set_desired(module(), r#"{"of":"module"}"#).await;

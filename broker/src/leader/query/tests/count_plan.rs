@@ -29,8 +29,8 @@ async fn check(hub: &Hub, what: &str, condition: &str, group: &str, known: bool)
     };
     assert_eq!(is_known(hub, &short), known, "{short}");
     assert!(!is_known(hub, &text(&both)), "{both}");
-    let (counted, scanned) =
-        (page(hub, &short, 9, None).await, page(hub, &text(&both), 9, None).await);
+    let counted = page(hub, &short, 9, None).await;
+    let scanned = page(hub, &text(&both), 9, None).await;
     assert_eq!(rows(counted), rows(scanned), "{short}");
 }
 

@@ -72,10 +72,12 @@ fn the_search_for_a_device_can_continue_after_any_number_of_lookups() {
         }
         target(&hub, "b", vec![module_of("m2")]).await;
         let context = hub.state.directory(&device().device).context();
-        let (store, group) = (context.store(), context.partition().group());
+        let store = context.store();
+        let group = context.partition().group();
         let devices = ["a", "d", "e"].map(|id| of(id).device);
         for max in [1, 2, 3, 4, 100] {
-            let (mut found, mut after) = (Vec::new(), None);
+            let mut found = Vec::new();
+            let mut after = None;
             loop {
                 let chunk = crate::leader::query::job_rows::of_devices(
                     store,

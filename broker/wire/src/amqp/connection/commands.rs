@@ -92,7 +92,8 @@ impl Connection {
     /// Ends the session on a channel. [`crate::amqp::Event::Detached`] follows for each of its links.
     pub fn end_session(&mut self, channel: u16, error: Option<Error>) {
         let Some(index) = self.session_index(channel) else { return };
-        let (session, shared) = (&mut self.sessions[index], &mut self.shared);
+        let session = &mut self.sessions[index];
+        let shared = &mut self.shared;
         if session.ended {
             return;
         }

@@ -119,7 +119,9 @@ impl Connection {
 /// Parses `authzid NUL authcid NUL password` (RFC 4616). Ignores the authorization identity.
 fn parse_plain(response: &Bytes) -> Option<(Text, Text)> {
     let mut parts = response.split(|byte| *byte == 0);
-    let (_, user, password) = (parts.next()?, parts.next()?, parts.next()?);
+    let _ = parts.next()?;
+    let user = parts.next()?;
+    let password = parts.next()?;
     if parts.next().is_some() || user.is_empty() {
         return None;
     }

@@ -268,7 +268,8 @@ impl Connection {
                 _ => Err(not_allowed(&format!("no session on channel {channel}"))),
             };
         };
-        let (session, shared) = (&mut self.sessions[index], &mut self.shared);
+        let session = &mut self.sessions[index];
+        let shared = &mut self.shared;
         if session.ended {
             return Ok(());
         }

@@ -85,7 +85,8 @@ impl DeliveryState {
                 })
             })?,
             _ => {
-                let (descriptor, value) = (Value::Ulong(code), decoder.value()?);
+                let descriptor = Value::Ulong(code);
+                let value = decoder.value()?;
                 Self::Other(Box::new(Described { descriptor, value }))
             }
         })

@@ -20,7 +20,9 @@ impl Session {
     ) -> Result<(), Fault> {
         self.consume_window(shared)?;
         let (handle, link) = self.link_by_handle(transfer.handle)?;
-        let (phase, role, serial) = (link.phase, link.role, link.serial);
+        let phase = link.phase;
+        let role = link.role;
+        let serial = link.serial;
         let id = self.link_id(handle, serial);
         match (phase, role) {
             (Phase::DetachSent, _) => Ok(()),

@@ -140,7 +140,8 @@ impl Session {
         shared: &mut SharedState,
     ) -> Result<(), Fault> {
         let (handle, link) = self.link_by_handle(detach.handle)?;
-        let (serial, phase) = (link.serial, link.phase);
+        let serial = link.serial;
+        let phase = link.phase;
         // Clients close the connection if they get the `detach` of a link without its `attach`.
         let unanswered = link.name.take().map(|name| refusal(name, handle, link.role));
         let id = self.link_id(handle, serial);
@@ -178,7 +179,9 @@ impl Session {
         let message_bytes_max = reply.message_bytes_max.unwrap_or(reply.max_message_size);
         link.message_bytes_max = u32::try_from(message_bytes_max).unwrap_or(u32::MAX);
         link.credit_max = reply.credit;
-        let (role, granted, drain) = (link.role, link.credit, link.drain);
+        let role = link.role;
+        let granted = link.credit;
+        let drain = link.drain;
         let source = || reply.source.or_else(|| attach.source.clone()).unwrap_or_default();
         let target = || reply.target.or_else(|| attach.target.clone()).unwrap_or_default();
         let response = Attach {

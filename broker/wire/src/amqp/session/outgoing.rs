@@ -40,7 +40,9 @@ impl Session {
         shared: &mut SharedState,
     ) -> Result<(), Fault> {
         let (handle, link) = self.link_by_handle(handle)?;
-        let (role, serial, phase) = (link.role, link.serial, link.phase);
+        let role = link.role;
+        let serial = link.serial;
+        let phase = link.phase;
         if phase == Phase::DetachSent {
             return Ok(());
         }
@@ -202,7 +204,8 @@ impl Session {
 /// Writes one transfer of a message. Returns true if it was the last one.
 fn write_transfer(channel: u16, pending: &mut PendingDelivery, shared: &mut SharedState) -> bool {
     let frame_max = shared.frame_max as usize;
-    let (mut last, mut written) = (true, 0);
+    let mut last = true;
+    let mut written = 0;
     put_frame(&mut shared.output, FrameKind::Amqp, channel, |out| {
         let start = out.len();
         pending.transfer(false).encode(out);

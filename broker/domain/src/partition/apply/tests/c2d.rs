@@ -51,7 +51,8 @@ fn message(name: &str) -> C2dMessage {
 
 pub(super) fn send(identity: IdentityId, name: &str, expires: u64, now: u64) -> Command {
     let message = message(name);
-    let (expires, now) = (UnixMs(expires), UnixMs(now));
+    let expires = UnixMs(expires);
+    let now = UnixMs(now);
     Command::EnqueueC2d(Box::new(EnqueueC2d { identity, message, expires, now }))
 }
 
@@ -203,7 +204,8 @@ fn refused_message_changes_nothing() {
         assert_eq!(run(send(d.clone(), "a", 900, 1), &mut records), Outcome::Enqueued(n));
     }
     run(lock(d.clone(), &[1], 1), &mut records);
-    let (queues, messages) = (records.queues.clone(), records.messages.clone());
+    let queues = records.queues.clone();
+    let messages = records.messages.clone();
     let full = Outcome::Refused(HubError::QueueFull { max: 50 });
     // The lock has expired by now. A refused message does not even remove expired locks.
     assert_eq!(run(send(d, "late", 99_000, 899), &mut records), full);

@@ -184,7 +184,8 @@ fn all_rows_are_updated_in_several_commands() {
         for chunk in many.chunks(JOB_ROWS_AT_ONCE) {
             run(target(JobType::UpdateTwin, chunk), &mut records);
         }
-        let (mut after, mut rounds) = (None, 0);
+        let mut after = None;
+        let mut rounds = 0;
         loop {
             let Outcome::JobRows { last, .. } = run(update_rows(action, after), &mut records)
             else {

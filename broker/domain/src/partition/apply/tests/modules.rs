@@ -48,7 +48,8 @@ pub(super) fn create(device_id: &str, id: &str, n: u64) -> Command {
 }
 
 fn delete(device_id: &str, id: &str, if_match: &str) -> Command {
-    let (device, module) = (device(device_id), module(id));
+    let device = device(device_id);
+    let module = module(id);
     Command::DeleteModule { device, module, precondition: IfMatch::parse(if_match) }
 }
 

@@ -12,7 +12,8 @@ fn update(identity: &IdentityId, connected: bool, sequence: u64) -> Command {
 #[test]
 fn presence_is_stored_only_if_newer_and_registered() {
     let mut records = with_device();
-    let (known, unknown) = (identity("d"), identity("x"));
+    let known = identity("d");
+    let unknown = identity("x");
     for (sequence, connected, kept) in [(5, true, 5), (6, false, 6), (5, true, 6), (6, true, 6)] {
         assert_eq!(run(update(&known, connected, sequence), &mut records), Outcome::Done);
         assert_eq!(records.presences[&known].sequence, kept);

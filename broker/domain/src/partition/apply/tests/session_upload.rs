@@ -49,7 +49,8 @@ fn messages_sent_to_a_session_are_known_until_it_is_deleted() {
             assert_eq!(run(put_session("d", None), &mut records), Outcome::Done);
         }
         run(put.clone(), &mut records);
-        let (tokens, now) = (vec![LockToken([number; 16])], UnixMs(2));
+        let tokens = vec![LockToken([number; 16])];
+        let now = UnixMs(2);
         let lock =
             Command::LockC2d { identity: d.clone(), tokens, holder: Holder::StoredSession, now };
         let outcome = run(lock, &mut records);
@@ -80,7 +81,8 @@ fn close(name: &str, stored: bool, notify: bool, now: u64) -> Command {
     } else {
         UploadResult::Failed
     };
-    let (correlation_id, now) = (name.to_owned(), UnixMs(now));
+    let correlation_id = name.to_owned();
+    let now = UnixMs(now);
     Command::CloseUpload { device: id("d"), correlation_id, result, notify, now }
 }
 

@@ -15,14 +15,16 @@ pub(super) fn report(identity: IdentityId, patch: &str) -> Command {
 }
 
 fn report_if(identity: IdentityId, patch: &str, if_version: Option<u64>) -> Command {
-    let (patch, limits) = (object(patch), TwinLimits::DEFAULT);
+    let patch = object(patch);
+    let limits = TwinLimits::DEFAULT;
     let now = UnixMs(9);
     Command::PatchReported(Box::new(PatchReported { identity, patch, if_version, limits, now }))
 }
 
 fn update(identity: IdentityId, body: &str, if_match: &str) -> Command {
     let update = TwinUpdate::parse_patch(body.as_bytes()).unwrap();
-    let (precondition, limits) = (IfMatch::parse(if_match), TwinLimits::DEFAULT);
+    let precondition = IfMatch::parse(if_match);
+    let limits = TwinLimits::DEFAULT;
     let now = UnixMs(9);
     Command::UpdateTwin(Box::new(UpdateTwin {
         identity,

@@ -130,7 +130,8 @@ fn twin_replaces_sections_or_is_a_patch() {
         )
     };
     let object = |json: serde_json::Value| json.as_object().cloned().unwrap();
-    let (tags, desired) = (object(json!({"a": 1})), object(json!({"b": 2})));
+    let tags = object(json!({"a": 1}));
+    let desired = object(json!({"b": 2}));
     for (mode, precondition) in [
         ("create", IfMatch::Any),
         ("createOrUpdate", IfMatch::Any),

@@ -165,7 +165,8 @@ impl FakeActors {
 
     fn check(identity: &IdentityId, credentials: &Credentials) -> Result<Connected, HubError> {
         let id = identity.to_string();
-        let (device, module) = (identity.device.as_str(), identity.module.as_ref());
+        let device = identity.device.as_str();
+        let module = identity.module.as_ref();
         let is_disabled = device == "off";
         if device == "cert" {
             let shown = credentials.certificate.as_ref().and_then(|c| c.common_name.as_deref());

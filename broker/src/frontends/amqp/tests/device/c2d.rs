@@ -207,7 +207,8 @@ fn pre_settled_messages_are_completed_when_sent() {
         let hub = Hub::new(|_| {});
         let number = hub.devices.send("dev1", text("x"));
         let mut client = hub.connect_device().await;
-        let (settled, first) = (SenderSettleMode::Settled, ReceiverSettleMode::First);
+        let settled = SenderSettleMode::Settled;
+        let first = ReceiverSettleMode::First;
         client.attach_with(modes(2, Role::Receiver, C2D, settled, first)).await;
         client.answer_to_attach(2).await;
         client.grant(2, 0, 1).await;

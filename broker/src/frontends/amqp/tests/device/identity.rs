@@ -117,10 +117,8 @@ fn identities_are_connected_while_they_have_links() {
         let hub = Hub::new(|_| {});
         let mut client = hub.connect_device().await;
         let model = Map::default().with("com.microsoft:model-id", Value::string("dtmi:x;1"));
-        let (snd, rcv) = (
-            ironhub_wire::amqp::performative::SenderSettleMode::Mixed,
-            ironhub_wire::amqp::performative::ReceiverSettleMode::First,
-        );
+        let snd = ironhub_wire::amqp::performative::SenderSettleMode::Mixed;
+        let rcv = ironhub_wire::amqp::performative::ReceiverSettleMode::First;
         let attach = modes(2, Role::Sender, "/devices/dev1/messages/events", snd, rcv);
         client.attach_with(Attach { properties: Some(model), ..attach }).await;
         client.answer_to_attach(2).await;

@@ -16,7 +16,8 @@ use crate::router::request::{MethodRequest, Push};
 const METHODS: &str = "/devices/dev1/methods/devicebound";
 
 async fn attach(client: &mut Client, handle: u32, role: Role, pair: &str) {
-    let (snd, rcv) = (SenderSettleMode::Unsettled, ReceiverSettleMode::First);
+    let snd = SenderSettleMode::Unsettled;
+    let rcv = ReceiverSettleMode::First;
     client.attach_with(paired(modes(handle, role, METHODS, snd, rcv), pair)).await;
     client.answer_to_attach(handle).await;
 }

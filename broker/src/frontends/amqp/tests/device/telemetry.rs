@@ -188,7 +188,8 @@ fn stores_messages_that_arrived_before_the_end() {
     run(|| async {
         let hub = Hub::new(|_| {});
         let detach = || Performative::Detach(Detach { handle: 2, closed: true, error: None });
-        let (end, close) = (End::default(), Close::default());
+        let end = End::default();
+        let close = Close::default();
         let endings = [detach(), Performative::End(end), Performative::Close(close)];
         for (n, ending) in endings.into_iter().enumerate() {
             let mut client = hub.connect_device().await;

@@ -98,7 +98,8 @@ fn malformed_requests_return_400() {
         let hub = Hub::new(|_| {});
         let mut client = hub.connect_device().await;
         let body = Value::String(own_token("devices/dev1", FAR).into());
-        let (kind, name) = (("type", "servicebus.windows.net:sastoken"), ("name", "x"));
+        let kind = ("type", "servicebus.windows.net:sastoken");
+        let name = ("name", "x");
         for (keys, body) in [
             (vec![kind, name], &body),
             (vec![("operation", "delete-token"), kind, name], &body),

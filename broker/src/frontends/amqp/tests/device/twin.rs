@@ -34,7 +34,8 @@ fn request(id: Option<MessageId>, annotations: &[(&str, Value)], body: &[u8]) ->
 
 /// Attaches a pair of twin links: `requests` and the next handle.
 async fn attach_pair(client: &mut Client, requests: u32, pair: Option<&str>) {
-    let (snd, rcv) = (SenderSettleMode::Settled, ReceiverSettleMode::First);
+    let snd = SenderSettleMode::Settled;
+    let rcv = ReceiverSettleMode::First;
     for (handle, role) in [(requests, Role::Sender), (requests + 1, Role::Receiver)] {
         let attach = modes(handle, role, TWIN, snd, rcv);
         let attach = match pair {

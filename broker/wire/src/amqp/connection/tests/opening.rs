@@ -165,7 +165,8 @@ fn close_finishes_with_the_reply_or_after_a_time_out() {
 fn detaches_links_and_ends_sessions_before_close() {
     let mut peer = Peer::with_session(512, 10);
     peer.begin(4, 10);
-    let (detached, _) = (peer.attach(0, Role::Sender, 1), peer.attach(1, Role::Receiver, 1));
+    let detached = peer.attach(0, Role::Sender, 1);
+    let _ = peer.attach(1, Role::Receiver, 1);
     peer.connection.detach(detached, None);
     peer.events();
     peer.read();

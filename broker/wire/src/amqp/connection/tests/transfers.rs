@@ -72,7 +72,9 @@ fn combines_consecutive_accepted_deliveries_in_one_disposition() {
     let error = Error::new(condition::RESOURCE_LIMIT_EXCEEDED, "full");
     peer.connection.settle(link, 3, DeliveryState::rejected(error.clone()));
     let disposition = |first, last, state| {
-        let (role, last, state) = (Role::Receiver, Some(last), Some(state));
+        let role = Role::Receiver;
+        let last = Some(last);
+        let state = Some(state);
         let disposition = Disposition { role, first, last, settled: true, state, batchable: false };
         (3, Performative::Disposition(disposition), Bytes::new())
     };
