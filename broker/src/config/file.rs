@@ -19,7 +19,7 @@ pub(super) struct FileConfig {
     pub hostname: Option<String>,
     pub workers: Option<usize>,
     pub fault_injection: Option<bool>,
-    pub hub: Option<Hub>,
+    pub hub: Option<HubSection>,
     pub listen: Option<ListenFile>,
     pub tls: Option<Tls>,
     pub events: Option<Events>,
@@ -39,7 +39,7 @@ pub(super) struct FileConfig {
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Hub {
+pub(super) struct HubSection {
     pub partitions: Option<u32>,
     #[serde(skip_serializing)]
     pub owner_key_file: Option<PathBuf>,

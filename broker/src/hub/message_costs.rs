@@ -21,7 +21,7 @@ use crate::frontends::amqp::tests::{client::Client, hub::Events};
 use crate::frontends::amqp::{self, AmqpContext, AmqpOptions};
 use crate::frontends::http::{self, HttpContext};
 use crate::frontends::mqtt::{self, MqttContext};
-use crate::leader::actor::tests::rig::{HOST, Hub, KEY, device, run};
+use crate::hub::test_hub::{HOST, KEY, TestHub, device, run};
 use crate::net::gradual_close::Leaving;
 use crate::router::Router;
 
@@ -40,7 +40,7 @@ fn messages_of_one_kind() {
     let kind = variable("IRONHUB_MESSAGE");
     let count: u16 = variable("IRONHUB_MESSAGES").parse().unwrap();
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let (drain, draining) = watch::channel(false);
         match &*kind {
             "telemetry-mqtt" => telemetry_mqtt(&hub, draining, count).await,
@@ -64,7 +64,7 @@ fn own_token() -> String {
 struct Mqtt(DuplexStream);
 
 impl Mqtt {
-    async fn connect(hub: &Hub, draining: watch::Receiver<bool>) -> Self {
+    async fn connect(hub: &TestHub, draining: watch::Receiver<bool>) -> Self {
         let config = Config::load(ServeArgs::default()).unwrap();
         let router = Router::new(hub.state.clone());
         let context = MqttContext::new(router, &config, draining, Leaving::default());
@@ -110,14 +110,14 @@ impl Mqtt {
     }
 }
 
-async fn telemetry_mqtt(hub: &Hub, draining: watch::Receiver<bool>, count: u16) {
+async fn telemetry_mqtt(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
     let mut client = Mqtt::connect(hub, draining).await;
     for id in 1..=count {
         client.publish("devices/d/messages/events/", id, &BODY).await;
     }
 }
 
-async fn telemetry_amqp(hub: &Hub, draining: watch::Receiver<bool>, count: u16) {
+async fn telemetry_amqp(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
     let actors = Arc::new(Router::new(hub.state.clone()));
     let policies = Box::new(|| Arc::new(PolicySet::defaults(|| KEY.to_owned())));
     let mut options =
@@ -138,7 +138,7 @@ async fn telemetry_amqp(hub: &Hub, draining: watch::Receiver<bool>, count: u16) 
     }
 }
 
-async fn telemetry_https(hub: &Hub, draining: watch::Receiver<bool>, count: u16) {
+async fn telemetry_https(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
     let router = Router::new(hub.state.clone());
     let context = HttpContext {
         registry: Arc::new(router.clone()),
@@ -172,7 +172,7 @@ async fn telemetry_https(hub: &Hub, draining: watch::Receiver<bool>, count: u16)
     }
 }
 
-async fn command(hub: &Hub, draining: watch::Receiver<bool>, count: u16) {
+async fn command(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
     let mut client = Mqtt::connect(hub, draining).await;
     client.subscribe("devices/d/messages/devicebound/#").await;
     for _ in 0..count {
@@ -186,7 +186,7 @@ async fn command(hub: &Hub, draining: watch::Receiver<bool>, count: u16) {
     }
 }
 
-async fn reported(hub: &Hub, draining: watch::Receiver<bool>, count: u16) {
+async fn reported(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
     let mut client = Mqtt::connect(hub, draining).await;
     client.subscribe("$iothub/twin/res/#").await;
     for number in 1..=count {
@@ -197,7 +197,7 @@ async fn reported(hub: &Hub, draining: watch::Receiver<bool>, count: u16) {
     }
 }
 
-async fn method(hub: &Hub, draining: watch::Receiver<bool>, count: u16) {
+async fn method(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
     let mut client = Mqtt::connect(hub, draining).await;
     client.subscribe("$iothub/methods/POST/#").await;
     for _ in 0..count {

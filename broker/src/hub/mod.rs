@@ -17,6 +17,8 @@ mod initial_state;
 mod message_costs;
 pub(crate) mod shutdown;
 mod start;
+#[cfg(test)]
+pub(crate) mod test_hub;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

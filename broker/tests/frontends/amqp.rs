@@ -16,7 +16,7 @@ struct Bystanders {
 }
 
 impl Bystanders {
-    fn new(hub: &Hub) -> Self {
+    fn new(hub: &HubProcess) -> Self {
         let device = Device::create(hub, "bystander");
         let mut receiver = Amqp::open_owner(hub);
         for partition in 0..4 {
@@ -39,7 +39,7 @@ impl Bystanders {
 
 #[test]
 fn a_connection_without_a_token_is_closed() {
-    let hub = Hub::start(&["--limits-handshake-seconds", "1"]);
+    let hub = HubProcess::start(&["--limits-handshake-seconds", "1"]);
     let mut client = Amqp::open(&hub);
     assert_eq!(client.fault(), "close amqp:unauthorized-access");
     client.ended();
@@ -47,7 +47,7 @@ fn a_connection_without_a_token_is_closed() {
 
 #[test]
 fn consumers_that_do_not_read_do_not_affect_others() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "talker");
     let mut publisher = Mqtt::open(&hub, &device.connect());
     let count = 300;

@@ -24,7 +24,7 @@ pub struct Amqp {
 
 impl Amqp {
     /// Opens a connection without SASL and without a token.
-    pub fn open(hub: &Hub) -> Self {
+    pub fn open(hub: &HubProcess) -> Self {
         let stream = secured(hub, "amqps");
         let mut client = Self { stream, input: BytesMut::new(), deliveries: 0 };
         client.send(&AMQP_HEADER);
@@ -40,7 +40,7 @@ impl Amqp {
     }
 
     /// Opens a connection and sends a token with all permissions. Links 0 and 1 are used.
-    pub fn open_owner(hub: &Hub) -> Self {
+    pub fn open_owner(hub: &HubProcess) -> Self {
         let mut client = Self::open(hub);
         client.open_cbs();
         assert_eq!(client.put(&owner_token(hub, FAR_FUTURE)), 200);
@@ -99,7 +99,7 @@ impl Amqp {
     }
 
     /// Attaches a receiver that starts at the oldest event of a partition.
-    pub fn receive(&mut self, handle: u32, hub: &Hub, partition: &str) {
+    pub fn receive(&mut self, handle: u32, hub: &HubProcess, partition: &str) {
         let address = format!("{}/ConsumerGroups/$Default/Partitions/{partition}", entity(hub));
         let earliest = "amqp.annotation.x-opt-offset > '-1'";
         self.attach(handle, Role::Receiver, &address, Some(earliest));
@@ -199,18 +199,18 @@ impl Amqp {
 }
 
 /// Name of the event hub.
-pub fn entity(hub: &Hub) -> String {
+pub fn entity(hub: &HubProcess) -> String {
     account(hub).entity_path
 }
 
 /// A token with all permissions for the event hub.
-pub fn owner_token(hub: &Hub, expiry: u64) -> String {
+pub fn owner_token(hub: &HubProcess, expiry: u64) -> String {
     let account = account(hub);
     let resource = format!("sb://localhost/{}", account.entity_path);
     token(&resource, &account.policy, &account.key, KeyForm::Text, expiry).expect("a token")
 }
 
-fn account(hub: &Hub) -> EventHubConnectionString {
+fn account(hub: &HubProcess) -> EventHubConnectionString {
     let text = hub.env("IRONHUB_EVENTHUB_CONNECTION_STRING");
     EventHubConnectionString::parse(&text).expect("a connection string")
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::support::Hub;
 
 /// Runs a command, checks its exit code, and returns standard output and standard error.
-fn run(hub: &Hub, command: &str, code: i32) -> (String, String) {
+fn run(hub: &HubProcess, command: &str, code: i32) -> (String, String) {
     let arguments: Vec<&str> = command.split_whitespace().collect();
     let (ended, out, err) = hub.cli(&arguments);
     assert_eq!(ended, Some(code), "{command}\n{out}\n{err}");
@@ -14,7 +14,7 @@ fn run(hub: &Hub, command: &str, code: i32) -> (String, String) {
 
 #[test]
 fn creates_shows_lists_and_deletes_devices() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let (out, err) = run(&hub, "device create dev1", 0);
     let key = out.trim_end().strip_prefix("HostName=127.0.0.1;DeviceId=dev1;SharedAccessKey=");
     let key = key.unwrap_or_else(|| panic!("{out}"));
@@ -48,7 +48,7 @@ fn creates_shows_lists_and_deletes_devices() {
 
 #[test]
 fn shows_errors_of_the_hub_and_exits_with_1() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     hub.create_device("dev1");
     for (command, part) in [
         ("device create dev1", "already exists"),
@@ -64,7 +64,7 @@ fn shows_errors_of_the_hub_and_exits_with_1() {
 
 #[test]
 fn invalid_arguments_exit_with_2_and_a_hint() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     for (command, part) in [
         ("device", "Usage"),
         ("device create", "Usage"),
@@ -83,7 +83,7 @@ fn invalid_arguments_exit_with_2_and_a_hint() {
 
 #[test]
 fn explains_certificate_and_connection_errors() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let port = |name: &str| hub.address(name).port();
     let string = |host: &str, port: u16| {
         format!(

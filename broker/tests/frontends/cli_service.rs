@@ -8,19 +8,19 @@ use crate::packets;
 use crate::support::Hub;
 
 /// Runs a command, checks its exit code, and returns standard output and standard error.
-fn run(hub: &Hub, arguments: &[&str], code: i32) -> (String, String) {
+fn run(hub: &HubProcess, arguments: &[&str], code: i32) -> (String, String) {
     let (ended, out, err) = hub.cli(arguments);
     assert_eq!(ended, Some(code), "{arguments:?}\n{out}\n{err}");
     (out, err)
 }
 
-fn run_json(hub: &Hub, arguments: &[&str], code: i32) -> Value {
+fn run_json(hub: &HubProcess, arguments: &[&str], code: i32) -> Value {
     serde_json::from_str(&run(hub, arguments, code).0).expect("JSON")
 }
 
 #[test]
 fn updates_and_replaces_twins_with_etags() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     hub.create_device("dev1");
     let update = ["twin", "update", "dev1", "--json"];
     let with = |more: &[&'static str]| [&update[..], more].concat();
@@ -49,7 +49,7 @@ fn updates_and_replaces_twins_with_etags() {
 
 #[test]
 fn calls_a_method_on_several_devices() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     hub.create_device("away");
     let here = Device::create(&hub, "here");
     let mut device = Mqtt::open(&hub, &here.connect());
@@ -81,7 +81,7 @@ fn calls_a_method_on_several_devices() {
 
 #[test]
 fn sends_and_purges_messages_and_shows_feedback() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let dev1 = Device::create(&hub, "dev1");
     let nothing = ask(&hub, "GET /messages/serviceBound/feedback", "", "");
     assert_eq!(summary(&nothing), "204");
@@ -134,7 +134,7 @@ fn sends_and_purges_messages_and_shows_feedback() {
 
 #[test]
 fn adds_lists_and_removes_certificate_authorities() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let key = rcgen::KeyPair::generate().expect("a key");
     let mut params = rcgen::CertificateParams::new(Vec::<String>::new()).expect("parameters");
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use serde_json::Value;
 
 use crate::mqtt_client::{Device, Mqtt};
-use crate::support::{Hub, PATIENCE};
+use crate::support::{HubProcess, PATIENCE};
 
 /// Runs `ironhub events` and reads its output line by line, until it is dropped.
 struct Follow {
@@ -16,7 +16,7 @@ struct Follow {
 }
 
 impl Follow {
-    fn start(hub: &Hub, arguments: &[&str]) -> Self {
+    fn start(hub: &HubProcess, arguments: &[&str]) -> Self {
         let mut child = Command::new(env!("CARGO_BIN_EXE_ironhub"))
             .arg("events")
             .args(arguments)
@@ -50,7 +50,7 @@ impl Drop for Follow {
     }
 }
 
-fn publish(hub: &Hub, device: &Device, bodies: &[&str]) {
+fn publish(hub: &HubProcess, device: &Device, bodies: &[&str]) {
     let mut client = Mqtt::open(hub, &device.connect());
     for (id, body) in (1..).zip(bodies) {
         let topic = format!("{}%24.ct=application%2Fjson&room=kitchen", device.topic());
@@ -61,7 +61,7 @@ fn publish(hub: &Hub, device: &Device, bodies: &[&str]) {
 
 #[test]
 fn shows_stored_events_as_text_and_json() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "dev1");
     publish(&hub, &device, &[r#"{"t":1}"#, "not json", r#"{"t":3}"#]);
     let (code, out, err) = hub.cli(&["events", "--from", "earliest", "--count", "3", "--json"]);
@@ -89,7 +89,7 @@ fn shows_stored_events_as_text_and_json() {
 
 #[test]
 fn shows_new_events_immediately() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "dev1");
     let follow = Follow::start(&hub, &["--json", "--from", "earliest"]);
     for n in 0..5 {
@@ -101,7 +101,7 @@ fn shows_new_events_immediately() {
 
 #[test]
 fn errors_have_a_reason_and_an_exit_code() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     for (arguments, code, part) in [
         ("--partition 9", 1, "between 0 and 3"),
         ("--consumer-group nobody", 1, r#"consumer group "nobody" not found"#),

@@ -11,7 +11,7 @@ const GRAMMAR: &str = "azAZ09-:.+%_#*?!(),=@$'";
 
 #[test]
 fn invalid_requests_return_an_error_and_change_nothing() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     hub.create_device("d1");
     let before = ask(&hub, "GET /devices/d1", "", "");
     let big = format!(r#"{{"x":"{}"}}"#, "y".repeat(64 * 1024));
@@ -49,7 +49,7 @@ fn invalid_requests_return_an_error_and_change_nothing() {
 
 #[test]
 fn disconnects_slow_clients_without_affecting_others() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let token = owner_token(&hub, "localhost", "iothubowner", FAR_FUTURE);
     let starts = [
         String::new(),
@@ -70,7 +70,7 @@ fn disconnects_slow_clients_without_affecting_others() {
 
 #[test]
 fn ids_with_all_valid_characters_survive_a_crash() {
-    let mut hub = Hub::start(&[]);
+    let mut hub = HubProcess::start(&[]);
     let ids: Vec<String> =
         GRAMMAR.chars().map(|c| format!("x{c}")).chain([GRAMMAR.to_owned()]).collect();
     for id in &ids {
@@ -91,7 +91,7 @@ fn ids_with_all_valid_characters_survive_a_crash() {
 
 #[test]
 fn the_admin_listener_returns_health_and_metrics() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     ask(&hub, "GET /nowhere", "", "");
     let get = |path: &str| hub.admin(path).unwrap();
     assert!(get("/health/live").starts_with("HTTP/1.1 200"));

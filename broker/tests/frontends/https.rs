@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use ironhub::client::ServiceConnectionString;
 use ironhub::client::sas::{KeyForm, token};
 
-use crate::support::{Hub, PATIENCE};
+use crate::support::{HubProcess, PATIENCE};
 
 /// In the year 2100.
 pub const FAR_FUTURE: u64 = 4_102_444_800;
@@ -20,7 +20,7 @@ pub const FAR_FUTURE: u64 = 4_102_444_800;
 pub struct Https(StreamOwned<ClientConnection, TcpStream>);
 
 /// Opens a stream to a TLS listener of the hub, and trusts the CA of the hub.
-pub fn secured(hub: &Hub, listener: &str) -> StreamOwned<ClientConnection, TcpStream> {
+pub fn secured(hub: &HubProcess, listener: &str) -> StreamOwned<ClientConnection, TcpStream> {
     let mut roots = RootCertStore::empty();
     let pem = std::fs::read(hub.dir().join("ca.pem")).expect("ca.pem");
     for certificate in CertificateDer::pem_slice_iter(&pem) {
@@ -41,7 +41,7 @@ pub fn secured(hub: &Hub, listener: &str) -> StreamOwned<ClientConnection, TcpSt
 
 impl Https {
     /// Connects, and trusts the CA of the hub.
-    pub fn connect(hub: &Hub) -> Self {
+    pub fn connect(hub: &HubProcess) -> Self {
         Self(secured(hub, "https"))
     }
 
@@ -68,7 +68,7 @@ impl Https {
 }
 
 /// Creates a token of the policy in `hub.env`, or of another policy with its key.
-pub fn owner_token(hub: &Hub, resource: &str, policy: &str, expiry: u64) -> String {
+pub fn owner_token(hub: &HubProcess, resource: &str, policy: &str, expiry: u64) -> String {
     let account = ServiceConnectionString::parse(&hub.env("IRONHUB_SERVICE_CONNECTION_STRING"))
         .expect("a service string");
     token(resource, policy, &account.key, KeyForm::Decoded, expiry).expect("a token")
@@ -86,7 +86,7 @@ pub fn head(request: &str, authorization: &str, headers: &str) -> String {
 }
 
 /// Sends a request with all permissions, and returns the whole response.
-pub fn ask(hub: &Hub, request: &str, headers: &str, body: &str) -> String {
+pub fn ask(hub: &HubProcess, request: &str, headers: &str, body: &str) -> String {
     let token = owner_token(hub, "localhost", "iothubowner", FAR_FUTURE);
     let length = format!("Content-Length: {}\r\n{headers}\r\n", body.len());
     let mut client = Https::connect(hub);

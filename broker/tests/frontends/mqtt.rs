@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crate::mqtt_client::{Device, Mqtt, counter, wait_for_stored};
 use crate::packets;
-use crate::support::{Hub, wait_for};
+use crate::support::{HubProcess, wait_for};
 
 #[test]
 fn acknowledges_messages_in_order_and_stores_them() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "dev1");
     let mut client = Mqtt::open(&hub, &device.connect());
     let mut sent = Vec::new();
@@ -30,7 +30,7 @@ fn acknowledges_messages_in_order_and_stores_them() {
 
 #[test]
 fn stores_messages_of_clients_that_disconnect_immediately() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "dev1");
     let mut client = Mqtt::dial(&hub);
     let mut all = device.connect();
@@ -44,7 +44,7 @@ fn stores_messages_of_clients_that_disconnect_immediately() {
 
 #[test]
 fn closes_the_connection_if_a_subscription_cannot_be_stored() {
-    let mut hub = Hub::start(&[]);
+    let mut hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "dev1");
     let subscribe = |filter: &str| packets::subscribe(7, &[(filter.to_owned(), 1)]);
     let granted = [0x90, 3, 0, 7, 1];
@@ -68,7 +68,7 @@ fn closes_the_connection_if_a_subscription_cannot_be_stored() {
 
 #[test]
 fn a_newer_connection_replaces_the_older_and_publishes_its_will() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "dev1");
     let will = (device.topic(), b"gone".to_vec(), 1, false);
     let mut older = Mqtt::open(&hub, &device.connect_with(60, Some(&will)));
@@ -84,7 +84,7 @@ fn a_newer_connection_replaces_the_older_and_publishes_its_will() {
 
 #[test]
 fn publishes_the_will_except_after_disconnect() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "dev1");
     let will = (device.topic(), b"gone".to_vec(), 1, true);
     let mut client = Mqtt::open(&hub, &device.connect_with(60, Some(&will)));
@@ -103,7 +103,7 @@ fn publishes_the_will_except_after_disconnect() {
 
 #[test]
 fn disconnects_clients_that_never_read_without_affecting_others() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let deaf = Device::create(&hub, "dev1");
     let other = Device::create(&hub, "dev2");
     let mut other_client = Mqtt::open(&hub, &other.connect());
@@ -122,7 +122,7 @@ fn disconnects_clients_that_never_read_without_affecting_others() {
 
 #[test]
 fn slow_handshake_is_closed_even_if_bytes_keep_arriving() {
-    let hub = Hub::start(&["--limits-handshake-seconds", "1"]);
+    let hub = HubProcess::start(&["--limits-handshake-seconds", "1"]);
     let device = Device::create(&hub, "dev1");
     assert_eq!(Mqtt::dial(&hub).rest(), b"");
     let mut sender = Mqtt::dial(&hub);

@@ -7,7 +7,7 @@ use ironhub::client::sas::{KeyForm, token};
 
 use crate::https::FAR_FUTURE;
 use crate::packets;
-use crate::support::{Hub, PATIENCE, wait_for};
+use crate::support::{HubProcess, PATIENCE, wait_for};
 
 /// CONNACK without a stored session.
 pub const ACCEPTED: [u8; 4] = [0x20, 2, 0, 0];
@@ -20,7 +20,7 @@ pub struct Device {
 
 impl Device {
     /// Creates the device.
-    pub fn create(hub: &Hub, id: &str) -> Self {
+    pub fn create(hub: &HubProcess, id: &str) -> Self {
         let account = hub.create_device(id);
         let key = account.split_once("SharedAccessKey=").unwrap().1.to_owned();
         Self { id: id.to_owned(), key }
@@ -69,7 +69,7 @@ pub struct Mqtt(pub TcpStream);
 
 impl Mqtt {
     /// Opens only the socket.
-    pub fn dial(hub: &Hub) -> Self {
+    pub fn dial(hub: &HubProcess) -> Self {
         let tcp = TcpStream::connect(hub.address("mqtt")).unwrap();
         tcp.set_read_timeout(Some(PATIENCE)).unwrap();
         tcp.set_nodelay(true).unwrap();
@@ -77,7 +77,7 @@ impl Mqtt {
     }
 
     /// Connects and waits for the CONNACK.
-    pub fn open(hub: &Hub, connect: &[u8]) -> Self {
+    pub fn open(hub: &HubProcess, connect: &[u8]) -> Self {
         let mut client = Self::dial(hub);
         client.send(connect);
         assert_eq!(client.read(4), ACCEPTED);
@@ -122,7 +122,7 @@ impl Mqtt {
 }
 
 /// Returns a metric of the hub, as the sum over its labels.
-pub fn counter(hub: &Hub, name: &str) -> u64 {
+pub fn counter(hub: &HubProcess, name: &str) -> u64 {
     let metrics = hub.admin("/metrics").unwrap();
     let value = |line: &str| {
         let rest = line.strip_prefix(name)?;
@@ -133,7 +133,7 @@ pub fn counter(hub: &Hub, name: &str) -> u64 {
 }
 
 /// Waits until the hub has stored this number of messages since it started.
-pub fn wait_for_stored(hub: &Hub, count: u64) {
+pub fn wait_for_stored(hub: &HubProcess, count: u64) {
     wait_for(&format!("{count} stored messages"), || {
         (counter(hub, "ironhub_d2c_accepted_total") == count).then_some(())
     });

@@ -24,7 +24,7 @@ const PARTITION_BYTES: usize = 4;
 
 #[test]
 fn the_hub_starts_with_data_of_the_first_version() {
-    let mut hub = Hub::stopped(&["--hostname", "localhost"]);
+    let mut hub = HubProcess::stopped(&["--hostname", "localhost"]);
     copy(&samples().join("data"), hub.dir());
     hub.launch();
     let (code, devices, error) = hub.cli(&["device", "list"]);

@@ -146,7 +146,7 @@ fn permitted() -> BTreeMap<String, &'static str> {
 }
 
 /// The operations of the OpenAPI document, in the same form. It contains all operations of the hub.
-fn documented(hub: &Hub) -> Vec<String> {
+fn documented(hub: &HubProcess) -> Vec<String> {
     let answer = ask(hub, "GET /openapi.json", "", "");
     let document: serde_json::Value =
         serde_json::from_str(answer.lines().last().expect("a body")).expect("JSON");
@@ -165,7 +165,7 @@ fn documented(hub: &Hub) -> Vec<String> {
 const KEY: &str = "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=";
 
 /// Creates the device and the modules in the requests, unless they exist.
-fn create_identities(hub: &Hub) {
+fn create_identities(hub: &HubProcess) {
     let keys = format!(r#""symmetricKey":{{"primaryKey":"{KEY}","secondaryKey":"{KEY}"}}"#);
     let body = format!(r#"{{"capabilities":{{"iotEdge":true}},"authentication":{{{keys}}}}}"#);
     ask(hub, "PUT /devices/x", "", &body);
@@ -175,7 +175,7 @@ fn create_identities(hub: &Hub) {
 }
 
 /// Returns the token of a standard policy.
-fn policy_token(hub: &Hub, policy: &str) -> String {
+fn policy_token(hub: &HubProcess, policy: &str) -> String {
     let variable = match policy {
         "iothubowner" => "IRONHUB_SERVICE_CONNECTION_STRING".to_owned(),
         policy => format!("IRONHUB_POLICY_{}_CONNECTION_STRING", policy.to_uppercase()),
@@ -185,7 +185,7 @@ fn policy_token(hub: &Hub, policy: &str) -> String {
 }
 
 /// Sends a request without a valid body, and returns whether the hub accepts its credentials.
-fn is_permitted(hub: &Hub, operation: &str, senders: &str, authorization: &str) -> bool {
+fn is_permitted(hub: &HubProcess, operation: &str, senders: &str, authorization: &str) -> bool {
     // Only the module `$edgeHub` has operations that no policy permits.
     let module = if senders == "key" { "modules/$edgeHub" } else { "modules/x" };
     let request = operation.replace("modules/{}", module).replace("{}", "x");
@@ -196,7 +196,7 @@ fn is_permitted(hub: &Hub, operation: &str, senders: &str, authorization: &str) 
 
 #[test]
 fn every_operation_requires_its_permission() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let operations = permitted();
     assert_eq!(documented(&hub), operations.keys().cloned().collect::<Vec<_>>());
 

@@ -11,15 +11,15 @@ use std::time::{Duration, Instant};
 /// Long, because test machines can be slow.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A running hub. It is killed, and its data deleted, when this is dropped.
-pub struct Hub {
+/// The process of a hub. It is killed, and its data deleted, when this is dropped.
+pub struct HubProcess {
     child: Option<Child>,
     dir: PathBuf,
     flags: Vec<String>,
     addresses: HashMap<String, SocketAddr>,
 }
 
-impl Hub {
+impl HubProcess {
     /// Starts a new hub with these additional arguments of `ironhub serve`, and waits until it is ready.
     pub fn start(flags: &[&str]) -> Self {
         let mut hub = Self::stopped(flags);
@@ -144,7 +144,7 @@ impl Hub {
     }
 }
 
-impl Drop for Hub {
+impl Drop for HubProcess {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();

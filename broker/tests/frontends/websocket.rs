@@ -7,7 +7,7 @@ use rustls::{ClientConnection, StreamOwned};
 
 use crate::https::secured;
 use crate::mqtt_client::{ACCEPTED, Device};
-use crate::support::{Hub, wait_for};
+use crate::support::{HubProcess, wait_for};
 
 const MASK: [u8; 4] = [0x1f, 0x8b, 0x00, 0xff];
 
@@ -46,7 +46,7 @@ fn handshake(path: &str, subprotocol: &str) -> String {
 
 impl WebSocket {
     /// Sends the handshake, followed immediately by these bytes. Returns the headers of the response.
-    fn dial(hub: &Hub, handshake: &str, early: &[u8]) -> (Self, String) {
+    fn dial(hub: &HubProcess, handshake: &str, early: &[u8]) -> (Self, String) {
         let stream = secured(hub, "https");
         let mut client = Self { stream, data: Vec::new() };
         client.send(&[handshake.as_bytes(), early].concat());
@@ -59,7 +59,7 @@ impl WebSocket {
         (client, String::from_utf8(head).expect("text"))
     }
 
-    fn open(hub: &Hub, subprotocol: &str, early: &[u8]) -> Self {
+    fn open(hub: &HubProcess, subprotocol: &str, early: &[u8]) -> Self {
         let (client, head) = Self::dial(hub, &handshake("/$iothub/websocket", subprotocol), early);
         assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
         let echo = format!("sec-websocket-protocol: {subprotocol}\r\n");
@@ -68,7 +68,7 @@ impl WebSocket {
     }
 
     /// Connects a device and waits for the CONNACK.
-    fn device(hub: &Hub, device: &Device) -> Self {
+    fn device(hub: &HubProcess, device: &Device) -> Self {
         let mut client = Self::open(hub, "mqtt", b"");
         client.send(&frame(0x82, &device.connect()));
         assert_eq!(client.read(4), ACCEPTED);
@@ -117,7 +117,7 @@ impl WebSocket {
 
 #[test]
 fn accepts_data_before_the_handshake_is_answered() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let device = Device::create(&hub, "ws-2");
     let mut client = WebSocket::open(&hub, "mqtt", &frame(0x82, &device.connect()));
     assert_eq!(client.read(4), ACCEPTED);
@@ -125,7 +125,7 @@ fn accepts_data_before_the_handshake_is_answered() {
 
 #[test]
 fn upgraded_connections_count_until_they_end() {
-    let hub = Hub::start(&["--limits-connections", "3"]);
+    let hub = HubProcess::start(&["--limits-connections", "3"]);
     let device = Device::create(&hub, "ws-3");
     let mut first = WebSocket::device(&hub, &device);
     let second = WebSocket::open(&hub, "AMQPWSB10", b"");
@@ -145,7 +145,7 @@ fn upgraded_connections_count_until_they_end() {
 
 #[test]
 fn refuses_invalid_handshakes_and_continues_with_http() {
-    let hub = Hub::start(&[]);
+    let hub = HubProcess::start(&[]);
     let good = handshake("/$iothub/websocket", "mqtt");
     for (request, status) in [
         (handshake("/$iothub/elsewhere", "mqtt"), 404),

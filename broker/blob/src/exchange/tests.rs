@@ -27,12 +27,12 @@ fn outbound() -> Outbound {
     Outbound::new(Networks::parse(["127.0.0.1"]).unwrap(), None).unwrap()
 }
 
-struct Hub {
+struct TestStorage {
     service: Arc<BlobService>,
     dir: PathBuf,
 }
 
-impl Hub {
+impl TestStorage {
     fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -63,7 +63,7 @@ impl Hub {
     }
 }
 
-impl Drop for Hub {
+impl Drop for TestStorage {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.dir);
     }
@@ -90,7 +90,7 @@ async fn read(container: &SasContainer) -> Result<Vec<String>, BlobError> {
 
 #[tokio::test]
 async fn a_program_may_sign_the_url_itself() {
-    let hub = Hub::new();
+    let hub = TestStorage::new();
     let key = STANDARD.decode(hub.service.key.current().account_key()).unwrap();
     let version = "2021-12-02";
     let until = "2026-01-02T04:00:00Z";
@@ -113,7 +113,7 @@ async fn a_program_may_sign_the_url_itself() {
 
 #[tokio::test]
 async fn what_is_written_is_read_back_line_by_line() {
-    let hub = Hub::new();
+    let hub = TestStorage::new();
     let container = hub.open(ALL);
     for (text, lines) in [
         ("", vec![]),
@@ -132,7 +132,7 @@ async fn what_is_written_is_read_back_line_by_line() {
 
 #[tokio::test]
 async fn many_pieces_are_one_blob_and_lines_do_not_care_where_they_are_cut() {
-    let hub = Hub::new();
+    let hub = TestStorage::new();
     let container = hub.open(ALL);
     let lines: Vec<String> = (0..5000).map(|n| format!("{n:0>width$}", width = n % 997)).collect();
     let mut writer = container.write(&blob(), NOW).await.unwrap();
@@ -147,7 +147,7 @@ async fn many_pieces_are_one_blob_and_lines_do_not_care_where_they_are_cut() {
 
 #[tokio::test]
 async fn a_writer_that_is_dropped_leaves_the_old_blob() {
-    let hub = Hub::new();
+    let hub = TestStorage::new();
     let container = hub.open(ALL);
     write(&container, "old").await.unwrap();
     let mut writer = container.write(&blob(), NOW).await.unwrap();
@@ -158,7 +158,7 @@ async fn a_writer_that_is_dropped_leaves_the_old_blob() {
 
 #[tokio::test]
 async fn a_line_that_is_too_long_or_no_text_is_refused() {
-    let hub = Hub::new();
+    let hub = TestStorage::new();
     let container = hub.open(ALL);
     let longest = "x".repeat(LINE_BYTES_MAX);
     write(&container, &format!("{longest}\n{longest}")).await.unwrap();
@@ -173,7 +173,7 @@ async fn a_line_that_is_too_long_or_no_text_is_refused() {
 
 #[tokio::test]
 async fn a_token_permits_what_it_says_and_for_as_long() {
-    let hub = Hub::new();
+    let hub = TestStorage::new();
     // The container does not exist, and only a token with `c` may create it.
     let refused = write(&hub.open("rwdl"), "x").await;
     assert!(matches!(refused, Err(BlobError::ContainerNotFound)), "{refused:?}");
@@ -201,7 +201,7 @@ async fn a_token_permits_what_it_says_and_for_as_long() {
 
 /// Serves the hub's endpoint on a loopback port, and opens the same container by that address.
 #[cfg(feature = "cloud-storage")]
-async fn over_the_wire(hub: &Hub, permissions: &str) -> SasContainer {
+async fn over_the_wire(hub: &TestStorage, permissions: &str) -> SasContainer {
     use hyper::service::service_fn;
     use hyper_util::rt::TokioIo;
 
@@ -230,7 +230,7 @@ async fn over_the_wire(hub: &Hub, permissions: &str) -> SasContainer {
 #[cfg(feature = "cloud-storage")]
 #[tokio::test]
 async fn a_container_elsewhere_is_read_and_written_over_the_wire() {
-    let hub = Hub::new();
+    let hub = TestStorage::new();
     let here = hub.open(ALL);
     let there = over_the_wire(&hub, ALL).await;
     let refused = write(&there, "x").await;

@@ -16,7 +16,7 @@ const RETENTION: u64 = DAY as u64;
 const TTL: u64 = HOUR as u64;
 
 /// A hub with one event log and one queue, on a machine whose clock may be wrong. Knows the right time.
-struct Hub {
+struct SimulatedNode {
     history: ClockHistory,
     time: i64,
     /// The machine's clock minus the right time.
@@ -30,7 +30,7 @@ struct Hub {
     messages: Vec<(i64, i64)>,
 }
 
-impl Hub {
+impl SimulatedNode {
     fn new(error: i64) -> Self {
         let mut history = ClockHistory::default();
         history.start(at(TODAY + error), StartFacts::default());
@@ -145,7 +145,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #[test]
     fn no_clock_makes_events_expire_early(error in step(), steps in vec(step(), 1..60)) {
-        let mut hub = Hub::new(if let Step::SetClock(error) = error { error } else { 0 });
+        let mut hub = SimulatedNode::new(if let Step::SetClock(error) = error { error } else { 0 });
         for step in steps {
             match step {
                 Step::Run(time) => hub.run(time),
@@ -166,7 +166,7 @@ proptest! {
 
     #[test]
     fn old_events_are_deleted_when_the_clock_is_right(stops in vec(0..30 * DAY, 0..50)) {
-        let mut hub = Hub::new(0);
+        let mut hub = SimulatedNode::new(0);
         for stopped in stops {
             hub.store_event();
             hub.run(HOUR);
@@ -181,7 +181,7 @@ proptest! {
 #[test]
 fn messages_that_arrive_before_the_clock_is_set_live_for_their_whole_time() {
     for error in [EPOCH, -20 * DAY, -HOUR] {
-        let mut hub = Hub::new(error);
+        let mut hub = SimulatedNode::new(error);
         hub.send();
         hub.run(MINUTE);
         hub.set_clock(0);
@@ -197,7 +197,7 @@ fn messages_that_arrive_before_the_clock_is_set_live_for_their_whole_time() {
 #[test]
 fn messages_survive_a_start_with_a_wrong_clock() {
     for (error, has_battery) in [(3 * DAY, true), (3 * DAY, false), (EPOCH, true), (EPOCH, false)] {
-        let mut hub = Hub::new(0);
+        let mut hub = SimulatedNode::new(0);
         hub.run(HOUR);
         hub.send();
         hub.restart(MINUTE, error, has_battery);
@@ -215,7 +215,7 @@ fn messages_survive_a_start_with_a_wrong_clock() {
 #[test]
 fn messages_survive_until_the_next_start_with_the_right_clock() {
     for (first, second) in [(EPOCH, 0), (0, 3 * DAY), (0, -3 * DAY), (0, EPOCH)] {
-        let mut hub = Hub::new(first);
+        let mut hub = SimulatedNode::new(first);
         hub.run(MINUTE);
         hub.send();
         for error in [second, 0] {
@@ -234,7 +234,7 @@ fn expired_messages_are_not_delivered_after_a_long_stop() {
     for (error, has_battery) in
         [(0, true), (-20 * DAY, false), (-20 * DAY - HOUR, false), (EPOCH, false)]
     {
-        let mut hub = Hub::new(0);
+        let mut hub = SimulatedNode::new(0);
         hub.run(2 * HOUR);
         hub.send();
         hub.restart(20 * DAY, error, has_battery);
@@ -250,7 +250,7 @@ fn expired_messages_are_not_delivered_after_a_long_stop() {
 
 #[test]
 fn right_clock_is_confirmed_after_an_hour_without_a_time_server() {
-    let mut hub = Hub::new(0);
+    let mut hub = SimulatedNode::new(0);
     hub.send();
     hub.restart(2 * HOUR, 0, true);
     assert!(hub.history.unconfirmed_ms().is_some());
@@ -260,7 +260,7 @@ fn right_clock_is_confirmed_after_an_hour_without_a_time_server() {
 
 #[test]
 fn jump_while_the_hub_runs_changes_no_message() {
-    let mut hub = Hub::new(0);
+    let mut hub = SimulatedNode::new(0);
     hub.run(HOUR);
     hub.send();
     for error in [3 * DAY, EPOCH, 0] {

@@ -35,7 +35,7 @@ mod session_handle;
 mod sweep;
 mod takeover;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod twin;
 mod upload;
 

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::policy_limits::QUERIES_MAX;
 use super::{QueryPage, QueryRow};
-pub(crate) use crate::leader::actor::tests::rig::run;
-use crate::leader::actor::tests::rig::{Disks, Hub, device, module};
+pub(crate) use crate::hub::test_hub::run;
+use crate::hub::test_hub::{Disks, TestHub, device, module};
 
 const DEVICES: usize = 1200;
 /// The shared access policy of the caller.
@@ -24,8 +24,8 @@ const POLICY: &str = "service";
 
 /// Creates the device `d` with its module `m`, and the devices `n0000`, `n0001`, … with tags. Every tenth of them has a
 /// module.
-async fn hub() -> Hub {
-    let hub = Hub::with(HubSettings::default()).await;
+async fn hub() -> TestHub {
+    let hub = TestHub::with(HubSettings::default()).await;
     let mut items = Vec::new();
     for n in 0..DEVICES {
         let status = if n % 100 == 7 { "disabled" } else { "enabled" };
@@ -43,14 +43,14 @@ async fn hub() -> Hub {
     hub
 }
 
-async fn index_tags(hub: &Hub, paths: &[&str]) {
+async fn index_tags(hub: &TestHub, paths: &[&str]) {
     for directory in hub.state.directories() {
         let paths = paths.iter().map(|path| (*path).to_owned()).collect();
         directory.context().partition().change(&Command::SetIndexedTags(paths)).await.unwrap();
     }
 }
 
-async fn page(hub: &Hub, text: &str, max: usize, token: Option<&str>) -> QueryPage {
+async fn page(hub: &TestHub, text: &str, max: usize, token: Option<&str>) -> QueryPage {
     hub.router
         .queries()
         .page(POLICY, text, max, token)
@@ -59,7 +59,7 @@ async fn page(hub: &Hub, text: &str, max: usize, token: Option<&str>) -> QueryPa
 }
 
 /// The names of all rows, read page by page.
-async fn names(hub: &Hub, text: &str, max: usize) -> Vec<String> {
+async fn names(hub: &TestHub, text: &str, max: usize) -> Vec<String> {
     let (mut found, mut token): (Vec<String>, Option<String>) = (Vec::new(), None);
     loop {
         let next = page(hub, text, max, token.as_deref()).await;
@@ -88,7 +88,7 @@ fn expected(is_met: impl Fn(usize) -> bool) -> BTreeSet<String> {
     (0..DEVICES).filter(|n| is_met(*n)).map(|n| format!("n{n:04}")).collect()
 }
 
-async fn check(hub: &Hub, from: &str, condition: &str, expected: &BTreeSet<String>) {
+async fn check(hub: &TestHub, from: &str, condition: &str, expected: &BTreeSet<String>) {
     let text = format!("SELECT * FROM {from} WHERE {condition}");
     for max in [1000, 13] {
         let found = names(hub, &text, max).await;
@@ -134,7 +134,7 @@ fn results_do_not_depend_on_indexes_or_page_sizes() {
 #[test]
 fn connected_devices_are_found_by_index() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let text =
             "SELECT deviceId, moduleId FROM devices.modules WHERE connectionState = 'Connected'";
         let other = text.replace("= 'Connected'", "= 'Disconnected'");
@@ -179,7 +179,7 @@ fn top_applies_to_all_pages_and_groups_are_one_page() {
 #[test]
 fn a_page_of_large_twins_has_fewer_rows() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let items: Vec<Value> = (0..100)
             .map(|n| {
                 let text = "x".repeat(3000);
@@ -253,7 +253,7 @@ fn targets_can_be_listed_counted_and_checked() {
 fn a_token_is_valid_after_a_restart_and_after_its_row_was_deleted() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, HubSettings::default()).await;
+        let hub = TestHub::start(&disks, HubSettings::default()).await;
         for n in 0..6 {
             hub.create(&format!("n{n}")).await;
         }
@@ -263,7 +263,7 @@ fn a_token_is_valid_after_a_restart_and_after_its_row_was_deleted() {
         let last = ironhub_domain::ids::DeviceId::new(last).unwrap();
         hub.router.delete_identity(&last, None).await.unwrap();
         hub.stop();
-        let hub = Hub::start(&disks, HubSettings::default()).await;
+        let hub = TestHub::start(&disks, HubSettings::default()).await;
         let rest = page(&hub, text, 10, first.continuation.as_deref()).await;
         let found: BTreeSet<String> = first.rows.iter().chain(&rest.rows).map(name).collect();
         assert_eq!((found.len(), rest.rows.len()), (6, 4));
@@ -273,7 +273,7 @@ fn a_token_is_valid_after_a_restart_and_after_its_row_was_deleted() {
 #[test]
 fn concurrent_queries_are_limited() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let queries = hub.router.queries();
         let text = "SELECT * FROM devices";
         let all: Vec<_> =

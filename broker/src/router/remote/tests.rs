@@ -25,8 +25,8 @@ use tokio::sync::mpsc;
 use super::server::Server;
 use super::transport::Endpoint;
 use super::{Caller, simulated};
+use crate::hub::test_hub::*;
 use crate::leader::actor::ConnectRequest;
-use crate::leader::actor::tests::rig::*;
 use crate::router::DeviceSession;
 
 /// Set for the process that only sends requests.
@@ -61,7 +61,7 @@ fn messages_arrive_once_and_in_order_although_connections_break() {
 #[test]
 fn requests_and_sessions_work_over_a_connection_that_breaks() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         exercise(&simulated(hub.router.clone())).await;
     });
 }
@@ -78,7 +78,7 @@ fn requests_and_sessions_work_from_another_process() {
             actix_rt::spawn(transmit(stream, messages, move |message| receiver.receive(message)));
             return exercise(&caller).await;
         }
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let path = std::env::temp_dir().join(format!("ironhub-{:x}.sock", rand::random::<u64>()));
         let listener = UnixListener::bind(&path).unwrap();
         let name = "router::remote::tests::requests_and_sessions_work_from_another_process";
@@ -98,7 +98,7 @@ fn requests_and_sessions_work_from_another_process() {
 #[test]
 fn the_leader_ends_a_call_for_which_nobody_waits() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let (to_leader, mut messages) = mpsc::unbounded_channel();
         let (to_caller, _replies) = mpsc::unbounded_channel();
         let caller = Caller::new(to_leader);

@@ -2,11 +2,11 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::registry::{RegenerateRequest, bulk};
 use serde_json::{Value, json};
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use ironhub_api::session::CloseReason;
 
 /// The errors of a bulk request, as identity and code.
-async fn faults(hub: &Hub, items: Value) -> Vec<String> {
+async fn faults(hub: &TestHub, items: Value) -> Vec<String> {
     let items = bulk::parse(items.to_string().as_bytes()).unwrap();
     let faults = hub.router.bulk(items).await;
     let describe = |fault: &ironhub_domain::registry::ItemFault| {
@@ -23,7 +23,7 @@ fn id(text: &str) -> DeviceId {
 #[test]
 fn all_import_modes_work_and_errors_have_the_order_of_the_items() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let created = faults(
             &hub,
             json!([
@@ -53,7 +53,10 @@ fn all_import_modes_work_and_errors_have_the_order_of_the_items() {
         let twin = hub.router.twin(&IdentityId::module(id("a"), module)).await.unwrap().twin;
         assert_eq!(twin.desired.values["x"], 1);
         assert!(!hub.router.identity(&id("c")).await.unwrap().identity.is_enabled());
-        assert_eq!(hub.router.twin(super::rig::module()).await.unwrap().twin.tags["y"], 2);
+        assert_eq!(
+            hub.router.twin(crate::hub::test_hub::module()).await.unwrap().twin.tags["y"],
+            2
+        );
         let deleted = faults(
             &hub,
             json!([
@@ -72,7 +75,7 @@ fn all_import_modes_work_and_errors_have_the_order_of_the_items() {
 #[test]
 fn a_session_is_notified_of_an_imported_twin() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(DESIRED);
         let keys = json!({"symmetricKey": {"primaryKey": KEY, "secondaryKey": KEY}});
@@ -89,7 +92,7 @@ fn a_session_is_notified_of_an_imported_twin() {
 #[test]
 fn regenerated_keys_replace_the_old_ones_and_close_their_sessions() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         let rotate = async |key: &str| {

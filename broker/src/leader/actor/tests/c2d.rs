@@ -5,13 +5,13 @@ use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::limits::C2D_QUEUE_MAX;
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use ironhub_api::session::{CloseReason, Features};
 
 #[test]
 fn messages_are_delivered_in_order_within_the_credit() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want_c2d(3);
         // Some messages are queued before the subscription and some after it.
@@ -37,7 +37,7 @@ fn messages_are_delivered_in_order_within_the_credit() {
 #[test]
 fn settled_messages_are_removed_and_abandoned_ones_are_delivered_again_first() {
     run(|| async {
-        let hub = Hub::with(HubSettings { c2d_deliveries_max: 2, ..Default::default() }).await;
+        let hub = TestHub::with(HubSettings { c2d_deliveries_max: 2, ..Default::default() }).await;
         let client = hub.connect(device()).await;
         for body in ["1", "2", "3"] {
             hub.send_c2d(device(), body).await;
@@ -66,7 +66,7 @@ fn settled_messages_are_removed_and_abandoned_ones_are_delivered_again_first() {
 #[test]
 fn an_abandoned_message_is_delivered_again_within_the_credit() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want_c2d(10);
         hub.send_c2d(device(), "1").await;
@@ -90,7 +90,7 @@ fn an_abandoned_message_is_delivered_again_within_the_credit() {
 #[test]
 fn locks_are_released_when_their_session_ends_or_is_replaced() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         for body in ["1", "2"] {
             hub.send_c2d(device(), body).await;
         }
@@ -130,7 +130,7 @@ fn locks_are_released_when_their_session_ends_or_is_replaced() {
 #[test]
 fn unsent_messages_and_attempts_within_a_minute_do_not_count() {
     run(|| async {
-        let hub = Hub::with(HubSettings { c2d_deliveries_max: 2, ..Default::default() }).await;
+        let hub = TestHub::with(HubSettings { c2d_deliveries_max: 2, ..Default::default() }).await;
         hub.send_c2d(device(), "1").await;
         for _ in 0..4 {
             let client = hub.connect(device()).await;
@@ -152,7 +152,7 @@ fn unsent_messages_and_attempts_within_a_minute_do_not_count() {
 fn a_restart_releases_the_locks_of_sessions_but_not_of_requests() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.create("d").await;
         for body in ["1", "2"] {
             hub.send_c2d(device(), body).await;
@@ -163,7 +163,7 @@ fn a_restart_releases_the_locks_of_sessions_but_not_of_requests() {
         assert_eq!(bodies(&client.c2d(1).await), ["2"]);
         hub.stop();
 
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         assert_eq!(hub.router.receive_c2d(device()).await.unwrap(), None, "still locked");
         let client = hub.connect(device()).await;
         client.want_c2d(5);
@@ -178,7 +178,7 @@ fn a_restart_releases_the_locks_of_sessions_but_not_of_requests() {
 #[test]
 fn a_session_without_subscription_or_credit_locks_no_messages() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         hub.send_c2d(device(), "1").await;
         client.session.add_c2d_credit(1);
@@ -200,7 +200,7 @@ fn a_session_without_subscription_or_credit_locks_no_messages() {
 #[test]
 fn a_session_with_a_full_buffer_is_closed_without_losing_messages() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
         client.want_c2d(5);
@@ -215,7 +215,7 @@ fn a_session_with_a_full_buffer_is_closed_without_losing_messages() {
 #[test]
 fn a_device_and_its_module_have_separate_queues() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         of_device.want_c2d(5);
@@ -240,7 +240,7 @@ fn a_device_and_its_module_have_separate_queues() {
 #[test]
 fn expired_messages_of_inactive_devices_are_removed() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         // A change of the settings is in force for the next message.
         let settings = HubSettings { c2d_ttl_seconds: 0, ..HubSettings::default() };
         hub.state.facts().settings.replace(settings);
@@ -263,7 +263,7 @@ fn expired_messages_of_inactive_devices_are_removed() {
 #[test]
 fn a_repeated_message_is_recognized_by_its_uuid() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let send = async |id: &str, body: &str| {
             let mut message = message(body);
             message.system.message_id = Some(id.into());

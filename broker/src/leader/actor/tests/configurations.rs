@@ -10,14 +10,14 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 use serde_json::{Value, json};
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use crate::leader::actor::reset_stale_connections;
 
 fn id(name: &str) -> ConfigurationId {
     ConfigurationId::new(name).unwrap()
 }
 
-async fn put(hub: &Hub, name: &str, body: Value, if_match: Option<&str>) -> Configuration {
+async fn put(hub: &TestHub, name: &str, body: Value, if_match: Option<&str>) -> Configuration {
     let request = ConfigurationRequest::parse(id(name), body.to_string().as_bytes()).unwrap();
     let if_match = if_match.map(IfMatch::parse);
     hub.router.put_configuration(request, if_match.as_ref()).await.unwrap()
@@ -36,13 +36,13 @@ fn device_content(target: &str, priority: u32, values: Value) -> Value {
 }
 
 /// The desired properties of the identity, and the status of each configuration.
-async fn state(hub: &Hub, identity: &IdentityId) -> (Value, Value) {
+async fn state(hub: &TestHub, identity: &IdentityId) -> (Value, Value) {
     let twin = hub.router.twin(identity).await.unwrap().twin;
     let configurations = twin.service_view().remove("configurations").unwrap_or(json!({}));
     (twin.desired.values.into(), configurations)
 }
 
-async fn check(hub: &Hub, identity: &IdentityId, desired: Value, statuses: &[(&str, &str)]) {
+async fn check(hub: &TestHub, identity: &IdentityId, desired: Value, statuses: &[(&str, &str)]) {
     let (found, configurations) = state(hub, identity).await;
     let statuses: serde_json::Map<String, Value> =
         statuses.iter().map(|(id, s)| ((*id).to_owned(), json!({ "status": s }))).collect();
@@ -50,14 +50,14 @@ async fn check(hub: &Hub, identity: &IdentityId, desired: Value, statuses: &[(&s
 }
 
 /// Waits until a rollout has changed the desired properties to this value.
-async fn becomes(hub: &Hub, identity: &IdentityId, desired: Value) {
+async fn becomes(hub: &TestHub, identity: &IdentityId, desired: Value) {
     while state(hub, identity).await.0 != desired {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 /// Waits until all configurations are rolled out or deleted.
-async fn settled(hub: &Hub) {
+async fn settled(hub: &TestHub) {
     let is_done = || {
         let documents = hub.router.documents(DocumentKind::Configuration).unwrap();
         documents.iter().all(|document| {
@@ -73,7 +73,7 @@ async fn settled(hub: &Hub) {
 #[test]
 fn a_twin_is_configured_when_it_meets_the_condition_and_reset_when_it_no_longer_does() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.set_desired(device(), r#"{"own":1}"#).await;
         let body = device_content("tags.floor = 3", 1, json!({ "t": 66, "fan.speed": 2 }));
         put(&hub, "a", body, None).await;
@@ -93,7 +93,7 @@ fn a_twin_is_configured_when_it_meets_the_condition_and_reset_when_it_no_longer_
 #[test]
 fn changes_of_configured_properties_are_reverted() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         put(&hub, "a", device_content("*", 1, json!({ "t": 66 })), None).await;
         let version = hub.set_desired(device(), r#"{"t":1,"u":2}"#).await;
         check(&hub, device(), json!({ "t": 66, "u": 2 }), &[("a", "Applied")]).await;
@@ -108,7 +108,7 @@ fn changes_of_configured_properties_are_reverted() {
 #[test]
 fn the_highest_priority_wins_and_the_next_one_replaces_it_when_it_is_deleted() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.router.start_configurations().unwrap();
         put(&hub, "low", device_content("*", 1, json!({ "t": 1, "u": 1 })), None).await;
         put(&hub, "high", device_content("*", 2, json!({ "t": 2 })), None).await;
@@ -134,7 +134,7 @@ fn the_highest_priority_wins_and_the_next_one_replaces_it_when_it_is_deleted() {
 #[test]
 fn modules_are_selected_by_their_own_twin_or_by_that_of_their_device() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.router.start_configurations().unwrap();
         let own = json!({
             "targetCondition": "FROM devices.modules WHERE tags.kind = 'camera'",
@@ -164,7 +164,7 @@ fn modules_are_selected_by_their_own_twin_or_by_that_of_their_device() {
 #[test]
 fn new_devices_are_configured_when_they_are_created() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         put(&hub, "a", device_content("STARTSWITH(deviceId, 'e')", 1, json!({ "t": 1 })), None)
             .await;
         hub.create("e").await;
@@ -178,7 +178,7 @@ fn new_devices_are_configured_when_they_are_created() {
 fn an_interrupted_rollout_continues_after_a_restart() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, HubSettings::default()).await;
+        let hub = TestHub::start(&disks, HubSettings::default()).await;
         hub.create("d").await;
         hub.create("e").await;
         // No rollout runs here: the node stops before it starts.
@@ -187,7 +187,7 @@ fn an_interrupted_rollout_continues_after_a_restart() {
         hub.set_tags(device(), r#"{"x":1}"#).await;
         hub.router.delete_configuration(&id("b"), None).await.unwrap();
         hub.stop();
-        let hub = Hub::start(&disks, HubSettings::default()).await;
+        let hub = TestHub::start(&disks, HubSettings::default()).await;
         hub.router.start_configurations().unwrap();
         settled(&hub).await;
         let e = IdentityId::device(ironhub_domain::ids::DeviceId::new("e").unwrap());
@@ -202,7 +202,7 @@ fn an_interrupted_rollout_continues_after_a_restart() {
 #[test]
 fn a_configuration_that_exceeds_the_twin_limits_is_not_applied() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let filler = "x".repeat(4000);
         for n in 0..7 {
             hub.set_desired(device(), &json!({ format!("f{n}"): filler }).to_string()).await;
@@ -218,7 +218,7 @@ fn a_configuration_that_exceeds_the_twin_limits_is_not_applied() {
 #[test]
 fn metrics_count_targeted_and_applied_twins_and_query_results() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.router.start_configurations().unwrap();
         hub.create("e").await;
         hub.set_tags(device(), r#"{"x":1}"#).await;
@@ -238,7 +238,7 @@ fn metrics_count_targeted_and_applied_twins_and_query_results() {
 #[test]
 fn content_for_one_device_is_applied_once_and_creates_missing_modules_of_edge_devices() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let content = |module: &str| {
             let content = json!({
                 "deviceContent": { "properties.desired.x": 1 },
@@ -265,7 +265,7 @@ fn content_for_one_device_is_applied_once_and_creates_missing_modules_of_edge_de
 fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, HubSettings::default()).await;
+        let hub = TestHub::start(&disks, HubSettings::default()).await;
         hub.create("d").await;
         hub.put_module(PutMode::Create, AuthenticationRequest::Sas(keys(KEY))).await;
         put(
@@ -300,7 +300,7 @@ fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
         becomes(&hub, device(), json!({ "t": 1 })).await;
         becomes(&hub, module(), json!({})).await;
         hub.stop();
-        let hub = Hub::start(&disks, HubSettings::default()).await;
+        let hub = TestHub::start(&disks, HubSettings::default()).await;
         hub.router.start_configurations().unwrap();
         reset_stale_connections(hub.state.clone()).await;
         becomes(&hub, device(), json!({})).await;
@@ -311,7 +311,7 @@ fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
 #[test]
 fn conditions_are_evaluated_again_after_device_activity() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let condition =
             device_content("lastActivityTime > '2000-01-01T00:00:00Z'", 1, json!({"t": 1}));
         put(&hub, "heard", condition, None).await;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{Authority, Outcome, PeerCertificate};
+use ironhub_domain::auth::{Authority, PeerCertificate};
 use ironhub_domain::device::Thumbprints;
 use ironhub_domain::event::{AuthMethod, AuthScope, AuthType};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
 
-use super::rig::*;
 use crate::client::sas::{KeyForm, expiry_from_now, token};
+use crate::hub::test_hub::*;
 use ironhub_api::session::CloseReason;
 use ironhub_api::views::Credentials;
 
@@ -19,18 +19,6 @@ pub const SHA1: &str = "A94A8FE5CCB19BA61C4C0873D391E987982FBBD3";
 pub const SHA256: &str = "9F86D081884C7D659A2FEAA0C55AD015A3BF4F1B2B0B822CD15D6C15B0F00A08";
 pub const THIRD_KEY: &str = "dGhpcmR0aGlyZHRoaXJkdGhpcmR0aGlyZHRoaXJkdGg=";
 pub const OTHER: &str = "0000000000000000000000000000000000000000";
-
-/// Replaces the verification of signatures, which has its own tests. It accepts a certificate whose issuer is one of
-/// the authorities.
-pub fn verify(known: &[Authority], certificate: &PeerCertificate, _: UnixMs) -> Outcome {
-    let issuer = certificate.chain.last();
-    let vouches =
-        |authority: &&Authority| authority.verified && issuer == Some(&authority.certificate);
-    let certifier = known.iter().find(vouches);
-    certifier
-        .map(|it| it.thumbprint.clone())
-        .ok_or_else(|| "no certificate authority signed it".into())
-}
 
 pub fn certificate(name: &str) -> Credentials {
     let certificate = PeerCertificate {
@@ -58,11 +46,11 @@ pub fn thumbprints(primary: Option<&str>, secondary: Option<&str>) -> Authentica
     AuthenticationRequest::SelfSigned(Thumbprints { primary, secondary })
 }
 
-pub async fn put_authority(hub: &Hub, verified: bool) {
+pub async fn put_authority(hub: &TestHub, verified: bool) {
     put_certificate(hub, "ca", verified).await;
 }
 
-pub async fn put_certificate(hub: &Hub, certificate: &'static str, verified: bool) {
+pub async fn put_certificate(hub: &TestHub, certificate: &'static str, verified: bool) {
     let authority = Authority {
         name: "ca".into(),
         certificate: certificate.into(),
@@ -80,7 +68,7 @@ pub async fn put_certificate(hub: &Hub, certificate: &'static str, verified: boo
 #[test]
 fn the_registration_decides_which_credentials_are_valid() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         put_authority(&hub, true).await;
         let sas = || AuthenticationRequest::Sas(keys(KEY));
         let ca = AuthenticationRequest::CertificateAuthority;
@@ -131,7 +119,7 @@ fn the_registration_decides_which_credentials_are_valid() {
 #[test]
 fn a_module_needs_the_credentials_that_are_registered_for_it() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         put_authority(&hub, true).await;
         let auth = async |credentials| {
             hub.router.authenticate(module(), &credentials).await.map(|c| c.auth)
@@ -155,7 +143,7 @@ fn a_module_needs_the_credentials_that_are_registered_for_it() {
 #[test]
 fn a_certificate_authority_is_valid_while_it_is_registered_and_verified() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.update_device(|device| {
             device.authentication = AuthenticationRequest::CertificateAuthority;
         })
@@ -180,7 +168,7 @@ fn a_device_key_is_valid_for_its_modules_until_it_is_replaced() {
         for authentication in
             [AuthenticationRequest::None, AuthenticationRequest::Sas(keys(OTHER_KEY))]
         {
-            let hub = Hub::new().await;
+            let hub = TestHub::new().await;
             hub.put_module(PutMode::Update(IfMatch::Any), authentication).await;
             let by_device = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
             for scope in [module(), device()] {
@@ -207,7 +195,7 @@ fn a_device_key_is_valid_for_its_modules_until_it_is_replaced() {
 #[test]
 fn a_device_key_is_not_valid_for_modules_with_certificates() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.put_module(PutMode::Update(IfMatch::Any), thumbprints(Some(SHA1), None)).await;
         assert!(hub.router.authenticate(module(), &key_token(module(), KEY)).await.is_err());
     });
@@ -216,7 +204,7 @@ fn a_device_key_is_not_valid_for_modules_with_certificates() {
 #[test]
 fn errors_do_not_reveal_whether_an_identity_exists() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let unknown = IdentityId::device(DeviceId::new("unknown").unwrap());
         for identity in [device(), &unknown] {
             let refused = hub.router.authenticate(identity, &key_token(identity, OTHER_KEY)).await;
@@ -233,7 +221,7 @@ fn errors_do_not_reveal_whether_an_identity_exists() {
 #[test]
 fn a_policy_token_in_other_letter_case_is_accepted_only_if_the_device_is_unambiguous() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let auth = async |scope: &str, id: &str| {
             let scope = format!("{HOST}/devices/{scope}");
             let token =

@@ -12,7 +12,7 @@ use ironhub_domain::registry::{
 };
 
 use super::credentials::policy_token;
-use super::rig::*;
+use crate::hub::test_hub::*;
 use crate::leader::actor::ConnectRequest;
 use ironhub_api::session::{CloseReason, SessionStart};
 use ironhub_api::views::Credentials;
@@ -31,11 +31,11 @@ fn identity(text: &str) -> IdentityId {
 
 /// The gateways `gw1` and, below it, `gw2`. Each has a child device, and an `$edgeHub` with the key [`KEY`]. `other` is
 /// an unrelated gateway.
-struct Tree(Hub);
+struct Tree(TestHub);
 
 impl Tree {
     async fn new() -> Self {
-        let tree = Self(Hub::start(&Disks::new(), Default::default()).await);
+        let tree = Self(TestHub::start(&Disks::new(), Default::default()).await);
         for (name, parent) in [
             ("gw1", None),
             ("gw2", Some("gw1")),
@@ -100,7 +100,7 @@ fn by(gateway: &str) -> Credentials {
 #[test]
 fn an_edge_device_is_created_with_the_modules_of_its_runtime() {
     run(|| async {
-        let tree = Tree(Hub::start(&Disks::new(), Default::default()).await);
+        let tree = Tree(TestHub::start(&Disks::new(), Default::default()).await);
         let item = |json: &str| ImportItem::parse(json.as_bytes());
         let edge = r#""capabilities":{"iotEdge":true}"#;
         let faults = tree.0.router.bulk(vec![

@@ -3,13 +3,13 @@ use ironhub_domain::device::DeviceStatus;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use ironhub_api::session::CloseReason;
 
 #[test]
 fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         hub.update_device(|device| device.status = DeviceStatus::Disabled).await;
@@ -35,7 +35,7 @@ fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
 #[test]
 fn deleting_a_device_deletes_its_modules_queues_and_twins() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         of_device.want_c2d(5);
@@ -60,7 +60,7 @@ fn deleting_a_device_deletes_its_modules_queues_and_twins() {
 #[test]
 fn deleting_a_module_closes_only_its_own_session() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         let id = module().module.clone().unwrap();
@@ -83,7 +83,7 @@ fn deleting_a_module_closes_only_its_own_session() {
 #[test]
 fn a_new_key_closes_only_the_session_of_its_identity() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         let any = || PutMode::Update(IfMatch::Any);

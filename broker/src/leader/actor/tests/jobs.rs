@@ -6,7 +6,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::job::{DeviceJobStatus, Job, JobId, JobRequest, JobStatistics, JobStatus};
 use ironhub_domain::method::MethodAnswer;
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use crate::leader::query::QueryRow;
 use crate::partition::records;
 use crate::tasks::jobs;
@@ -34,11 +34,11 @@ fn method_job(seconds: u64) -> JobRequest {
     ))
 }
 
-fn run_jobs(hub: &Hub) {
+fn run_jobs(hub: &TestHub) {
     actix_rt::spawn(jobs::run(crate::router::Router::new(hub.state.clone())));
 }
 
-async fn until(hub: &Hub, wanted: impl Fn(&Job) -> bool) -> Job {
+async fn until(hub: &TestHub, wanted: impl Fn(&Job) -> bool) -> Job {
     loop {
         let job = hub.router.job(&id()).unwrap();
         if wanted(&job) {
@@ -48,7 +48,7 @@ async fn until(hub: &Hub, wanted: impl Fn(&Job) -> bool) -> Job {
     }
 }
 
-async fn ended(hub: &Hub) -> Job {
+async fn ended(hub: &TestHub) -> Job {
     until(hub, |job| job.status.is_final()).await
 }
 
@@ -60,20 +60,20 @@ fn device_of(name: &str) -> IdentityId {
     IdentityId::device(DeviceId::new(name).unwrap())
 }
 
-fn version(hub: &Hub, identity: &IdentityId) -> u64 {
+fn version(hub: &TestHub, identity: &IdentityId) -> u64 {
     let context = hub.state.directory(&identity.device).context();
     let twin = records::twin(context.store(), context.partition().group(), identity).unwrap();
     twin.map_or(1, |twin| twin.desired.version)
 }
 
-fn status(hub: &Hub, identity: &IdentityId) -> DeviceJobStatus {
+fn status(hub: &TestHub, identity: &IdentityId) -> DeviceJobStatus {
     hub.router.device_job(&id(), identity).unwrap().unwrap().status
 }
 
 #[test]
 fn a_twin_job_updates_the_selected_twins_and_notifies_their_devices() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.create("e").await;
         let client = hub.connect(device()).await;
         client.want(DESIRED);
@@ -94,7 +94,7 @@ fn a_twin_job_updates_the_selected_twins_and_notifies_their_devices() {
 fn job_results_can_be_queried_page_by_page() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         for name in names(30) {
             hub.create(&name).await;
         }
@@ -139,7 +139,7 @@ fn a_job_can_target_modules_or_nothing() {
         for (condition, targets) in
             [("FROM devices.modules WHERE moduleId = 'm'", 1), ("tags.none = 1", 0)]
         {
-            let hub = Hub::new().await;
+            let hub = TestHub::new().await;
             run_jobs(&hub);
             hub.router.create_job(twin_job(condition)).await.unwrap();
             let job = ended(&hub).await;
@@ -153,7 +153,7 @@ fn a_job_can_target_modules_or_nothing() {
 #[test]
 fn a_job_with_an_invalid_condition_is_refused() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         for bad in ["tags.a =", "FROM devices.jobs", "FROM devices.jobs WHERE jobId = 'x'"] {
             let made = hub.router.create_job(twin_job(bad)).await;
             assert!(matches!(made, Err(HubError::InvalidArgument(_))), "{bad}: {made:?}");
@@ -167,7 +167,7 @@ fn a_job_continues_after_a_restart_and_updates_each_twin_once() {
     run(|| async {
         let disks = Disks::new();
         let names = names(300);
-        let mut hub = Hub::start(&disks, Default::default()).await;
+        let mut hub = TestHub::start(&disks, Default::default()).await;
         for name in &names {
             hub.create(name).await;
         }
@@ -176,7 +176,7 @@ fn a_job_continues_after_a_restart_and_updates_each_twin_once() {
             run_jobs(&hub);
             until(&hub, |job| job.statistics.succeeded >= done && job.started.is_some()).await;
             hub.stop();
-            hub = Hub::start(&disks, Default::default()).await;
+            hub = TestHub::start(&disks, Default::default()).await;
         }
         run_jobs(&hub);
         let job = ended(&hub).await;
@@ -192,7 +192,7 @@ fn a_job_continues_after_a_restart_and_updates_each_twin_once() {
 fn a_pending_method_is_not_called_again_after_a_restart() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.create("d").await;
         hub.create("e").await;
         let client = hub.connect(device()).await;
@@ -203,7 +203,7 @@ fn a_pending_method_is_not_called_again_after_a_restart() {
         until(&hub, |job| job.statistics.failed == 1).await;
         // The method runs on `d`; `e` was offline.
         hub.stop();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
         run_jobs(&hub);
@@ -222,7 +222,7 @@ fn a_pending_method_is_not_called_again_after_a_restart() {
 fn a_shutdown_does_not_mark_pending_methods_as_failed() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.create("d").await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
@@ -238,7 +238,7 @@ fn a_shutdown_does_not_mark_pending_methods_as_failed() {
         }
         assert_eq!(status(&hub, device()), DeviceJobStatus::Running);
         hub.stop();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         run_jobs(&hub);
         ended(&hub).await;
         let row = hub.router.device_job(&id(), device()).unwrap().unwrap();
@@ -249,7 +249,7 @@ fn a_shutdown_does_not_mark_pending_methods_as_failed() {
 #[test]
 fn a_cancelled_job_waits_for_pending_methods() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
         run_jobs(&hub);
@@ -270,7 +270,7 @@ fn a_cancelled_job_waits_for_pending_methods() {
 #[test]
 fn a_job_that_is_cancelled_before_its_start_changes_no_twin() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         run_jobs(&hub);
         let mut late = twin_job("*");
         late.start = Some(ironhub_domain::time::UnixMs(4_000_000_000_000));
@@ -285,7 +285,7 @@ fn a_job_that_is_cancelled_before_its_start_changes_no_twin() {
 #[test]
 fn unfinished_targets_fail_when_the_job_times_out() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
         run_jobs(&hub);
@@ -305,7 +305,7 @@ fn unfinished_targets_fail_when_the_job_times_out() {
 #[test]
 fn a_deleted_job_leaves_no_results_and_its_id_can_be_used_again() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         run_jobs(&hub);
         hub.router.create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;

@@ -10,7 +10,7 @@ use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::registry::{DeviceRequest, PutMode};
 
-use super::rig::{Disks, Hub, KEY, Sink, key_token, run};
+use crate::hub::test_hub::{Disks, KEY, Sink, TestHub, key_token, run};
 use crate::leader::actor::ConnectRequest;
 
 const LOST: GroupId = GroupId(2);
@@ -28,13 +28,13 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
     run(|| async {
         let disks = Disks::new();
         let names = ["d0", "d1", "d2", "d3", "d4", "d5"];
-        let hub = Hub::start(&disks, HubSettings::default()).await;
+        let hub = TestHub::start(&disks, HubSettings::default()).await;
         for name in names {
             hub.create(name).await;
         }
         hub.stop();
 
-        let hub = Hub::start_without(Some(LOST), &disks, HubSettings::default()).await;
+        let hub = TestHub::start_without(Some(LOST), &disks, HubSettings::default()).await;
         hub.router.start().await.unwrap();
         let mut refused = 0;
         for name in names {

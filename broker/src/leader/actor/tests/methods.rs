@@ -6,7 +6,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use ironhub_api::session::{CloseReason, Features};
 
 /// Runs a call until its timeout: the clock jumps ahead as soon as all tasks are idle.
@@ -33,7 +33,7 @@ fn answer(status: i32) -> MethodAnswer {
 #[test]
 fn each_response_reaches_its_caller() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
         let calls = (0..50).map(|n| {
@@ -64,7 +64,7 @@ fn each_response_reaches_its_caller() {
 #[test]
 fn a_call_to_an_offline_device_fails_immediately_or_after_the_connect_timeout() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let invoke = |connect| hub.router.invoke_method(device(), call("m", connect, 5));
         let offline = |waited_seconds| Err(HubError::NotOnline { waited_seconds });
         assert_eq!(invoke(0).await, offline(0));
@@ -85,7 +85,7 @@ fn a_call_to_an_offline_device_fails_immediately_or_after_the_connect_timeout() 
 #[test]
 fn a_call_waits_until_its_device_is_online() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let invoked = hub.router.invoke_method(device(), call("m", 300, 30));
         let device = async {
             let client = hub.connect(device()).await;
@@ -102,7 +102,7 @@ fn a_call_waits_until_its_device_is_online() {
 #[test]
 fn pending_calls_fail_when_the_device_disconnects() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         for take_over in [false, true] {
             let client = hub.connect(device()).await;
             client.want(METHODS);
@@ -130,7 +130,7 @@ fn pending_calls_fail_when_the_device_disconnects() {
 #[test]
 fn a_late_response_is_ignored() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
         let slow = hub.router.invoke_method(device(), call("slow", 0, 5));
@@ -152,7 +152,7 @@ fn a_late_response_is_ignored() {
 #[test]
 fn pending_calls_are_bounded_and_abandoned_ones_do_not_count() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
         {
@@ -184,7 +184,7 @@ fn pending_calls_are_bounded_and_abandoned_ones_do_not_count() {
 #[test]
 fn waiting_calls_fail_when_the_device_is_deleted() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let waiting = hub.router.invoke_method(device(), call("m", 300, 5));
         let of_module = hub.router.invoke_method(module(), call("m", 300, 5));
         let delete = async {
@@ -201,7 +201,7 @@ fn waiting_calls_fail_when_the_device_is_deleted() {
 #[test]
 fn if_a_session_is_full_one_waiting_call_fails_and_the_others_continue_to_wait() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let waiting = (0..3).map(|n| {
             let hub = &hub;
             let name = format!("m{n}");
@@ -230,7 +230,7 @@ fn if_a_session_is_full_one_waiting_call_fails_and_the_others_continue_to_wait()
 #[test]
 fn a_session_that_cannot_accept_a_call_is_closed() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
         client.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);

@@ -13,7 +13,6 @@ mod methods;
 mod policies;
 mod presence;
 mod revocation;
-pub(crate) mod rig;
 mod routing;
 mod sessions;
 mod twins;

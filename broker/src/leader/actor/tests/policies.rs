@@ -3,7 +3,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::registry::PolicyKey;
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use crate::leader::Leader;
 
 fn policy(permissions: Permissions) -> Policy {
@@ -13,7 +13,7 @@ fn policy(permissions: Permissions) -> Policy {
 #[test]
 fn concurrent_changes_of_a_policy_are_not_lost() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let (made, is_new) = hub.router.set_policy(policy(Permissions::ALL)).await.unwrap();
         assert!(is_new);
         // Each node has its own router. They share only the record of the policy.
@@ -55,7 +55,7 @@ fn concurrent_changes_of_a_policy_are_not_lost() {
 #[test]
 fn a_policy_that_is_deleted_during_a_key_change_stays_deleted() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.router.set_policy(policy(Permissions::ALL)).await.unwrap();
         let (regenerated, deleted) = tokio::join!(
             hub.router.regenerate_policy_key("mine", PolicyKey::Primary),

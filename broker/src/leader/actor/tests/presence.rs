@@ -5,13 +5,13 @@ use ironhub_domain::device::Presence;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::registry::IfMatch;
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use crate::leader::actor::reset_stale_connections;
 use crate::partition::records;
 
 /// Waits until the record has this connection state and at least this sequence number. The actor has the state
 /// immediately.
-async fn presence(hub: &Hub, connected: bool, above: u64) -> Presence {
+async fn presence(hub: &TestHub, connected: bool, above: u64) -> Presence {
     let live = hub.router.identity(&device().device).await.unwrap().connected;
     assert_eq!(live, connected);
     let context = hub.state.directory(&device().device).context();
@@ -27,7 +27,7 @@ async fn presence(hub: &Hub, connected: bool, above: u64) -> Presence {
 #[test]
 fn each_connect_and_disconnect_is_stored_in_order() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         assert_eq!(presence(&hub, false, 0).await.sequence, 0);
         let client = hub.connect(device()).await;
         let up = presence(&hub, true, 1).await;
@@ -38,7 +38,7 @@ fn each_connect_and_disconnect_is_stored_in_order() {
         let taken_over = presence(&hub, true, up.sequence + 2).await;
         drop(newer);
         let down = presence(&hub, false, taken_over.sequence + 1).await;
-        let counts = |hub: &Hub| {
+        let counts = |hub: &TestHub| {
             let context = hub.state.directory(&device().device).context();
             records::counts(context.store(), context.partition().group()).unwrap()
         };
@@ -57,7 +57,7 @@ fn each_connect_and_disconnect_is_stored_in_order() {
 fn after_a_crash_all_devices_are_disconnected() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.create("d").await;
         let client = hub.connect(device()).await;
         let stored = client.session.send_d2c(vec![D2cMessage::default()]).unwrap();
@@ -69,7 +69,7 @@ fn after_a_crash_all_devices_are_disconnected() {
         drop(client);
         assert_eq!(router.send_c2d(device(), message("1")).await, Err(HubError::ShuttingDown));
 
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         reset_stale_connections(hub.state.clone()).await;
         let after = presence(&hub, false, before.sequence + 1).await;
         assert_eq!(after.last_activity, before.last_activity, "the last activity is kept");

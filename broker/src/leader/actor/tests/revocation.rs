@@ -7,12 +7,12 @@ use ironhub_domain::partition::Command;
 use ironhub_domain::registry::AuthenticationRequest;
 
 use super::credentials::*;
-use super::rig::*;
+use crate::hub::test_hub::*;
 use crate::leader::actor::ConnectRequest;
 use ironhub_api::session::{CloseReason, SessionStart};
 use ironhub_api::views::Credentials;
 
-async fn connect(hub: &Hub, credentials: Credentials) -> Client {
+async fn connect(hub: &TestHub, credentials: Credentials) -> Client {
     let sink = Arc::new(Sink::default());
     let request = ConnectRequest {
         identity: device().clone(),
@@ -28,7 +28,7 @@ async fn connect(hub: &Hub, credentials: Credentials) -> Client {
 #[test]
 fn a_new_thumbprint_or_authentication_type_ends_the_session() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         put_authority(&hub, true).await;
         let register = |authentication: AuthenticationRequest| {
             hub.update_device(move |device| device.authentication = authentication)
@@ -78,7 +78,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
             ("the right is taken away", false),
             ("the policy is deleted", false),
         ] {
-            let hub = Hub::new().await;
+            let hub = TestHub::new().await;
             let policy = |permissions, keys| Policy { name: "mine".into(), keys, permissions };
             let set = async |permissions, primary: &str, secondary: &str| {
                 let keys = SymmetricKeys { primary: primary.into(), secondary: secondary.into() };
@@ -113,7 +113,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
 #[test]
 fn a_credential_is_valid_until_it_or_the_device_is_removed() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let permissions = Permissions::DEVICE_CONNECT;
         let policy = Policy { name: "mine".into(), keys: keys(POLICY_KEY), permissions };
         hub.router.set_policy(policy).await.unwrap();
@@ -141,7 +141,7 @@ fn a_credential_is_valid_until_it_or_the_device_is_removed() {
 fn a_session_ends_when_its_certificate_authority_is_removed() {
     run(|| async {
         for change in ["deleted", "replaced", "unverified"] {
-            let hub = Hub::new().await;
+            let hub = TestHub::new().await;
             put_authority(&hub, true).await;
             hub.update_device(|device| {
                 device.authentication = AuthenticationRequest::CertificateAuthority;
@@ -162,7 +162,7 @@ fn a_session_ends_when_its_certificate_authority_is_removed() {
 #[test]
 fn a_change_by_another_node_takes_effect_when_it_is_applied() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let keys = keys(POLICY_KEY);
         let permissions = Permissions::DEVICE_CONNECT;
         let policy = Policy { name: "mine".into(), keys, permissions };

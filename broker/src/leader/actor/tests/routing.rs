@@ -8,7 +8,7 @@ use ironhub_domain::registry::{IfMatch, ImportItem, PutMode};
 use ironhub_domain::routing::Routing;
 use serde_json::{Value, json};
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use crate::partition::EventReader;
 
 fn routing(routes: &[(&str, &str, &str)], fallback: bool) -> Routing {
@@ -36,7 +36,7 @@ fn routing(routes: &[(&str, &str, &str)], fallback: bool) -> Routing {
 }
 
 /// The events of the device's partition in one event log.
-fn events(hub: &Hub, stream: u32) -> Vec<Event> {
+fn events(hub: &TestHub, stream: u32) -> Vec<Event> {
     let context = hub.state.directory(&device().device).context();
     let group = context.partition().group();
     let watermark = hub.watermarks.subscribe(group, Stream(stream)).unwrap();
@@ -64,7 +64,7 @@ fn bodies(events: &[Event]) -> Vec<String> {
 #[test]
 fn messages_follow_their_routes_and_all_others_the_fallback_route() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         send(&client, r#"{"t":1}"#).await;
         let two =
@@ -95,7 +95,7 @@ fn messages_follow_their_routes_and_all_others_the_fallback_route() {
 fn device_events_are_stored_once_and_in_order() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         let all = [
             ("DeviceConnectionStateEvents", "true", "hot"),
             ("TwinChangeEvents", "true", "hot"),
@@ -147,7 +147,7 @@ fn device_events_are_stored_once_and_in_order() {
         hub.stop();
 
         // The routes are loaded after a restart.
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.router.start_routing().await.unwrap();
         hub.create("d").await;
         assert_eq!(events(&hub, 1).len(), 9);
@@ -157,7 +157,7 @@ fn device_events_are_stored_once_and_in_order() {
 #[test]
 fn an_identity_that_is_imported_with_its_twin_creates_events() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.router.delete_identity(&device().device, None).await.unwrap();
         let routes =
             [("TwinChangeEvents", "true", "hot"), ("DeviceLifecycleEvents", "true", "hot")];
@@ -193,7 +193,7 @@ fn an_identity_that_is_imported_with_its_twin_creates_events() {
 #[test]
 fn each_change_of_a_job_status_creates_an_event() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let route = [("DeviceJobLifecycleEvents", "true", "hot")];
         hub.router.put_routing(routing(&route, true), None).await.unwrap();
         let body =
@@ -220,7 +220,7 @@ fn each_change_of_a_job_status_creates_an_event() {
 fn a_missing_job_event_is_stored_first_after_a_restart() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         let route = [("DeviceJobLifecycleEvents", "true", "hot")];
         let body = |name: &str| {
             let body = format!(
@@ -246,11 +246,11 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
         }
         hub.stop();
 
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.router.put_routing(routing(&route, true), None).await.unwrap();
         // The missing event is stored before that of the next change.
         hub.router.cancel_job(&JobId::new("d").unwrap()).await.unwrap();
-        let stored_events = |hub: &Hub| {
+        let stored_events = |hub: &TestHub| {
             let stored_events = events(hub, 1);
             let operation = |event: &Event| {
                 let id = event.message.system.correlation_id.clone().unwrap();

@@ -5,13 +5,13 @@ use ironhub_domain::c2d::Settlement;
 use ironhub_domain::device::{FilterKind, StoredSession, Subscription};
 use ironhub_domain::event::{AuthMethod, AuthScope, AuthType, D2cMessage};
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use ironhub_api::session::{CloseReason, SessionStart};
 
 #[test]
 fn a_newer_session_fences_the_older_one() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let older = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         let newer = hub.connect(device()).await;
@@ -37,7 +37,7 @@ fn a_newer_session_fences_the_older_one() {
 #[test]
 fn an_older_session_finishes_before_the_newer_one_starts() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         hub.send_c2d(device(), "1").await;
         let older = hub.connect(device()).await;
         older.sink.finishes.store(true, Ordering::Relaxed);
@@ -65,7 +65,7 @@ fn an_older_session_finishes_before_the_newer_one_starts() {
 #[test]
 fn a_session_that_does_not_finish_is_fenced() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let older = hub.connect(device()).await;
         older.sink.finishes.store(true, Ordering::Relaxed);
         let (first, second) = tokio::join!(hub.connect(device()), hub.connect(device()));
@@ -84,7 +84,7 @@ fn a_session_that_does_not_finish_is_fenced() {
 fn a_stored_session_is_resumed_until_a_clean_session_deletes_it() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.create("d").await;
         let stored = StoredSession {
             subscriptions: vec![Subscription {
@@ -102,7 +102,7 @@ fn a_stored_session_is_resumed_until_a_clean_session_deletes_it() {
         assert_eq!(next.session.info().resumed.as_ref(), Some(&stored));
         hub.stop();
 
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         for (start, resumed) in [
             (SessionStart::None, None),
             (SessionStart::Resume, Some(stored)),
@@ -119,12 +119,12 @@ fn a_stored_session_is_resumed_until_a_clean_session_deletes_it() {
 fn a_stored_session_marks_messages_that_were_sent_before_also_after_a_restart() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.create("d").await;
         for body in ["1", "2"] {
             hub.send_c2d(device(), body).await;
         }
-        let sent = async |hub: &Hub, start, credit| {
+        let sent = async |hub: &TestHub, start, credit| {
             let client = hub.connect_as(device(), start).await;
             if start == SessionStart::Resume {
                 client.session.store(StoredSession::default()).unwrap().await.unwrap().unwrap();
@@ -138,7 +138,7 @@ fn a_stored_session_marks_messages_that_were_sent_before_also_after_a_restart() 
         assert_eq!(marks, [(1, false)]);
         hub.stop();
 
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         for (start, expected) in [
             (SessionStart::Resume, [(1, true), (2, false)]),
             (SessionStart::Resume, [(1, true), (2, true)]),
@@ -153,7 +153,7 @@ fn a_stored_session_marks_messages_that_were_sent_before_also_after_a_restart() 
 #[test]
 fn controls_are_not_lost_when_the_mailbox_is_full() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         for body in ["1", "2", "3"] {
             hub.send_c2d(device(), body).await;
         }
@@ -184,7 +184,7 @@ fn controls_are_not_lost_when_the_mailbox_is_full() {
 #[test]
 fn an_abandoned_connect_leaves_no_session() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         {
             let connecting = hub.connect(device());
             let mut connecting = std::pin::pin!(connecting);
@@ -203,7 +203,7 @@ fn an_abandoned_connect_leaves_no_session() {
 #[test]
 fn requests_and_sessions_share_the_budget_for_unfinished_telemetry() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let auth = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
         let send = || hub.router.send_d2c(device(), auth, vec![D2cMessage::default()]);
         let context = hub.state.directory(&device().device).context();

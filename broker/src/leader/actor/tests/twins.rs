@@ -3,7 +3,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::hub_settings::HubSettings;
 use serde_json::{Value, json};
 
-use super::rig::*;
+use crate::hub::test_hub::*;
 use ironhub_api::session::{CloseReason, DeviceTwin};
 
 fn json(bytes: &[u8]) -> Value {
@@ -17,7 +17,7 @@ async fn twin(client: &Client) -> DeviceTwin {
 #[test]
 fn a_subscribed_session_receives_changes_in_order_without_gaps() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
         client.session.saw_desired(twin(&client).await.desired_version);
@@ -43,7 +43,7 @@ fn a_subscribed_session_receives_changes_in_order_without_gaps() {
 fn missed_changes_are_sent_once_as_a_complete_section() {
     run(|| async {
         let disks = Disks::new();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         hub.create("d").await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
         hub.set_desired(device(), r#"{"b":2}"#).await;
@@ -59,7 +59,7 @@ fn missed_changes_are_sent_once_as_a_complete_section() {
             tokio::task::yield_now().await;
         }
         hub.stop();
-        let hub = Hub::start(&disks, Default::default()).await;
+        let hub = TestHub::start(&disks, Default::default()).await;
         let client = hub.connect(device()).await;
         client.want(DESIRED);
         twin(&client).await;
@@ -79,7 +79,7 @@ fn missed_changes_are_sent_once_as_a_complete_section() {
 #[test]
 fn unconfirmed_changes_are_sent_again_in_the_next_session() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(DESIRED);
         hub.set_desired(device(), r#"{"a":1}"#).await;
@@ -109,7 +109,8 @@ fn unconfirmed_changes_are_sent_again_in_the_next_session() {
 #[test]
 fn the_operator_can_disable_notifications_about_missed_changes() {
     run(|| async {
-        let hub = Hub::with(HubSettings { notify_at_reconnect: false, ..Default::default() }).await;
+        let hub =
+            TestHub::with(HubSettings { notify_at_reconnect: false, ..Default::default() }).await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
         let client = hub.connect(device()).await;
         client.want(DESIRED);
@@ -122,7 +123,7 @@ fn the_operator_can_disable_notifications_about_missed_changes() {
 #[test]
 fn requests_of_a_session_keep_their_order() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         let patch = |n: u64, version| {
             let patch = Bytes::from(json!({ "n": n }).to_string());
@@ -153,7 +154,7 @@ fn requests_of_a_session_keep_their_order() {
 #[test]
 fn a_device_and_its_module_have_separate_twins() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         of_device.want(DESIRED);
@@ -171,7 +172,7 @@ fn a_device_and_its_module_have_separate_twins() {
 #[test]
 fn a_slow_session_is_closed_and_receives_all_changes_when_it_reconnects() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(DESIRED);
         hub.set_desired(device(), r#"{"a":1}"#).await;

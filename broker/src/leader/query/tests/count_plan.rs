@@ -5,7 +5,7 @@ use crate::leader::query::count_plan::CountPlan;
 use crate::leader::query::selection::Selection;
 
 /// Whether all partitions can count without a scan.
-fn is_known(hub: &Hub, text: &str) -> bool {
+fn is_known(hub: &TestHub, text: &str) -> bool {
     let query = Query::parse(text).unwrap();
     let Some(count_plan) = CountPlan::of_counts(&query) else { return false };
     let selection = Selection::Query(query);
@@ -19,7 +19,7 @@ fn rows(page: QueryPage) -> Vec<String> {
     page.rows.iter().map(name).collect()
 }
 
-async fn check(hub: &Hub, what: &str, condition: &str, group: &str, known: bool) {
+async fn check(hub: &TestHub, what: &str, condition: &str, group: &str, known: bool) {
     let grouped = if group.is_empty() { String::new() } else { format!(" GROUP BY {group}") };
     let both = format!("({condition}) AND deviceId != ''");
     let text = |condition: &str| format!("SELECT {what} FROM devices WHERE {condition}{grouped}");

@@ -6,9 +6,9 @@ use ironhub_domain::partition::JobCommand;
 use ironhub_domain::time::UnixMs;
 
 use super::*;
-use crate::leader::actor::tests::rig::module_of;
+use crate::hub::test_hub::module_of;
 
-async fn target(hub: &Hub, job: &str, identities: Vec<IdentityId>) {
+async fn target(hub: &TestHub, job: &str, identities: Vec<IdentityId>) {
     for identity in identities {
         let command = Command::Job(JobCommand::Target {
             job: JobId::new(job).unwrap(),
@@ -28,7 +28,7 @@ fn of(id: &str) -> IdentityId {
 #[test]
 fn the_rows_of_a_device_are_found_in_all_jobs_with_any_page_size() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         for n in 0..8 {
             hub.create(&format!("n{n}")).await;
         }
@@ -66,7 +66,7 @@ fn the_rows_of_a_device_are_found_in_all_jobs_with_any_page_size() {
 #[test]
 fn the_search_for_a_device_can_continue_after_any_number_of_lookups() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         for job in ["a", "b", "c"] {
             target(&hub, job, vec![of("d"), module_of("m")]).await;
         }

@@ -7,7 +7,7 @@ use ironhub_domain::time::UnixMs;
 
 use super::*;
 use crate::client::sas::{KeyForm, expiry_from_now, token};
-use crate::leader::actor::tests::rig::{HOST, POLICY_KEY};
+use crate::hub::test_hub::{HOST, POLICY_KEY};
 
 #[test]
 fn queries_by_id_or_index_do_not_wait_for_scans() {
@@ -93,7 +93,7 @@ fn a_slow_condition_is_evaluated_in_short_steps() {
 
 /// A hub with many devices whose scans are blocked.
 pub(crate) struct Stalled {
-    hub: Hub,
+    hub: TestHub,
     _turns: tokio::sync::OwnedSemaphorePermit,
 }
 
@@ -125,7 +125,7 @@ impl Stalled {
 #[test]
 fn queries_see_the_latest_activity_before_the_record_is_updated() {
     run(|| async {
-        let hub = Hub::new().await;
+        let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         let text = "SELECT lastActivityTime AS at FROM devices WHERE deviceId = 'd'";
         let view = || async { hub.router.identity(&device().device).await.unwrap() };

@@ -1,4 +1,5 @@
-//! A hub without frontends, and a session that records what the hub sends to it.
+//! The hub for the tests of this crate, and a session that records what the hub sends to it. The actors and the
+//! replication engine are real; the disk and the store are in memory.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,13 +12,14 @@ use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
 use ironhub_cluster::{GroupId, NodeId};
-use ironhub_domain::auth::{PolicySet, SymmetricKeys};
+use ironhub_domain::auth::{Authority, Outcome, PeerCertificate, PolicySet, SymmetricKeys};
 use ironhub_domain::c2d::{AckMode, C2dMessage, Delivery, LockToken};
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode,
 };
+use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::{DesiredNotice, TwinUpdate};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -52,7 +54,7 @@ impl Disks {
     }
 }
 
-pub struct Hub {
+pub struct TestHub {
     pub router: Leader,
     pub state: Arc<HubState>,
     pub store: Arc<dyn StateStore>,
@@ -60,7 +62,7 @@ pub struct Hub {
     node: Node<PartitionMachine>,
 }
 
-impl Hub {
+impl TestHub {
     /// A hub with the device `d` and its module `m`. Both have the key [`KEY`].
     pub async fn new() -> Self {
         Self::with(HubSettings::default()).await
@@ -102,7 +104,6 @@ impl Hub {
         }
         let store: Arc<dyn StateStore> = LedStore::new(store, partitions.clone());
         let policies = PolicySet::defaults(|| POLICY_KEY.to_owned());
-        let verify = super::credentials::verify;
         let facts = NodeFacts::new(
             HOST.into(),
             PARTITIONS,
@@ -196,6 +197,18 @@ impl Hub {
         let view = self.router.update_twin(identity, update, IfMatch::Any).await.unwrap();
         view.twin.desired.version
     }
+}
+
+/// Replaces the verification of signatures, which has its own tests. It accepts a certificate whose issuer is one of
+/// the authorities.
+fn verify(known: &[Authority], certificate: &PeerCertificate, _: UnixMs) -> Outcome {
+    let issuer = certificate.chain.last();
+    let vouches =
+        |authority: &&Authority| authority.verified && issuer == Some(&authority.certificate);
+    let certifier = known.iter().find(vouches);
+    certifier
+        .map(|it| it.thumbprint.clone())
+        .ok_or_else(|| "no certificate authority signed it".into())
 }
 
 pub struct Client {
