@@ -1,16 +1,7 @@
-//! Signals, and reasons to stop the node.
+//! Signals, and the channel that tells sessions that the node stops.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
-
-/// Reason to stop the node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stop {
-    /// SIGTERM or SIGINT: close all connections, then exit with code 0.
-    Signal,
-    /// The partitions cannot continue, for example after a failed fsync. Exit with code 1 and this error text.
-    Failed(String),
-}
 
 /// Waits for the first SIGTERM or SIGINT.
 pub async fn wait_for_signal() -> std::io::Result<()> {

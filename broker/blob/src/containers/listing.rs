@@ -113,13 +113,11 @@ impl Container {
         let keys = keys.keys;
         let mut page = Page::default();
         let mut bytes = 0;
-        let mut taken = 0;
-        for key in keys {
-            if taken == max || bytes > PAGE_BYTES_MAX {
+        for (count, key) in keys.into_iter().enumerate() {
+            if count == max || bytes > PAGE_BYTES_MAX {
                 page.next = Some(key);
                 break;
             }
-            taken += 1;
             bytes += key.len();
             if wanted.is_prefix(&key) {
                 page.entries.push(Entry::Prefix(key));
