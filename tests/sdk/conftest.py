@@ -15,7 +15,7 @@ from java_client import Java
 from service import Service, forget_ca
 from webhook import Webhook
 
-pytest_plugins = ["matrix"]
+pytest_plugins = ["matrix", "shared_run"]
 
 names = itertools.count(1)
 
