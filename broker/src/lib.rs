@@ -16,6 +16,8 @@
 //! Some parts are separate crates, so that a change does not compile everything again. They are re-exported as modules:
 //! `crate::net` is the crate `ironhub-net`.
 
+#![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
+
 pub(crate) mod clock;
 pub mod config;
 pub mod frontends;

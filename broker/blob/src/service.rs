@@ -264,7 +264,7 @@ impl BlobService {
         let mut deleted = 0;
         for (name, etag) in expired {
             let Ok(name) = BlobName::new(name) else { continue };
-            match uploads.delete(&name, Conditions::unchanged(etag), uploads.stamp(now)).await {
+            match uploads.delete(&name, Conditions::if_match(etag), uploads.stamp(now)).await {
                 Ok(()) => deleted += 1,
                 // Replaced or deleted in the meantime.
                 Err(BlobError::ConditionNotMet | BlobError::NotFound) => {}

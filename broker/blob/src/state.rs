@@ -24,7 +24,7 @@ pub trait ReplicatedState: Send + Sync + 'static {
 
     /// Waits until this node can read every change of a container and its blobs that was acknowledged before this call.
     /// Fails if the node no longer leads the partition.
-    fn caught_up<'c>(&'c self, container: &'c str) -> BoxFuture<'c, Result<(), BlobError>>;
+    fn catch_up<'c>(&'c self, container: &'c str) -> BoxFuture<'c, Result<(), BlobError>>;
 
     /// The current time of the lease clock.
     fn lease_clock(&self) -> UnixMs;

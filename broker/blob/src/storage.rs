@@ -161,7 +161,7 @@ impl Storage {
         if let Some(remote) = &self.uploads_elsewhere {
             return remote.stat(name).await;
         }
-        self.service.containers.caught_up(self.service.containers.uploads_name()).await?;
+        self.service.containers.catch_up(self.service.containers.uploads_name()).await?;
         let blob = self.service.containers.uploads().find(name).await?;
         Ok(blob.map(|blob| BlobFacts {
             bytes: blob.bytes,

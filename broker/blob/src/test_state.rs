@@ -46,7 +46,7 @@ impl ReplicatedState for TestState {
         ready(Ok(outcome)).boxed()
     }
 
-    fn caught_up<'c>(&'c self, _: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
+    fn catch_up<'c>(&'c self, _: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
         ready(Ok(())).boxed()
     }
 

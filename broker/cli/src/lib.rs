@@ -5,6 +5,8 @@
 //! codes: 0 is success, 1 means that the hub refused the request or could not be reached, and 2 that the arguments are
 //! invalid.
 
+#![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
+
 mod amqp_frames;
 pub mod c2d;
 pub mod ca;

@@ -144,14 +144,14 @@ impl ClockHistory {
             self.unconfirmed = Some(Start { at: self.running, offset, source });
         }
         if source == Source::Clock {
-            self.has_time();
+            self.note_plausible_time();
         }
         now
     }
 
     /// Notes that the machine shows a time that could be right.
-    pub fn has_time(&mut self) {
-        let stopped = self.expected().0.abs_diff(self.now().0);
+    pub fn note_plausible_time(&mut self) {
+        let stopped = self.expected_now().0.abs_diff(self.now().0);
         if let Some(start) = &mut self.unconfirmed
             && start.source == Source::None
         {
@@ -175,7 +175,7 @@ impl ClockHistory {
         if let Some(start) = &mut self.unconfirmed {
             start.source = Source::Clock;
         }
-        self.has_time();
+        self.note_plausible_time();
     }
 
     /// Notes that the clock is right, according to a time server.
@@ -185,7 +185,7 @@ impl ClockHistory {
 
     /// The time for which the hub was stopped according to its clock, if this is not confirmed yet.
     pub fn unconfirmed_ms(&self) -> Option<u64> {
-        self.unconfirmed.map(|_| self.now().0.saturating_sub(self.expected().0))
+        self.unconfirmed.map(|_| self.now().0.saturating_sub(self.expected_now().0))
     }
 
     /// Whether the clock has not jumped between the two.
@@ -194,7 +194,7 @@ impl ClockHistory {
     }
 
     /// Whether all messages expire at the time that their queue says.
-    pub fn is_even(&self) -> bool {
+    pub fn has_exact_deadlines(&self) -> bool {
         self.unconfirmed.is_none() && self.spans.iter().all(|span| span.wrong_since.is_none())
     }
 
@@ -204,7 +204,7 @@ impl ClockHistory {
     }
 
     /// The time if the last stop was short. The same as [`now`](Self::now) once the clock is confirmed.
-    pub fn expected(&self) -> UnixMs {
+    pub fn expected_now(&self) -> UnixMs {
         self.at_offset(self.expected_offset())
     }
 
@@ -244,7 +244,7 @@ impl ClockHistory {
                 (absolute, if is_certain { absolute } else { latest.max(absolute) });
         }
         if let Some(start) = self.unconfirmed.filter(|start| stored <= start.at) {
-            let stopped = self.now().0.saturating_sub(self.expected().0);
+            let stopped = self.now().0.saturating_sub(self.expected_now().0);
             latest.0 = latest.0.saturating_add(stopped);
             if start.source != Source::Clock {
                 earliest = UnixMs(0);

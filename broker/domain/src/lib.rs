@@ -1,6 +1,8 @@
 //! The rules of the hub. They are synchronous and deterministic: no sockets, clocks or random numbers. Callers pass the
 //! time as a parameter.
 
+#![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
+
 pub mod auth;
 pub mod blob;
 pub mod c2d;

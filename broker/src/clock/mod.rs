@@ -67,7 +67,7 @@ pub(crate) fn queue_time(queue: &Queue, absolute: impl Fn(&Entry) -> Option<Unix
 
 /// Whether [`queue_time`] is [`now`] for all queues, as long as no clock was ever wrong.
 pub(crate) fn is_even() -> bool {
-    with_history(|history| history.is_even()).unwrap_or(true)
+    with_history(|history| history.has_exact_deadlines()).unwrap_or(true)
 }
 
 fn with_history<T>(read: impl FnOnce(&mut ClockHistory) -> T) -> Option<T> {
@@ -155,7 +155,7 @@ pub(crate) fn follow(clocks: &[NodeClock]) {
     // Ignore machines that have no time yet.
     let has_time = |clock: &&NodeClock| clock.time >= EARLIEST || before < EARLIEST;
     let clocks: Vec<NodeClock> = clocks.iter().filter(has_time).copied().collect();
-    let reference = with_history(|history| history.expected()).unwrap_or(before);
+    let reference = with_history(|history| history.expected_now()).unwrap_or(before);
     let times = clocks.iter().map(|clock| millis(clock.time)).collect();
     let correction = correction(millis(before), millis(reference), times);
     if correction != 0 {
@@ -168,7 +168,7 @@ pub(crate) fn follow(clocks: &[NodeClock]) {
         if correction != 0 {
             history.correct(now);
         } else if !clocks.is_empty() {
-            history.has_time();
+            history.note_plausible_time();
         }
         if clocks.iter().any(is_right) {
             history.confirm();

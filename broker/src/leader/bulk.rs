@@ -167,7 +167,8 @@ impl Leader {
                 let keys = request.policy_key.rotate(&current.authentication, &new_keys)?;
                 let etag = IfMatch::Tags(vec![current.etag.clone()]);
                 let authentication = AuthenticationRequest::Sas(keys.clone());
-                let changed = DeviceRequest { authentication, ..DeviceRequest::keeping(current) };
+                let changed =
+                    DeviceRequest { authentication, ..DeviceRequest::from_device(current) };
                 self.put(PutMode::Update(etag), changed).await?;
                 keys
             }

@@ -78,7 +78,7 @@ impl ReplicatedState for PartitionBlobs {
         .boxed()
     }
 
-    fn caught_up<'c>(&'c self, container: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
+    fn catch_up<'c>(&'c self, container: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
         async move { self.partition(container).read_barrier().await.map_err(of_proposal) }.boxed()
     }
 

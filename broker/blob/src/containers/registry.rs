@@ -134,8 +134,8 @@ impl Containers {
     }
 
     /// Waits until this node can read every acknowledged change of a container and its blobs.
-    pub async fn caught_up(&self, name: &ContainerName) -> Result<(), BlobError> {
-        self.state.caught_up(name.as_str()).await
+    pub async fn catch_up(&self, name: &ContainerName) -> Result<(), BlobError> {
+        self.state.catch_up(name.as_str()).await
     }
 
     /// The properties of a container.

@@ -80,7 +80,7 @@ fn name(text: &str) -> BlobName {
 }
 
 fn if_match(blob: &Manifest) -> NewBlob {
-    NewBlob { conditions: Conditions::unchanged(blob.etag.clone()), ..NewBlob::default() }
+    NewBlob { conditions: Conditions::if_match(blob.etag.clone()), ..NewBlob::default() }
 }
 
 impl Container {
@@ -141,7 +141,7 @@ async fn a_blob_moves_when_its_size_changes_and_its_conditions_hold() {
     for content in [large.clone(), b"small".to_vec(), large.clone(), large, b"".to_vec()] {
         let is_small = content.len() <= SMALL_BLOB_BYTES_MAX;
         let stale =
-            NewBlob { conditions: Conditions::unchanged("\"0x1\"".into()), ..NewBlob::default() };
+            NewBlob { conditions: Conditions::if_match("\"0x1\"".into()), ..NewBlob::default() };
         let refused = container.write("a", content.clone(), stale).await;
         assert!(matches!(refused, Err(BlobError::ConditionNotMet)));
         last = container.write("a", content.clone(), if_match(&last)).await.unwrap();
@@ -151,7 +151,7 @@ async fn a_blob_moves_when_its_size_changes_and_its_conditions_hold() {
         assert_eq!(container.bytes("a").await.unwrap(), content);
         assert_eq!(container.find(&name("a")).await.unwrap().unwrap().etag, last.etag);
     }
-    container.delete(&name("a"), Conditions::unchanged(last.etag), STAMP).await.unwrap();
+    container.delete(&name("a"), Conditions::if_match(last.etag), STAMP).await.unwrap();
     assert!(container.find(&name("a")).await.unwrap().is_none());
 }
 
@@ -250,7 +250,7 @@ async fn containers_of_older_versions_and_their_blobs_move_to_the_state() {
     assert_eq!(container.bytes("checkpoint").await.as_deref(), Some(&b"checkpoint"[..]));
     // The condition is for the version on disk. The lease moves the blob.
     let lease = Action::Acquire("x".into(), Some(15));
-    let conditions = Conditions::unchanged(etag.clone());
+    let conditions = Conditions::if_match(etag.clone());
     container.lease(&name("checkpoint"), lease, conditions, STAMP).await.unwrap();
     assert!(node.is_in_state(&container, "checkpoint"));
     assert_eq!(container.find(&name("checkpoint")).await.unwrap().unwrap().etag, etag);

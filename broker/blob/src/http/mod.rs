@@ -205,7 +205,7 @@ where
     if let Target::Container(name) | Target::Blob(name, _) = &target
         && operation.is_read()
     {
-        service.containers.caught_up(name).await?;
+        service.containers.catch_up(name).await?;
     }
     match target {
         Target::Account => match operation {

@@ -48,7 +48,7 @@ impl Conditions {
     }
 
     /// Requires that the blob still has this ETag.
-    pub fn unchanged(etag: String) -> Self {
+    pub fn if_match(etag: String) -> Self {
         Self { matches: Some(etag), ..Self::default() }
     }
 

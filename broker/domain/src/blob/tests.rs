@@ -94,9 +94,9 @@ fn only_one_of_two_writers_with_the_same_etag_succeeds() {
     let mut rig = Rig::new();
     let first = rig.write("e1", "one", Conditions::default()).unwrap();
     rig.pass(1);
-    let second = rig.write("e2", "two", Conditions::unchanged("e1".into())).unwrap();
+    let second = rig.write("e2", "two", Conditions::if_match("e1".into())).unwrap();
     assert_eq!((second.created, second.modified), (first.created, rig.stamp.now));
-    let late = rig.write("e3", "three", Conditions::unchanged("e1".into()));
+    let late = rig.write("e3", "three", Conditions::if_match("e1".into()));
     assert_eq!(late, Err(BlobRefusal::ConditionNotMet));
     assert_eq!(rig.content(), Some(&b"two"[..]));
     let new_only = Conditions::of_token(true);
@@ -121,11 +121,11 @@ fn metadata_changes_the_etag_and_keeps_the_content() {
     let missing = rig.change(describe("e1", Conditions::default()));
     assert_eq!(missing, Err(BlobRefusal::NotFound));
     rig.write("e1", "one", Conditions::default()).unwrap();
-    let changed = rig.change(describe("e2", Conditions::unchanged("e1".into()))).unwrap();
+    let changed = rig.change(describe("e2", Conditions::if_match("e1".into()))).unwrap();
     assert_eq!((changed.etag.as_str(), changed.content_tag.as_str()), ("e2", "e1"));
     assert_eq!(changed.headers["x-ms-meta-ownerid"], "me");
     assert_eq!(rig.content(), Some(&b"one"[..]));
-    let late = rig.change(describe("e3", Conditions::unchanged("e1".into())));
+    let late = rig.change(describe("e3", Conditions::if_match("e1".into())));
     assert_eq!(late, Err(BlobRefusal::ConditionNotMet));
 }
 
@@ -170,7 +170,7 @@ fn a_blob_of_a_deleted_container_is_never_changed() {
     rig.write("e1", "one", Conditions::default()).unwrap();
     assert_eq!(rig.act(create("e1")), Err(BlobRefusal::ContainerExists));
     assert_eq!(rig.act(BlobAction::Clear), Err(BlobRefusal::ContainerExists));
-    let stale = BlobAction::Delete(Conditions::unchanged("e9".into()));
+    let stale = BlobAction::Delete(Conditions::if_match("e9".into()));
     assert_eq!(rig.act(stale), Err(BlobRefusal::ConditionNotMet));
     rig.act(BlobAction::Delete(Conditions::default())).unwrap();
     assert_eq!(rig.write("e2", "", Conditions::default()), Err(BlobRefusal::ContainerNotFound));

@@ -19,7 +19,7 @@ impl AckMode {
     }
 
     /// The value of `iothub-ack` in a message to a device. `None` if no feedback is requested.
-    pub fn shown(self) -> Option<&'static str> {
+    pub fn property_value(self) -> Option<&'static str> {
         (self != Self::None).then(|| self.as_str())
     }
 

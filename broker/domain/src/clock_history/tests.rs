@@ -223,7 +223,7 @@ fn messages_survive_until_the_next_start_with_the_right_clock() {
             hub.run(MINUTE);
             assert!(hub.delete_messages().is_empty(), "{first} {second}");
         }
-        hub.history.has_time();
+        hub.history.note_plausible_time();
         assert_eq!(hub.available(), Some(vec![4 * MINUTE]), "{first} {second}");
     }
 }

@@ -63,7 +63,7 @@ impl Assignments {
 
     /// The state to store if the twin could not be changed to `wanted`, because it would have been too large. The
     /// settings stay on the twin, and new configurations are `Targeted`.
-    pub fn not_changed_to(&self, wanted: &Self) -> Self {
+    pub fn keep_and_target(&self, wanted: &Self) -> Self {
         let new = wanted.0.keys().map(|id| {
             let status = AssignmentStatus::Targeted;
             (id.clone(), Assignment { status, owned: Vec::new(), stays: false })

@@ -87,7 +87,7 @@ impl Ancestors {
     }
 
     /// Whether the device is `edge` or below it, and `edge` is `gateway` or below it.
-    pub fn passes(&self, edge: &DeviceId, gateway: &DeviceId) -> bool {
+    pub fn has_path_through(&self, edge: &DeviceId, gateway: &DeviceId) -> bool {
         let own = (self.is_edge && self.is_enabled).then_some(&self.device);
         let mut path = own.into_iter().chain(&self.gateways).skip_while(|id| *id != edge);
         path.any(|id| id == gateway)

@@ -160,7 +160,7 @@ fn circles_and_long_chains_end() {
 fn passes_finds_devices_below_a_gateway() {
     let mut registry = Registry::new();
     let passes = |registry: &Registry, device: &str, edge: &str, gateway: &str| {
-        registry.ancestors(device).passes(&id(edge), &id(gateway))
+        registry.ancestors(device).has_path_through(&id(edge), &id(gateway))
     };
     for (device, edge, gateway, expected) in [
         ("gw1", "gw1", "gw1", true),

@@ -33,7 +33,7 @@ impl HubEvent<'_> {
     }
 
     /// An identity was created or deleted. `twin` is its twin at that time.
-    pub fn life_cycle(&self, created: bool, twin: &Twin) -> D2cMessage {
+    pub fn lifecycle(&self, created: bool, twin: &Twin) -> D2cMessage {
         let operation = if created { "createDeviceIdentity" } else { "deleteDeviceIdentity" };
         self.message(MessageSource::DeviceLifecycle, operation, &self.whole_twin(twin).into())
     }
@@ -63,7 +63,7 @@ impl HubEvent<'_> {
     }
 
     /// A device changed its reported properties.
-    pub fn reported(&self, patch: &Object, after: &Twin) -> D2cMessage {
+    pub fn reported_update(&self, patch: &Object, after: &Twin) -> D2cMessage {
         let mut body = Object::new();
         body.insert("version".into(), after.version.into());
         body.insert("properties".into(), in_section("reported", patch, &after.reported));
@@ -206,7 +206,7 @@ mod tests {
         let put = TwinUpdate { tags: Some(SectionChange::Replace(Object::new())), desired: None };
         check(&about.twin_update(&put, &after), "replaceTwin", "twinChangeNotification", &whole);
         check(
-            &about.life_cycle(false, &after),
+            &about.lifecycle(false, &after),
             "deleteDeviceIdentity",
             "deviceLifecycleNotification",
             &whole,

@@ -83,7 +83,7 @@ impl JobStatistics {
     }
 
     /// Subtracts the counts of some targets.
-    pub const fn less(self, part: Self) -> Self {
+    pub const fn minus(self, part: Self) -> Self {
         Self {
             devices: self.devices.saturating_sub(part.devices),
             failed: self.failed.saturating_sub(part.failed),

@@ -112,7 +112,7 @@ impl Job {
     }
 
     /// The next time at which the job needs attention: its start time or deadline.
-    pub fn wakes(&self) -> Option<UnixMs> {
+    pub fn next_due(&self) -> Option<UnixMs> {
         if self.status == JobStatus::Scheduled { Some(self.start) } else { self.deadline() }
     }
 

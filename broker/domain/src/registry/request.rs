@@ -81,7 +81,7 @@ impl DeviceRequest {
     }
 
     /// A request that does not change the device.
-    pub fn keeping(device: DeviceIdentity) -> Self {
+    pub fn from_device(device: DeviceIdentity) -> Self {
         Self {
             id: device.id,
             status: device.status,

@@ -16,7 +16,7 @@ const _: () = assert!(TwinLimits::DEFAULT.reported_bytes_max * 8 <= TWIN_JSON_BY
 /// control characters, numbers 8, booleans 4, null 0, and objects and arrays the size of their members.
 ///
 /// Azure's documentation mentions both characters and bytes of UTF-8. Counting characters refuses less.
-pub fn counted(object: &Object) -> usize {
+pub fn counted_size(object: &Object) -> usize {
     object.iter().map(|(key, value)| characters(key) + counted_value(value)).sum()
 }
 
@@ -27,7 +27,7 @@ fn counted_value(value: &Value) -> usize {
         Value::Number(_) => 8,
         Value::String(text) => characters(text),
         Value::Array(elements) => elements.iter().map(counted_value).sum(),
-        Value::Object(members) => counted(members),
+        Value::Object(members) => counted_size(members),
     }
 }
 
@@ -67,7 +67,7 @@ pub fn check_growth(
     counted_max: usize,
 ) -> Result<(), HubError> {
     for (measure, max) in [
-        (counted as fn(&Object) -> usize, counted_max),
+        (counted_size as fn(&Object) -> usize, counted_max),
         (json_bytes as fn(&Object) -> usize, TWIN_JSON_BYTES_MAX),
     ] {
         let size = measure(new);

@@ -39,7 +39,7 @@ impl Twin {
 
     /// If the device has not received the latest desired properties, the notification that contains all of them
     /// (device-protocols.md 7.3).
-    pub fn missed(&self) -> Option<DesiredNotice> {
+    pub fn missed_notice(&self) -> Option<DesiredNotice> {
         (self.desired.version > self.desired_seen).then(|| self.desired.notice())
     }
 }

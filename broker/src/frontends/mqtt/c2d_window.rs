@@ -111,7 +111,7 @@ fn topic(delivery: &Locked, identity: &Identity) -> String {
         .system("$.ct", system.content_type.as_deref())
         .system("$.ce", system.content_encoding.as_deref())
         .system("$.ctime", created.as_deref());
-    topic.system("iothub-ack", message.ack.shown());
+    topic.system("iothub-ack", message.ack.property_value());
     for property in &message.properties {
         topic.pair(&property.name, property.value.as_deref());
     }

@@ -242,7 +242,7 @@ impl PartitionContext {
         match twin.clone().update(update(&application), &IfMatch::Any, &limits, now()) {
             Ok(_) => Ok(Some(application)),
             Err(error) => {
-                let assigned = twin.assigned.not_changed_to(&application.assigned);
+                let assigned = twin.assigned.keep_and_target(&application.assigned);
                 if assigned == twin.assigned {
                     return Ok(None);
                 }

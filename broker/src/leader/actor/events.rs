@@ -137,7 +137,7 @@ impl DeviceActor {
     ) -> Option<EventContext> {
         self.routed_event(MessageSource::DeviceLifecycle, module, now, |hub_event| {
             let twin = if created { Some(Twin::new(now)) } else { self.load_twin(module).ok() };
-            twin.map(|twin| (hub_event.life_cycle(created, &twin), None))
+            twin.map(|twin| (hub_event.lifecycle(created, &twin), None))
         })
     }
 
@@ -154,7 +154,7 @@ impl DeviceActor {
         if is_new {
             return self.routed_event(MessageSource::DeviceLifecycle, module, now, |hub_event| {
                 let after = twin.create(now, &put.limits).ok()?.twin;
-                Some((hub_event.life_cycle(true, &after), Some(after)))
+                Some((hub_event.lifecycle(true, &after), Some(after)))
             });
         }
         self.routed_event(MessageSource::TwinChange, module, now, |hub_event| {
@@ -196,7 +196,7 @@ impl DeviceActor {
             let before = self.load_twin(module).ok()?;
             let limits = self.context.facts().settings.load().twin_limits();
             let after = before.patch_reported(patch.clone(), if_version, &limits, now).ok()?.twin;
-            Some((hub_event.reported(patch, &after), Some(after)))
+            Some((hub_event.reported_update(patch, &after), Some(after)))
         })
     }
 

@@ -182,7 +182,7 @@ impl DeviceActor {
         // Changes that were already sent to this session have not been missed.
         twin.mark_desired_seen(live.desired_sent);
         live.desired_sent = twin.desired.version;
-        if let Some(notice) = twin.missed()
+        if let Some(notice) = twin.missed_notice()
             && self.context.facts().settings.load().notify_at_reconnect
         {
             self.push_desired(module, notice, ctx);
@@ -203,7 +203,7 @@ impl DeviceActor {
         }
         let is_next = notice.version == live.desired_sent + 1;
         // A change with an unknown outcome was not sent. The complete section makes up for it.
-        let whole = || Twin { desired_seen: 0, ..twin.clone() }.missed();
+        let whole = || Twin { desired_seen: 0, ..twin.clone() }.missed_notice();
         let notice = if is_next { notice } else { whole().unwrap_or(notice) };
         live.desired_sent = notice.version;
         self.push_desired(module, notice, ctx);

@@ -90,7 +90,7 @@ impl Leader {
             return Ok(None);
         }
         let etag = IfMatch::Tags(vec![device.etag.clone()]);
-        let device = DeviceRequest::keeping(device);
+        let device = DeviceRequest::from_device(device);
         let orphan = DeviceRequest { device_scope: None, parent_scopes: Vec::new(), ..device };
         match self.put(PutMode::Update(etag), orphan).await {
             Ok(_) => Ok(Some(not_found(scope))),

@@ -47,7 +47,7 @@ impl Leader {
         entries_max: usize,
     ) -> Result<ScopePage, HubError> {
         let Some(edge) = self.record(edge).await? else { return Err(not_below(edge, gateway)) };
-        if !self.ancestors(&edge).await?.passes(&edge.id, &gateway.id) {
+        if !self.ancestors(&edge).await?.has_path_through(&edge.id, &gateway.id) {
             return Err(not_below(&edge.id, gateway));
         }
         let mut page = ScopePage::new(edge, from, entries_max.clamp(1, SCOPE_PAGE_MAX));
@@ -83,7 +83,7 @@ impl Leader {
     ) -> Result<(DeviceIdentity, Option<ModuleIdentity>), HubError> {
         let refused = || not_below(&identity.device, gateway);
         let device = self.record(&identity.device).await?.ok_or_else(refused)?;
-        if !self.ancestors(&device).await?.passes(edge, &gateway.id) {
+        if !self.ancestors(&device).await?.has_path_through(edge, &gateway.id) {
             return Err(refused());
         }
         let Some(module) = &identity.module else { return Ok((device, None)) };

@@ -67,7 +67,7 @@ impl Transaction<'_, '_> {
         let key = keys::jobs::counts(self.group, &row.job);
         let counts = self.read(&key, record::decode_counts)?.unwrap_or_default();
         let counts =
-            counts.plus(JobStatistics::of_rows(after)).less(JobStatistics::of_rows(before));
+            counts.plus(JobStatistics::of_rows(after)).minus(JobStatistics::of_rows(before));
         if counts == JobStatistics::default() {
             self.tx.delete(key);
         } else {

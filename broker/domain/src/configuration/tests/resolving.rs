@@ -300,7 +300,7 @@ fn unchangeable_twin_keeps_its_settings() {
     let identity = DeviceId::new("d1").unwrap().into();
     let contenders = [second.for_identity(&identity).unwrap()];
     let wanted = resolve(&contenders, &device.assigned, &device.desired).unwrap().assigned;
-    device.assigned = device.assigned.not_changed_to(&wanted);
+    device.assigned = device.assigned.keep_and_target(&wanted);
     device.check(json!({"a": 1}), &[("first", "Applied", &["a"]), ("second", "Targeted", &[])]);
     device.apply(&[&second]);
     device.check(json!({"a": 2}), &[("second", "Applied", &["a"])]);

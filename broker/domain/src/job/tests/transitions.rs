@@ -27,15 +27,18 @@ fn targets(devices: u64) -> JobEvent {
 #[test]
 fn job_waits_for_its_start_time_and_the_queue() {
     let scheduled = job(TWIN, 1000);
-    assert_eq!((scheduled.status, scheduled.wakes()), (JobStatus::Scheduled, Some(UnixMs(START))));
+    assert_eq!(
+        (scheduled.status, scheduled.next_due()),
+        (JobStatus::Scheduled, Some(UnixMs(START)))
+    );
     let early = after_events(scheduled.clone(), &[(START - 1, JobEvent::Due), (START - 1, BEGIN)]);
     assert_eq!(early, scheduled);
     let queued = after_events(scheduled.clone(), &[(START, JobEvent::Due)]);
-    assert_eq!((queued.status, queued.wakes(), queued.started), (JobStatus::Queued, None, None));
+    assert_eq!((queued.status, queued.next_due(), queued.started), (JobStatus::Queued, None, None));
     let running = after_events(queued, &[(START + 5, BEGIN)]);
     assert_eq!((running.status, running.started), (JobStatus::Running, Some(UnixMs(START + 5))));
     assert_eq!(
-        running.wakes(),
+        running.next_due(),
         Some(UnixMs(START + 60_005)),
         "the deadline depends on the actual start"
     );

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::merge::merge;
-use super::size::{counted, json_bytes};
+use super::size::{counted_size, json_bytes};
 use super::*;
 
 fn merged(target: &str, patch: &str) -> String {
@@ -148,8 +148,8 @@ proptest! {
         let json = serde_json::to_vec(&object).unwrap();
         prop_assert_eq!(json_bytes(&object), json.len());
         let again: Object = serde_json::from_slice(&json).unwrap();
-        prop_assert_eq!(counted(&again), counted(&object));
-        prop_assert!(counted(&object) <= json.len() * 4, "a number counts 8, and has at least one digit and a comma");
+        prop_assert_eq!(counted_size(&again), counted_size(&object));
+        prop_assert!(counted_size(&object) <= json.len() * 4, "a number counts 8, and has at least one digit and a comma");
         prop_assert_eq!(again, object);
     }
 
@@ -201,7 +201,7 @@ proptest! {
             twin = after;
         }
         // A device that applied all notifications has the same desired properties as the hub.
-        let missed = twin.missed();
+        let missed = twin.missed_notice();
         prop_assert_eq!(missed.is_some(), !device.is_empty());
         if let Some(missed) = missed {
             prop_assert_eq!(shown(&missed.body), shown(&twin.device_view())["desired"].clone());

@@ -1,5 +1,5 @@
 use super::check::check;
-use super::size::{check_growth, counted};
+use super::size::{check_growth, counted_size};
 use super::*;
 use crate::limits::{TWIN_JSON_BYTES_MAX, TWIN_KEY_BYTES_MAX, TWIN_STRING_BYTES_MAX};
 
@@ -63,7 +63,7 @@ fn size_of_a_section() {
         (r#"{"k":"\u00e4\ud83d\ude00"}"#, 3),
         (r#"{"k":"a\u0000\n\u007f\u009fb"}"#, 3),
     ] {
-        assert_eq!(counted(&object(json)), size, "{json}");
+        assert_eq!(counted_size(&object(json)), size, "{json}");
     }
 }
 

@@ -19,7 +19,7 @@ fn new_twin_is_like_in_the_documentation() {
         twin.device_view(),
         r#"{"desired":{"$version":1},"reported":{"$version":1}}"#.as_bytes()
     );
-    assert_eq!(twin.missed(), None);
+    assert_eq!(twin.missed_notice(), None);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn device_is_notified_of_the_patch_or_the_new_section() {
 fn device_is_notified_once_of_all_missed_changes() {
     let mut twin = update(&twin(), patch(r#"{"properties":{"desired":{"a":1}}}"#), 1).twin;
     twin = update(&twin, patch(r#"{"properties":{"desired":{"b":2}}}"#), 2).twin;
-    let missed = twin.missed().unwrap();
+    let missed = twin.missed_notice().unwrap();
     assert_eq!(missed.version, 3);
     assert_eq!(shown(&missed.body), value(r#"{"a":1,"b":2,"$version":3}"#));
     for (seen, changed, then) in [
@@ -102,10 +102,10 @@ fn device_is_notified_once_of_all_missed_changes() {
         (99, false, 3),
     ] {
         assert_eq!((twin.mark_desired_seen(seen), twin.desired_seen), (changed, then), "{seen}");
-        assert_eq!(twin.missed().is_some(), then < 3);
+        assert_eq!(twin.missed_notice().is_some(), then < 3);
     }
     let emptied = update(&twin, replace(r#"{"properties":{"desired":{}}}"#), 3).twin;
-    assert_eq!(shown(&emptied.missed().unwrap().body), value(r#"{"$version":4}"#));
+    assert_eq!(shown(&emptied.missed_notice().unwrap().body), value(r#"{"$version":4}"#));
 }
 
 #[test]

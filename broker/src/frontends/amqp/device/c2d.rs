@@ -171,7 +171,7 @@ fn render(delivery: &Delivery, identity: &IdentityId) -> Bytes {
             map.symbol("x-opt-lock-token").text(&delivery.lock.to_string());
         })
         .properties(&standard(message, identity));
-    let ack = message.ack.shown();
+    let ack = message.ack.property_value();
     let builder = if ack.is_none() && message.properties.is_empty() {
         builder
     } else {

@@ -96,7 +96,7 @@ pub(super) fn shown(identity: &IdentityId, delivery: Delivery) -> Reply {
         ("iothub-to", Some(&*to)),
         ("iothub-expiry", expiry.as_deref()),
         ("iothub-creation-time-utc", created.as_deref()),
-        ("iothub-ack", message.ack.shown()),
+        ("iothub-ack", message.ack.property_value()),
         ("iothub-sequencenumber", Some(&*delivery.sequence.to_string())),
         ("iothub-enqueuedtime", Some(&*delivery.enqueued.iso8601())),
         ("iothub-deliverycount", Some(&*delivery.delivery_count.to_string())),

@@ -63,7 +63,7 @@ impl Tree {
     }
 
     async fn change(&self, name: &str, change: impl FnOnce(&mut DeviceRequest)) {
-        let mut request = DeviceRequest::keeping(self.device(name).await);
+        let mut request = DeviceRequest::from_device(self.device(name).await);
         change(&mut request);
         self.0.router.put(PutMode::Update(IfMatch::Any), request).await.unwrap();
     }
@@ -293,7 +293,7 @@ fn a_parent_must_exist_and_not_be_a_descendant() {
             ("gw1", scope("gw2").await, false),
             ("gw1", scope("other").await, true),
         ] {
-            let mut request = DeviceRequest::keeping(tree.device(name).await);
+            let mut request = DeviceRequest::from_device(tree.device(name).await);
             let is_edge = request.iot_edge;
             request.parent_scopes = vec![parent.clone()];
             request.device_scope = request.device_scope.filter(|_| is_edge);

@@ -155,5 +155,5 @@ fn seen_version_only_increases() {
         assert_eq!(records.twins[&the_device()].desired_seen, seen, "{version}");
     }
     let after = changed(run(update(the_device(), DESIRED, "*"), &mut records));
-    assert_eq!(after.twin.missed().map(|notice| notice.version), Some(5));
+    assert_eq!(after.twin.missed_notice().map(|notice| notice.version), Some(5));
 }
