@@ -4,10 +4,12 @@
 //! each one to the node that answers it, in memory or encoded. A [`Request`] is a struct with a reply type, a number,
 //! and the [`Place`] where it is answered. [`requests`] contains all of them, [`session`] the messages between a
 //! session of a device and its actor, and [`values`] the encoding of the types of the domain. [`wire`] explains which
-//! changes are compatible with older nodes.
+//! changes are compatible with older nodes. The replicated [`commands`] and the stored [`records`] use the same encoding.
 
 #[macro_use]
 mod macros;
+pub mod commands;
+pub mod records;
 pub mod requests;
 pub mod session;
 #[cfg(test)]

@@ -5,13 +5,13 @@
 
 use bytes::Bytes;
 use ironhub_domain::HubError;
-use ironhub_domain::device::DeviceStatus;
-use ironhub_domain::ids::{DeviceId, ModuleId};
+use ironhub_domain::device::{Authentication, DeviceStatus};
+use ironhub_domain::ids::{DeviceId, IdError, ModuleId};
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
 
 use crate::requests::registry::{DeleteModule, GetDevice, PutDevice};
 use crate::session::{Control, Features};
-use crate::wire::{Malformed, Member, decode, encode};
+use crate::wire::{Member, decode, encode};
 use crate::{Place, Request};
 
 fn device() -> DeviceId {
@@ -91,8 +91,9 @@ fn nodes_of_different_versions_understand_each_other() {
 #[test]
 fn missing_ids_and_unknown_variants_are_errors() {
     let error = decode::<GetDevice>(Bytes::from_static(b"\x0a\x00")).unwrap_err();
-    assert_eq!(error, Malformed("field 1: field 1: a required field is missing".to_owned()));
-    assert!(decode::<IfMatch>(Bytes::from_static(b"\x0a\x03\xfa\x01\x00")).is_err());
+    assert!(error.why().starts_with("field 1: field 1: "), "{error}");
+    assert_eq!(error.refusal(), Some(&IdError::Empty.into()));
+    assert!(decode::<Authentication>(Bytes::from_static(b"\x0a\x03\xfa\x01\x00")).is_err());
 }
 
 #[test]

@@ -1,132 +1,113 @@
-//! The protobuf encoding of values.
+//! The protobuf encoding of everything that nodes store or send to each other.
 //!
-//! A [`Value`] is one field of a message. [`message!`](crate::message) encodes a struct with numbered fields,
-//! [`choice!`](crate::choice) an enum whose variants contain data, and [`names!`](crate::names) an enum without data.
+//! [`message!`](crate::message) encodes a struct with numbered fields, [`choice!`](crate::choice) an enum whose variants
+//! contain data, and [`names!`](crate::names) an enum without data. [`Schema`] prints these declarations.
 //!
-//! Nodes of different versions exchange these messages. A new field gets a new number, and its type must have a value
-//! for the case that an older node did not send it: a number, a text, a list, an [`Option`], or a message of such
+//! Nodes of different versions read these messages. A new field gets a new number, and its type must have a value
+//! for the case that an older node did not write it: a number, a text, a list, an [`Option`], or a message of such
 //! fields. A number is never used for another field. Unknown fields are ignored.
+//!
+//! Fields are written in the order of their declaration. Replicas are compared byte by byte, so this order must not
+//! change either.
 
+mod formats;
 mod primitives;
+mod read;
+mod schema;
+mod write;
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf, Bytes};
-use prost::encoding::{
-    DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint,
-    encoded_len_varint, skip_field,
-};
+use bytes::Bytes;
 
-/// Maximum depth of nested messages. The deepest values are twins, see
-/// [`TWIN_DEPTH_MAX`](ironhub_domain::limits::TWIN_DEPTH_MAX).
-const DEPTH_MAX: u8 = 64;
+pub use formats::{Fixed32, Format, Inline, Keyed, OmitDefault, Packed, Plain, Required, Zigzag};
+pub use read::{Fields, Malformed, Payload};
+pub use schema::Schema;
+pub use write::{write_bytes, write_message, write_number};
 
-/// A message that cannot be decoded.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid message: {0}")]
-pub struct Malformed(pub String);
-
-impl Malformed {
-    /// The error for an invalid value.
-    pub fn new(why: impl std::fmt::Display) -> Self {
-        Self(why.to_string())
-    }
-}
-
-/// The encoded value of a field.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Payload {
-    /// A number.
-    Number(u64),
-    /// A text, bytes, or a message at this depth.
-    Bytes(Bytes, u8),
-}
-
-impl Payload {
-    /// The number.
-    pub fn number(self) -> Result<u64, Malformed> {
-        match self {
-            Self::Number(number) => Ok(number),
-            Self::Bytes(..) => Err(Malformed::new("expected a number")),
-        }
-    }
-
-    /// The bytes.
-    pub fn bytes(self) -> Result<Bytes, Malformed> {
-        match self {
-            Self::Bytes(bytes, _) => Ok(bytes),
-            Self::Number(_) => Err(Malformed::new("expected bytes")),
-        }
-    }
-
-    /// The fields of the message.
-    pub fn fields(self) -> Result<Fields, Malformed> {
-        match self {
-            Self::Bytes(bytes, depth) => Fields::decode(bytes, depth),
-            Self::Number(_) => Err(Malformed::new("expected a message")),
-        }
-    }
-}
-
-/// The fields of a message that were not taken yet, in the order in which they were encoded.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fields(Vec<(u32, Payload)>);
-
-impl Fields {
-    fn decode(mut bytes: Bytes, depth: u8) -> Result<Self, Malformed> {
-        if depth >= DEPTH_MAX {
-            return Err(Malformed::new("too deeply nested"));
-        }
-        let mut fields = Vec::new();
-        while bytes.has_remaining() {
-            let (number, kind) = decode_key(&mut bytes).map_err(Malformed::new)?;
-            match kind {
-                WireType::Varint => {
-                    let value = decode_varint(&mut bytes).map_err(Malformed::new)?;
-                    fields.push((number, Payload::Number(value)));
-                }
-                WireType::LengthDelimited => {
-                    let length = decode_varint(&mut bytes).map_err(Malformed::new)?;
-                    let length = usize::try_from(length).ok().filter(|len| *len <= bytes.len());
-                    let length = length.ok_or_else(|| Malformed::new("a length beyond the end"))?;
-                    fields.push((number, Payload::Bytes(bytes.split_to(length), depth + 1)));
-                }
-                other => skip_field(other, number, &mut bytes, DecodeContext::default())
-                    .map_err(Malformed::new)?,
-            }
-        }
-        Ok(Self(fields))
-    }
-
-    /// Removes and returns the last value with this number. Earlier ones are ignored.
-    pub fn last(&mut self, number: u32) -> Option<Payload> {
-        let at = self.0.iter().rposition(|(known, _)| *known == number)?;
-        Some(self.0.remove(at).1)
-    }
-
-    /// Removes and returns all values with this number.
-    pub fn all(&mut self, number: u32) -> impl Iterator<Item = Payload> + '_ {
-        self.0.extract_if(.., move |(known, _)| *known == number).map(|(_, payload)| payload)
-    }
-}
+/// Most commands and records fit into a buffer of this size.
+pub(crate) const BUFFER_BYTES: usize = 256;
 
 /// A value that is encoded as one field.
 pub trait Value: Sized {
     /// Appends the field.
     fn write(&self, number: u32, out: &mut Vec<u8>);
 
+    /// Appends the field, unless the value is that of [`Self::absent`] and needs no bytes.
+    #[inline]
+    fn write_or_omit(&self, number: u32, out: &mut Vec<u8>) {
+        self.write(number, out);
+    }
+
     /// Decodes the value.
     fn read(payload: Payload) -> Result<Self, Malformed>;
 
-    /// The value of a field that was not sent.
+    /// The value of a field that was not written.
     fn absent() -> Result<Self, Malformed> {
-        Err(Malformed::new("a required field is missing"))
+        Err(Malformed::missing())
     }
 
-    /// Whether the field can be omitted, because this is the value of [`Self::absent`].
-    fn is_absent(&self) -> bool {
-        false
+    /// Adds the type to the schema, and returns its name.
+    fn describe(schema: &mut Schema) -> String;
+}
+
+/// A value that is encoded as a length and a content.
+pub trait Delimited: Value {
+    /// Appends the content without a length.
+    fn write_content(&self, out: &mut Vec<u8>);
+}
+
+/// A value that consists of fields. `base` is added to their numbers; it is 0 unless the message is [`Inline`].
+pub trait Message: Sized {
+    /// Appends the fields.
+    fn write_fields(&self, base: u32, out: &mut Vec<u8>);
+
+    /// Decodes the value.
+    fn read_fields(base: u32, fields: &Fields) -> Result<Self, Malformed>;
+
+    /// Adds the fields to the message that the schema is describing.
+    fn describe_fields(base: u32, schema: &mut Schema);
+
+    /// The name in the schema.
+    fn name() -> String {
+        Schema::name_of::<Self>()
     }
+}
+
+impl<T: Message> Value for T {
+    fn write(&self, number: u32, out: &mut Vec<u8>) {
+        write_message(number, out, |out| self.write_fields(0, out));
+    }
+
+    fn read(payload: Payload) -> Result<Self, Malformed> {
+        payload.with_fields(|fields| Self::read_fields(0, fields))
+    }
+
+    fn absent() -> Result<Self, Malformed> {
+        Self::read_fields(0, &Fields::default())
+    }
+
+    fn describe(schema: &mut Schema) -> String {
+        schema.add_message(Self::name(), |schema| Self::describe_fields(0, schema))
+    }
+}
+
+impl<T: Message> Delimited for T {
+    fn write_content(&self, out: &mut Vec<u8>) {
+        self.write_fields(0, out);
+    }
+}
+
+/// An enum whose variants have a number and a content. As a [`Message`] it has one field, like a `oneof`.
+pub trait Choice: Sized {
+    /// The number of the variant.
+    fn variant(&self) -> u32;
+
+    /// Appends the content of the variant without a length.
+    fn write_variant(&self, out: &mut Vec<u8>);
+
+    /// Decodes the content of a variant. Returns `None` if no variant has this number.
+    fn read_variant(number: u32, content: Payload) -> Option<Result<Self, Malformed>>;
 }
 
 /// A member of a message: a [`Value`], or an optional or repeated one.
@@ -134,32 +115,45 @@ pub trait Member: Sized {
     /// Appends the member, unless it can be omitted.
     fn put(&self, number: u32, out: &mut Vec<u8>);
 
-    /// Takes the member from the decoded fields.
-    fn take(number: u32, fields: &mut Fields) -> Result<Self, Malformed>;
+    /// Decodes the member.
+    fn take(number: u32, fields: &Fields) -> Result<Self, Malformed>;
+
+    /// Adds the type to the schema, and returns its name with `optional` or `repeated`.
+    fn describe_member(schema: &mut Schema) -> String;
 }
 
 impl<T: Value> Member for T {
+    #[inline]
     fn put(&self, number: u32, out: &mut Vec<u8>) {
-        if !self.is_absent() {
-            self.write(number, out);
-        }
+        self.write_or_omit(number, out);
     }
 
-    fn take(number: u32, fields: &mut Fields) -> Result<Self, Malformed> {
+    #[inline]
+    fn take(number: u32, fields: &Fields) -> Result<Self, Malformed> {
         let value = fields.last(number).map_or_else(T::absent, T::read);
-        value.map_err(|Malformed(why)| Malformed(format!("field {number}: {why}")))
+        value.map_err(|error| error.in_field(number))
+    }
+
+    fn describe_member(schema: &mut Schema) -> String {
+        T::describe(schema)
     }
 }
 
 impl<T: Value> Member for Option<T> {
+    #[inline]
     fn put(&self, number: u32, out: &mut Vec<u8>) {
         if let Some(value) = self {
             value.write(number, out);
         }
     }
 
-    fn take(number: u32, fields: &mut Fields) -> Result<Self, Malformed> {
+    #[inline]
+    fn take(number: u32, fields: &Fields) -> Result<Self, Malformed> {
         fields.last(number).map(T::read).transpose()
+    }
+
+    fn describe_member(schema: &mut Schema) -> String {
+        format!("optional {}", T::describe(schema))
     }
 }
 
@@ -168,12 +162,20 @@ impl<T: Value> Member for Vec<T> {
         self.iter().for_each(|value| value.write(number, out));
     }
 
-    fn take(number: u32, fields: &mut Fields) -> Result<Self, Malformed> {
-        fields.all(number).map(T::read).collect()
+    fn take(number: u32, fields: &Fields) -> Result<Self, Malformed> {
+        let mut values = Self::new();
+        for payload in fields.all(number) {
+            values.push(T::read(payload)?);
+        }
+        Ok(values)
+    }
+
+    fn describe_member(schema: &mut Schema) -> String {
+        format!("repeated {}", T::describe(schema))
     }
 }
 
-/// Encoded like a protobuf map.
+/// Encoded like a protobuf map, in the order of the keys.
 impl<K: Value + Ord, V: Value> Member for BTreeMap<K, V> {
     fn put(&self, number: u32, out: &mut Vec<u8>) {
         for (key, value) in self {
@@ -184,46 +186,16 @@ impl<K: Value + Ord, V: Value> Member for BTreeMap<K, V> {
         }
     }
 
-    fn take(number: u32, fields: &mut Fields) -> Result<Self, Malformed> {
-        let entry = |payload: Payload| {
-            let mut fields = payload.fields()?;
-            Ok((K::take(1, &mut fields)?, V::take(2, &mut fields)?))
-        };
-        fields.all(number).map(entry).collect()
+    fn take(number: u32, fields: &Fields) -> Result<Self, Malformed> {
+        fields.all(number).map(<(K, V)>::read).collect()
+    }
+
+    fn describe_member(schema: &mut Schema) -> String {
+        format!("map<{}, {}>", K::describe(schema), V::describe(schema))
     }
 }
 
-/// Appends a nested message whose fields `fill` appends.
-pub fn write_message(number: u32, out: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
-    encode_key(number, WireType::LengthDelimited, out);
-    // The length precedes the content but is known only afterwards. Most messages need one byte for it.
-    let at = out.len();
-    out.push(0);
-    fill(out);
-    let length = (out.len() - at - 1) as u64;
-    let more = encoded_len_varint(length) - 1;
-    if more > 0 {
-        let end = out.len();
-        out.resize(end + more, 0);
-        out.copy_within(at + 1..end, at + 1 + more);
-    }
-    encode_varint(length, &mut &mut out[at..=at + more]);
-}
-
-/// Appends a text or bytes.
-pub fn write_bytes(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
-    encode_key(number, WireType::LengthDelimited, out);
-    encode_varint(bytes.len() as u64, out);
-    out.extend_from_slice(bytes);
-}
-
-/// Appends a number.
-pub fn write_number(number: u32, value: u64, out: &mut Vec<u8>) {
-    encode_key(number, WireType::Varint, out);
-    encode_varint(value, out);
-}
-
-/// Encodes a value on its own.
+/// Encodes a value on its own, as field 1.
 pub fn encode(value: &impl Member) -> Vec<u8> {
     let mut out = Vec::new();
     value.put(1, &mut out);
@@ -232,5 +204,5 @@ pub fn encode(value: &impl Member) -> Vec<u8> {
 
 /// Decodes the result of [`encode`].
 pub fn decode<T: Member>(bytes: Bytes) -> Result<T, Malformed> {
-    T::take(1, &mut Fields::decode(bytes, 0)?)
+    Payload::from(&bytes).with_fields(|fields| T::take(1, fields))
 }

@@ -1,46 +1,32 @@
 //! Credentials, shared access policies, certificate authorities and consumer groups.
 
-use bytes::Bytes;
 use ironhub_domain::auth::{
-    Authority, CredentialMark, PeerCertificate, Permissions, Policy, Verification,
+    Authority, CREDENTIAL_MARK_BYTES, CredentialMark, PeerCertificate, Permissions, Policy,
+    PolicySet,
 };
 use ironhub_domain::device::{FilterKind, StoredSession, Subscription};
 use ironhub_domain::partition::ConsumerGroup;
 
-use crate::wire::{Malformed, Member, Payload, Value, write_message};
+through!(CredentialMark, [u8; CREDENTIAL_MARK_BYTES], |mark| mark.0, |bytes| Ok(CredentialMark(
+    bytes
+)));
+// The receiver verifies the chain again.
+message!(PeerCertificate { 1 sha1, 2 sha256, 3 common_name, 4 chain } skip { verification });
 
-through!(CredentialMark, Bytes, |mark| Bytes::copy_from_slice(&mark.0), |bytes| {
-    let mark = bytes.as_ref().try_into().map(CredentialMark);
-    mark.map_err(|_| Malformed::new("invalid mark of a credential"))
+// Higher bits are reserved for later versions.
+through!(Permissions, u32, |permissions| permissions.bits().into(), |bits| {
+    Ok(Permissions::from_bits(bits as u8))
+});
+message!(Policy { 1 name, 2 keys, 3 permissions });
+through!(message PolicySet, Policies, |set| Policies { policies: set.iter().cloned().collect() }, |it| {
+    Ok(PolicySet::new(it.policies))
 });
 
-/// The receiver verifies the chain again.
-impl Value for PeerCertificate {
-    fn write(&self, number: u32, out: &mut Vec<u8>) {
-        write_message(number, out, |out| {
-            self.sha1.put(1, out);
-            self.sha256.put(2, out);
-            self.common_name.put(3, out);
-            self.chain.put(4, out);
-        });
-    }
-
-    fn read(payload: Payload) -> Result<Self, Malformed> {
-        let mut fields = payload.fields()?;
-        Ok(Self {
-            sha1: Member::take(1, &mut fields)?,
-            sha256: Member::take(2, &mut fields)?,
-            common_name: Member::take(3, &mut fields)?,
-            chain: Member::take(4, &mut fields)?,
-            verification: Verification::default(),
-        })
-    }
+struct Policies {
+    policies: Vec<Policy>,
 }
+message!(Policies { 1 policies });
 
-through!(Permissions, u8, |permissions| permissions.bits(), |bits| Ok(Permissions::from_bits(
-    bits
-)));
-message!(Policy { 1 name, 2 keys, 3 permissions });
 message!(Authority {
     1 name, 2 certificate, 3 subject, 4 thumbprint, 5 expires, 6 verified, 7 etag, 8 created,
     9 updated

@@ -5,11 +5,13 @@ use ironhub_domain::registry::{
     TwinImport,
 };
 
+use crate::wire::Inline;
+
 names!(ImportMode {
     1 Create, 2 Update, 3 UpdateIfMatch, 4 CreateOrUpdate, 5 CreateOrUpdateIfMatch, 6 Delete,
     7 DeleteIfMatch, 8 UpdateTwin, 9 UpdateTwinIfMatch
 });
-message!(TwinImport { 1 update, 2 precondition, 3 reported });
+message!(TwinImport { 1 update as Inline, 3 precondition, 4 reported });
 choice!(RegistryOperation {
     1 PutDevice { 1 mode, 2 request, 3 twin },
     2 PutModule { 1 mode, 2 request, 3 twin },

@@ -1,13 +1,16 @@
 //! Jobs on many devices, and imports and exports.
 
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::transfer::{
     Container, TransferDirection, TransferEvent, TransferJob, TransferRequest,
 };
 use ironhub_domain::job::{
-    DeviceJob, DeviceJobError, DeviceJobStatus, Job, JobAction, JobEvent, JobRequest,
+    DeviceJob, DeviceJobError, DeviceJobStatus, Job, JobAction, JobEvent, JobId, JobRequest,
     JobStatistics, JobStatus, JobType, TwinJob,
 };
+use ironhub_domain::method::MethodAnswer;
 use ironhub_domain::partition::{DeviceJobUpdate, JobRowsAction};
+use ironhub_domain::time::UnixMs;
 
 names!(JobType { 1 UpdateTwin, 2 DeviceMethod, 3 Export, 4 Import });
 names!(JobStatus {
@@ -34,11 +37,63 @@ choice!(JobEvent {
 });
 
 message!(DeviceJobError { 1 code, 2 description });
-message!(DeviceJob {
-    1 identity, 2 job, 3 job_type, 4 status, 5 start, 6 end, 7 created, 8 updated, 9 outcome,
-    10 error
-});
-choice!(DeviceJobUpdate { 1 Start, 2 Finish(result) });
+
+/// A [`DeviceJob`] as it is stored. The key of the record contains the job and the identity.
+#[derive(Clone, Debug, PartialEq)]
+pub struct JobRow {
+    job_type: JobType,
+    status: DeviceJobStatus,
+    start: Option<UnixMs>,
+    end: Option<UnixMs>,
+    created: UnixMs,
+    updated: UnixMs,
+    outcome: Option<MethodAnswer>,
+    error: Option<DeviceJobError>,
+}
+message!(JobRow { 1 job_type, 2 status, 3 start, 4 end, 5 created, 6 updated, 7 outcome, 8 error });
+
+impl From<&DeviceJob> for JobRow {
+    fn from(row: &DeviceJob) -> Self {
+        let DeviceJob { job_type, status, start, end, created, updated, outcome, error, .. } =
+            row.clone();
+        Self { job_type, status, start, end, created, updated, outcome, error }
+    }
+}
+
+impl JobRow {
+    /// Adds the ids from the key.
+    pub fn with_key(self, job: JobId, identity: IdentityId) -> DeviceJob {
+        let Self { job_type, status, start, end, created, updated, outcome, error } = self;
+        DeviceJob { identity, job, job_type, status, start, end, created, updated, outcome, error }
+    }
+}
+
+through!(
+    message DeviceJob,
+    ((JobId, IdentityId), JobRow),
+    |row| ((row.job.clone(), row.identity.clone()), row.into()),
+    |((job, identity), row)| Ok(row.with_key(job, identity))
+);
+
+/// A [`DeviceJobUpdate`]. A start has neither field.
+struct JobResult {
+    answer: Option<MethodAnswer>,
+    failure: Option<DeviceJobError>,
+}
+message!(JobResult { 1 answer, 2 failure });
+through!(
+    message DeviceJobUpdate,
+    JobResult,
+    |update| match update.clone() {
+        DeviceJobUpdate::Start => JobResult { answer: None, failure: None },
+        DeviceJobUpdate::Finish(Ok(answer)) => JobResult { answer: Some(answer), failure: None },
+        DeviceJobUpdate::Finish(Err(error)) => JobResult { answer: None, failure: Some(error) },
+    },
+    |JobResult { answer, failure }| {
+        let result = failure.map(Err).or(answer.map(Ok));
+        Ok(result.map_or(DeviceJobUpdate::Start, DeviceJobUpdate::Finish))
+    }
+);
 names!(JobRowsAction { 1 Cancel, 2 Expire, 3 Resume, 4 Delete });
 
 through!(Container, String, |container| container.uri().to_owned(), |uri| Ok(Container::stored(

@@ -1,6 +1,7 @@
 //! The encoding of the types of the domain. The types themselves are documented in `ironhub_domain`.
 
 mod auth;
+mod blob;
 mod configuration;
 mod error;
 mod identity;
@@ -8,6 +9,9 @@ mod import;
 mod job;
 mod message;
 mod notice;
+mod partition;
 mod registry;
 mod settings;
 mod twin;
+
+pub use job::JobRow;

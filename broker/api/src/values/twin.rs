@@ -1,45 +1,106 @@
 //! Twins. Their content is encoded as JSON, which preserves the notation of numbers.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
-use ironhub_domain::configuration::{Assignment, AssignmentStatus, Assignments, ConfigurationId};
+use ironhub_domain::configuration::{Assignment, AssignmentStatus, Assignments};
+use ironhub_domain::limits::TwinLimits;
 use ironhub_domain::twin::{
     DesiredNotice, Metadata, Object, Section, SectionChange, Stamp, Twin, TwinUpdate,
 };
 
-use crate::wire::Malformed;
+use super::identity::parse_path;
+use crate::wire::{
+    Delimited, Fields, Format, Inline, Keyed, Malformed, Message, Payload, Required, Schema, Value,
+    write_message,
+};
 
-through!(
-    Object,
-    Bytes,
-    |object| {
+impl Value for Object {
+    fn write(&self, number: u32, out: &mut Vec<u8>) {
+        write_message(number, out, |out| self.write_content(out));
+    }
+
+    fn read(payload: Payload) -> Result<Self, Malformed> {
+        serde_json::from_slice(payload.slice()?).map_err(Malformed::new)
+    }
+
+    fn describe(_: &mut Schema) -> String {
+        "json".to_owned()
+    }
+}
+
+impl Delimited for Object {
+    fn write_content(&self, out: &mut Vec<u8>) {
         // Serializing cannot fail: keys are texts, and all numbers come from JSON.
-        serde_json::to_vec(object).unwrap_or_default().into()
+        let _ = serde_json::to_writer(out, self);
+    }
+}
+
+message!(Stamp { 1 updated, 2 version });
+// Field 1 is the name of a member.
+message!(Metadata { 2 stamp as Inline, 4 members as Keyed });
+message!(Section { 1 version, 2 values, 3 metadata });
+message!(Twin {
+    1 version, 2 etag_counter, 3 tags, 4 desired as Required, 5 reported as Required,
+    6 desired_seen, 7 assigned as Inline
+});
+choice!(SectionChange { 1 Patch(..patch), 2 Replace(..values) });
+message!(TwinUpdate { 1 tags, 2 desired });
+message!(TwinLimits { 1 desired_bytes_max, 2 reported_bytes_max, 3 tags_bytes_max });
+message!(DesiredNotice { 1 version, 2 body });
+
+impl Message for Assignments {
+    fn write_fields(&self, base: u32, out: &mut Vec<u8>) {
+        Keyed::put(&self.0, base + 1, out);
+    }
+
+    fn read_fields(base: u32, fields: &Fields) -> Result<Self, Malformed> {
+        Keyed::take(base + 1, fields).map(Self)
+    }
+
+    fn describe_fields(base: u32, schema: &mut Schema) {
+        let _ = schema.add_inferred::<Keyed, _>(base + 1, "all").map(Self);
+    }
+}
+
+/// The last path of an [`Assignment`] that stays. No twin can have this property.
+const STAYS: &str = "$stays";
+
+struct StoredAssignment {
+    status: AssignmentStatus,
+    owned: Vec<String>,
+}
+names!(AssignmentStatus { 0 Targeted, 1 Applied });
+// Field 1 is the id of the configuration.
+message!(StoredAssignment { 2 status, 3 owned });
+through!(
+    message Assignment,
+    StoredAssignment,
+    |assignment| {
+        let paths = assignment.owned.iter().map(|path| path.as_str());
+        let owned = paths.chain(assignment.stays.then_some(STAYS)).map(str::to_owned).collect();
+        StoredAssignment { status: assignment.status, owned }
     },
-    |json| match json.is_empty() {
-        true => Ok(Object::new()),
-        false => serde_json::from_slice(&json).map_err(Malformed::new),
+    |StoredAssignment { status, mut owned }| {
+        let stays = owned.pop_if(|last| last == STAYS).is_some();
+        let owned = owned.iter().map(|path| parse_path(path)).collect::<Result<_, _>>()?;
+        Ok(Assignment { status, owned, stays })
     }
 );
 
-message!(Stamp { 1 updated, 2 version });
-message!(Metadata { 1 stamp, 2 members });
-message!(Section { 1 version, 2 values, 3 metadata });
-names!(AssignmentStatus { 1 Targeted, 2 Applied });
-message!(Assignment { 1 status, 2 owned, 3 stays });
-through!(Assignments, AssignedList, |it| AssignedList { all: it.0.clone() }, |it| Ok(Assignments(
-    it.all
-)));
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::{decode, encode};
 
-/// [`Assignments`] with a named field.
-struct AssignedList {
-    all: BTreeMap<ConfigurationId, Assignment>,
+    #[test]
+    fn deployments_that_stay_are_stored_as_a_property_that_no_twin_has() {
+        for (owned, stays) in [(&["b.c"][..], false), (&["b.c", STAYS], true), (&[STAYS], true)] {
+            let owned = owned.iter().map(|path| (*path).to_owned()).collect();
+            let stored = encode(&StoredAssignment { status: AssignmentStatus::Applied, owned });
+            let assignment: Assignment = decode(stored.clone().into()).unwrap();
+            assert_eq!(assignment.stays, stays);
+            assert!(assignment.owned.iter().all(|path| path.as_str() == "b.c"));
+            assert_eq!(encode(&assignment), stored);
+        }
+        let values = [(STAYS.to_owned(), 1.into())].into_iter().collect();
+        assert!(ironhub_domain::twin::check::check("", &values).is_err());
+    }
 }
-message!(AssignedList { 1 all });
-message!(Twin {
-    1 version, 2 etag_counter, 3 tags, 4 desired, 5 reported, 6 desired_seen, 7 assigned
-});
-choice!(SectionChange { 1 Patch(patch), 2 Replace(values) });
-message!(TwinUpdate { 1 tags, 2 desired });
-message!(DesiredNotice { 1 version, 2 body });

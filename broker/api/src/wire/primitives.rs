@@ -5,115 +5,93 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Malformed, Member, Payload, Value, write_bytes, write_message, write_number};
+use super::{
+    BUFFER_BYTES, Delimited, Fields, Format, Malformed, Member, Message, Payload, Plain, Schema,
+    Value, write_bytes, write_message, write_number,
+};
 
-impl Value for String {
-    fn write(&self, number: u32, out: &mut Vec<u8>) {
-        write_bytes(number, self.as_bytes(), out);
-    }
-
-    fn read(payload: Payload) -> Result<Self, Malformed> {
-        String::from_utf8(payload.bytes()?.into()).map_err(Malformed::new)
-    }
-
-    fn absent() -> Result<Self, Malformed> {
-        Ok(Self::new())
-    }
-
-    fn is_absent(&self) -> bool {
-        self.is_empty()
-    }
-}
-
-impl Value for Bytes {
-    fn write(&self, number: u32, out: &mut Vec<u8>) {
-        write_bytes(number, self, out);
-    }
-
-    fn read(payload: Payload) -> Result<Self, Malformed> {
-        payload.bytes()
-    }
-
-    fn absent() -> Result<Self, Malformed> {
-        Ok(Self::new())
-    }
-
-    fn is_absent(&self) -> bool {
-        self.is_empty()
-    }
-}
-
-macro_rules! numbers {
-    ($($type:ty),*) => {$(
+/// Implements [`Value`] for a type whose default value is omitted.
+macro_rules! scalar {
+    ($type:ty, $name:literal, |$value:ident, $number:ident, $out:ident| $write:expr, $read:expr) => {
         impl Value for $type {
-            fn write(&self, number: u32, out: &mut Vec<u8>) {
-                // All of these types fit, and a negative number is encoded as in two's complement.
-                write_number(number, *self as u64, out);
+            #[inline]
+            fn write(&self, $number: u32, $out: &mut Vec<u8>) {
+                let $value = self;
+                $write
             }
 
-            fn read(payload: Payload) -> Result<Self, Malformed> {
-                let number = payload.number()?;
-                let value = number as Self;
-                match value as u64 == number {
-                    true => Ok(value),
-                    false => Err(Malformed::new("number out of range")),
+            #[inline]
+            fn write_or_omit(&self, number: u32, out: &mut Vec<u8>) {
+                if *self != Self::default() {
+                    self.write(number, out);
                 }
             }
 
-            fn absent() -> Result<Self, Malformed> {
-                Ok(0)
+            #[inline]
+            fn read(payload: Payload) -> Result<Self, Malformed> {
+                let read: fn(Payload) -> Result<Self, Malformed> = $read;
+                read(payload)
             }
 
-            fn is_absent(&self) -> bool {
-                *self == 0
+            #[inline]
+            fn absent() -> Result<Self, Malformed> {
+                Ok(Self::default())
+            }
+
+            fn describe(_: &mut Schema) -> String {
+                $name.to_owned()
             }
         }
+    };
+}
+
+scalar!(String, "string", |text, number, out| write_bytes(number, text.as_bytes(), out), |it| {
+    it.text().map(str::to_owned)
+});
+
+impl Delimited for String {
+    fn write_content(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.as_bytes());
+    }
+}
+
+scalar!(Bytes, "bytes", |bytes, number, out| write_payload(number, bytes, out), |it| it.bytes());
+
+fn write_payload(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
+    // With room for the following fields, the buffer does not grow again and copy the payload.
+    if bytes.len() > BUFFER_BYTES / 2 {
+        out.reserve(bytes.len() + BUFFER_BYTES);
+    }
+    write_bytes(number, bytes, out);
+}
+
+macro_rules! numbers {
+    ($($type:ty: $name:literal),*) => {$(
+        // All of these types fit, and a negative number is encoded as in two's complement.
+        scalar!($type, $name, |value, number, out| write_number(number, *value as u64, out), |it| {
+            let number = it.number()?;
+            let value = number as $type;
+            if value as u64 == number { Ok(value) } else { Err(Malformed::new("number out of range")) }
+        });
     )*};
 }
 
-numbers!(u8, u32, u64, usize, i32, i64);
+numbers!(u8: "uint8", u32: "uint32", u64: "uint64", usize: "uint64", i32: "int32", i64: "int64");
 
-impl Value for bool {
-    fn write(&self, number: u32, out: &mut Vec<u8>) {
-        write_number(number, (*self).into(), out);
-    }
+scalar!(bool, "bool", |value, number, out| write_number(number, (*value).into(), out), |it| {
+    Ok(it.number()? != 0)
+});
 
-    fn read(payload: Payload) -> Result<Self, Malformed> {
-        Ok(payload.number()? != 0)
-    }
-
-    fn absent() -> Result<Self, Malformed> {
-        Ok(false)
-    }
-
-    fn is_absent(&self) -> bool {
-        !self
-    }
-}
-
-/// In milliseconds.
-impl Value for Duration {
-    fn write(&self, number: u32, out: &mut Vec<u8>) {
-        write_number(number, u64::try_from(self.as_millis()).unwrap_or(u64::MAX), out);
-    }
-
-    fn read(payload: Payload) -> Result<Self, Malformed> {
-        payload.number().map(Self::from_millis)
-    }
-
-    fn absent() -> Result<Self, Malformed> {
-        Ok(Self::ZERO)
-    }
-
-    fn is_absent(&self) -> bool {
-        self.is_zero()
-    }
-}
+through!(Duration, u64, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX), |millis| {
+    Ok(Duration::from_millis(millis))
+});
 
 impl Value for () {
     fn write(&self, number: u32, out: &mut Vec<u8>) {
         write_bytes(number, &[], out);
     }
+
+    fn write_or_omit(&self, _: u32, _: &mut Vec<u8>) {}
 
     fn read(_: Payload) -> Result<Self, Malformed> {
         Ok(())
@@ -123,40 +101,56 @@ impl Value for () {
         Ok(())
     }
 
-    fn is_absent(&self) -> bool {
-        true
+    fn describe(_: &mut Schema) -> String {
+        "Empty".to_owned()
     }
 }
 
-impl<T: Value> Value for Box<T> {
+impl<const N: usize> Value for [u8; N] {
     fn write(&self, number: u32, out: &mut Vec<u8>) {
-        T::write(self, number, out);
+        write_bytes(number, self, out);
     }
 
     fn read(payload: Payload) -> Result<Self, Malformed> {
-        T::read(payload).map(Self::new)
+        payload.slice()?.try_into().map_err(|_| Malformed::new(format!("expected {N} bytes")))
     }
 
-    fn absent() -> Result<Self, Malformed> {
-        T::absent().map(Self::new)
-    }
-
-    fn is_absent(&self) -> bool {
-        T::is_absent(self)
+    fn describe(_: &mut Schema) -> String {
+        format!("bytes[{N}]")
     }
 }
 
-impl<A: Member, B: Member> Value for (A, B) {
-    fn write(&self, number: u32, out: &mut Vec<u8>) {
-        write_message(number, out, |out| {
-            self.0.put(1, out);
-            self.1.put(2, out);
-        });
+impl<T: Message> Message for Box<T> {
+    fn write_fields(&self, base: u32, out: &mut Vec<u8>) {
+        T::write_fields(self, base, out);
     }
 
-    fn read(payload: Payload) -> Result<Self, Malformed> {
-        let mut fields = payload.fields()?;
-        Ok((A::take(1, &mut fields)?, B::take(2, &mut fields)?))
+    fn read_fields(base: u32, fields: &Fields) -> Result<Self, Malformed> {
+        T::read_fields(base, fields).map(Self::new)
+    }
+
+    fn describe_fields(base: u32, schema: &mut Schema) {
+        T::describe_fields(base, schema);
+    }
+
+    fn name() -> String {
+        T::name()
+    }
+}
+
+impl<A: Member, B: Member> Message for (A, B) {
+    fn write_fields(&self, base: u32, out: &mut Vec<u8>) {
+        self.0.put(base + 1, out);
+        self.1.put(base + 2, out);
+    }
+
+    fn read_fields(base: u32, fields: &Fields) -> Result<Self, Malformed> {
+        Ok((A::take(base + 1, fields)?, B::take(base + 2, fields)?))
+    }
+
+    fn describe_fields(base: u32, schema: &mut Schema) {
+        <Plain as Format<A>>::describe(base + 1, "first", schema);
+        <Plain as Format<B>>::describe(base + 2, "second", schema);
     }
 }
 
@@ -170,11 +164,17 @@ impl<T: Member, E: Value> Value for Result<T, E> {
     }
 
     fn read(payload: Payload) -> Result<Self, Malformed> {
-        let mut fields = payload.fields()?;
-        match fields.last(2) {
+        payload.with_fields(|fields| match fields.last(2) {
             Some(error) => E::read(error).map(Err),
-            None => T::take(1, &mut fields).map(Ok),
-        }
+            None => T::take(1, fields).map(Ok),
+        })
+    }
+
+    fn describe(schema: &mut Schema) -> String {
+        schema.add_message(Schema::name_of::<Self>(), |schema| {
+            <Plain as Format<T>>::describe(1, "value", schema);
+            <Plain as Format<Option<E>>>::describe(2, "error", schema);
+        })
     }
 }
 
@@ -185,5 +185,9 @@ impl<T: Value> Value for Arc<T> {
 
     fn read(payload: Payload) -> Result<Self, Malformed> {
         T::read(payload).map(Self::new)
+    }
+
+    fn describe(schema: &mut Schema) -> String {
+        T::describe(schema)
     }
 }

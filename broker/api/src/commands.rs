@@ -1,0 +1,136 @@
+//! The replicated commands. The first byte is the kind, which is the number of the variant, and the rest is its content.
+
+use bytes::Bytes;
+use ironhub_domain::HubError;
+use ironhub_domain::blob::{BlobAction, BlobChange};
+use ironhub_domain::partition::{
+    Command, EnqueueC2d, IdentityPut, JobCommand, PatchReported, PutWithTwin, UpdateTwin,
+};
+
+use crate::wire::{BUFFER_BYTES, Choice, Inline, Packed, Payload, Required};
+
+/// The version of the commands and of the rules that apply them. The first new command or field after a release raises
+/// it, because older replicas would not know the command, or ignore the field.
+pub const COMMANDS_VERSION: u16 = 1;
+
+/// The kind of a batch of events for the built-in endpoint. It is not a [`Command`].
+pub const APPEND_EVENTS: u8 = 0x01;
+/// The kind of a command with its events, or of events for several event logs.
+pub const BUNDLE: u8 = 0x03;
+const BLOB: u8 = 0x60;
+/// A [`Command::Blob`] that deletes a small blob, or a container and its blobs.
+const DELETE_BLOB: u8 = 0x61;
+
+choice!(Command {
+    0x02 TrimEvents(..mark),
+    0x04 DeleteStream(stream),
+    0x05 MoveCursor { 1 stream, 2 sequence },
+    0x06 SetEventTime { 1 stream, 2 time },
+    0x08 PutDevice(..put),
+    0x09 DeleteDevice { 1 id, 2 precondition },
+    0x10 PutHub(..hub),
+    0x11 PutPolicies(..policies),
+    0x12 PutConsumerGroup(..group),
+    0x13 DeleteConsumerGroup(name),
+    0x14 PutAuthority { 1 authority as Required, 2 precondition },
+    0x15 DeleteAuthority { 1 name, 2 precondition },
+    0x16 PutPolicy { 1 policy as Inline, 4 before },
+    0x17 DeletePolicy(name),
+    0x18 PutDocument { 1 kind, 2 document as Required, 3 mode as Inline },
+    0x19 DeleteDocument { 1 kind, 2 id, 3 precondition },
+    0x1a SetIndexedTags(paths),
+    0x20 UpdateTwin(..update),
+    0x21 PatchReported(..patch),
+    0x22 MarkDesiredSeen { 1 identity, 2 version },
+    0x28 UpdatePresence { 1 identity, 2 presence as Required },
+    0x30 EnqueueC2d(..enqueue),
+    0x31 LockC2d { 1 identity, 2 tokens, 3 holder, 4 now },
+    0x32 SettleC2d { 1 identity, 2 lock, 3 settlement, 4 deliveries_max, 5 now },
+    0x33 ReleaseC2d { 1 identity, 2 now, 3 delivery_policy },
+    0x34 SweepC2d { 1 identity, 2 now, 3 delivery_policy },
+    0x35 PurgeC2d { 1 identity, 2 now },
+    0x38 PutSession { 1 identity, 2 session },
+    0x39 OpenUpload { 1 device, 2 ticket as Required, 3 now },
+    0x3a CloseUpload { 1 device, 2 correlation_id, 3 result as Inline, 4 notify, 5 now },
+    0x3b DropNotices { 1 kind, 2 sequences as Packed },
+    0x40 PutModule(..put),
+    0x41 DeleteModule { 1 device, 2 module, 3 precondition },
+    0x42 PutWithTwin(..put),
+    // The variants of `JobCommand` are kinds themselves.
+    0x50 Job(..command),
+    0x60 Blob(..command),
+});
+
+choice!(JobCommand {
+    0x50 Target { 1 job, 2 job_type, 3 identities, 4 now },
+    0x51 UpdateTwin { 1 job, 2 update as Required },
+    0x52 UpdateDeviceJob { 1 job, 2 identity, 3 update as Inline, 5 now },
+    0x53 UpdateRows { 1 job, 2 action, 3 after, 4 now },
+});
+
+choice!(IdentityPut { 1 Device(..put), 2 Module(..put) });
+message!(PutWithTwin { 1 identity as Inline, 3 twin as Inline, 7 limits as Required });
+message!(UpdateTwin {
+    1 identity, 2 update as Inline, 4 precondition, 5 limits as Required, 6 now, 7 assigned
+});
+message!(PatchReported { 1 identity, 2 patch, 3 if_version, 4 limits as Required, 5 now });
+message!(EnqueueC2d { 1 identity, 2 message, 3 expires, 4 now });
+
+/// Whether an encoded command deletes data, or permits a later command to do so, such as the cursor of delivered events.
+pub fn frees_space(command: &[u8]) -> bool {
+    // TrimEvents, DeleteStream, MoveCursor, DeleteDevice, SweepC2d, PurgeC2d, DeleteModule.
+    matches!(command.first(), Some(&(0x02 | 0x04 | 0x05 | 0x09 | 0x34 | 0x35 | 0x41 | DELETE_BLOB)))
+}
+
+/// Encodes a command for the replicated log.
+pub fn encode(command: &Command) -> Bytes {
+    match command {
+        Command::Job(job) => encode_variant(job.variant(), job),
+        Command::Blob(blob) if is_deletion(&blob.action) => {
+            encode_variant(DELETE_BLOB.into(), command)
+        }
+        _ => encode_variant(command.variant(), command),
+    }
+}
+
+fn encode_variant(kind: u32, command: &impl Choice) -> Bytes {
+    let mut out = Vec::with_capacity(BUFFER_BYTES);
+    out.push(kind as u8);
+    command.write_variant(&mut out);
+    out.into()
+}
+
+fn is_deletion(action: &BlobAction) -> bool {
+    matches!(
+        action,
+        BlobAction::Delete(_)
+            | BlobAction::Clear
+            | BlobAction::Blob { change: BlobChange::Remove | BlobChange::Delete(_), .. }
+    )
+}
+
+/// Decodes the result of [`encode`]. Payloads in the command share `buffer`, of which `command` is a part.
+///
+/// An unknown or damaged command is [`HubError::Internal`]. Other errors refuse a command with an invalid id.
+pub fn decode_within(buffer: &Bytes, command: &[u8]) -> Result<Command, HubError> {
+    let (&kind, content) = command.split_first().ok_or_else(|| unreadable("empty"))?;
+    let content = Payload::within(buffer, content);
+    let command = match kind {
+        0x50..=0x5f => {
+            JobCommand::read_variant(kind.into(), content).map(|it| it.map(Command::Job))
+        }
+        DELETE_BLOB => Command::read_variant(BLOB.into(), content),
+        _ => Command::read_variant(kind.into(), content),
+    };
+    let command = command.ok_or_else(|| unreadable(&format!("unknown kind {kind:#04x}")))?;
+    command.map_err(|error| error.refusal().cloned().unwrap_or_else(|| unreadable(error.why())))
+}
+
+/// Like [`decode_within`], for a command with its own buffer.
+pub fn decode(command: &Bytes) -> Result<Command, HubError> {
+    decode_within(command, command)
+}
+
+fn unreadable(why: &str) -> HubError {
+    HubError::Internal(format!("invalid command: {why}"))
+}

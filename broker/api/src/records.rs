@@ -1,0 +1,128 @@
+//! The records of a partition. The hub defines their keys in `partition/keys.rs`.
+
+use bytes::Bytes;
+use ironhub_domain::auth::{Authority, PolicySet};
+use ironhub_domain::blob::{Blob, Container, Usage};
+use ironhub_domain::c2d::{C2dMessage, Queue};
+use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence, StoredSession};
+use ironhub_domain::document::Document;
+use ironhub_domain::event::{D2cMessage, Origin};
+use ironhub_domain::job::JobStatistics;
+use ironhub_domain::notice::Notice;
+use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Stream};
+use ironhub_domain::time::UnixMs;
+use ironhub_domain::twin::Twin;
+use ironhub_domain::upload::UploadTicket;
+
+pub use crate::values::JobRow;
+use crate::views::RegistryCounts;
+use crate::wire::{BUFFER_BYTES, Format, Inline, Malformed, Payload, Plain, Schema};
+
+/// A value that is stored on its own.
+pub trait Record: Sized {
+    /// The name in errors and in the schema.
+    const NAME: &'static str;
+    /// [`Inline`] if the record is this message, or [`Plain`] if it has the value in field 1.
+    type Format: Format<Self>;
+
+    /// Encodes the record.
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(BUFFER_BYTES);
+        Self::Format::put(self, 1, &mut out);
+        out
+    }
+
+    /// Decodes a `&[u8]`, or a `&Bytes` that payloads in the record then share.
+    fn decode<'a>(bytes: impl Into<Payload<'a>>) -> Result<Self, Malformed> {
+        bytes.into().with_fields(|fields| Self::Format::take(1, fields))
+    }
+}
+
+macro_rules! records {
+    ($($name:literal: $type:ty as $format:ident,)*) => {
+        $(impl Record for $type {
+            const NAME: &'static str = $name;
+            type Format = $format;
+        })*
+
+        /// Adds all records to a schema.
+        pub fn describe(schema: &mut Schema) {
+            $(records!(@describe schema, $name, $type, $format);)*
+        }
+    };
+    (@describe $schema:ident, $name:literal, $type:ty, Inline) => {
+        $schema.add_root::<$type>($name)
+    };
+    (@describe $schema:ident, $name:literal, $type:ty, Plain) => {
+        $schema.add_root_message($name, |it| <Plain as Format<$type>>::describe(1, "value", it))
+    };
+}
+
+records! {
+    "hub": HubInfo as Inline,
+    "policies": PolicySet as Inline,
+    "authorities": Vec<Authority> as Plain,
+    "consumer groups": Vec<ConsumerGroup> as Plain,
+    "document": Document as Inline,
+    "event counters": EventLog as Inline,
+    "cursor": DeliveryCursor as Inline,
+    "origin of events": Origin as Inline,
+    "event": D2cMessage as Inline,
+    "identity": DeviceIdentity as Inline,
+    "module": ModuleIdentity as Inline,
+    "presence": Presence as Inline,
+    "counts": RegistryCounts as Inline,
+    "indexed tags": Vec<String> as Plain,
+    "twin": Twin as Inline,
+    "C2D queue": Queue as Inline,
+    "C2D message": C2dMessage as Inline,
+    "session": StoredSession as Inline,
+    "uploads": Vec<UploadTicket> as Plain,
+    "notice": Notice as Inline,
+    "counters of notices": NoticeCounters as Inline,
+    "job row": JobRow as Inline,
+    "job counts": JobStatistics as Inline,
+    "blob container": Container as Inline,
+    "blob usage": Usage as Inline,
+    "lease clock": UnixMs as Plain,
+    "blob": Blob as Inline,
+    "blob content": BlobContent as Inline,
+}
+
+/// The position up to which an event log was delivered to its endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeliveryCursor {
+    /// The event log.
+    pub stream: Stream,
+    /// The first event that is not delivered.
+    pub sequence: u64,
+}
+message!(DeliveryCursor { 1 stream, 2 sequence });
+
+/// The sequence numbers of one queue of notices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoticeCounters {
+    /// There are no older notices.
+    pub first: u64,
+    /// The number of the next notice.
+    pub next: u64,
+    /// The number of notices in the queue.
+    pub count: u64,
+}
+message!(NoticeCounters { 1 first, 2 next, 3 count });
+
+impl Default for NoticeCounters {
+    fn default() -> Self {
+        Self { first: 1, next: 1, count: 0 }
+    }
+}
+
+/// The content of a small blob. An empty blob has no such record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlobContent {
+    /// The same as [`Blob::content_tag`].
+    pub tag: String,
+    /// Never empty.
+    pub content: Bytes,
+}
+message!(BlobContent { 1 tag, 2 content });

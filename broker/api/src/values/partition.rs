@@ -1,0 +1,21 @@
+//! Event logs, documents, and the properties of the hub.
+
+use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::partition::{EventLog, HubInfo, Stream, TrimMark};
+
+use crate::wire::Malformed;
+
+message!(HubInfo { 1 name, 2 entity, 3 partitions, 4 created });
+
+through!(Stream, u32, |stream| stream.0, |number| Ok(Stream(number)));
+message!(TrimMark { 1 sequence, 2 offset, 3 stream });
+message!(EventLog {
+    1 first_sequence, 2 first_offset, 3 next_sequence, 4 next_offset, 5 last_offset, 6 last_enqueued
+});
+
+// The same number as in the keys of records.
+through!(DocumentKind, u8, |kind| kind.number(), |number| {
+    let kind = DocumentKind::from_number(number);
+    kind.ok_or_else(|| Malformed::new(format!("documents of kind {number}")))
+});
+message!(Document { 1 id, 2 etag, 3 body });
