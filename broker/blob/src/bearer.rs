@@ -5,10 +5,10 @@
 //! access policy. The mark is encrypted because an attacker could otherwise use it to check guesses of the device's
 //! key.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hex::FromHex;
 use hmac::{Hmac, Mac};
 use ironhub_domain::auth::{CREDENTIAL_MARK_BYTES, CredentialMark};
 use sha2::Sha256;
@@ -67,23 +67,12 @@ impl SasKey {
     /// Encrypts a mark for a token. `signed` identifies the token, so that equal marks look different in different
     /// tokens.
     pub(super) fn seal(&self, credential: CredentialMark, signed: &str) -> String {
-        let sealed = self.hide(credential.0, signed);
-        sealed.iter().fold(String::new(), |mut text, byte| {
-            // Writing to a string cannot fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
+        hex::encode(self.hide(credential.0, signed))
     }
 
     /// Decrypts the output of [`SasKey::seal`].
     pub(super) fn unseal(&self, text: &str, signed: &str) -> Option<CredentialMark> {
-        let mut sealed = [0; CREDENTIAL_MARK_BYTES];
-        if text.len() != 2 * sealed.len() {
-            return None;
-        }
-        for (at, byte) in sealed.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
-        }
+        let sealed = FromHex::from_hex(text).ok()?;
         Some(CredentialMark(self.hide(sealed, signed)))
     }
 

@@ -43,14 +43,12 @@ impl BlockId {
 
     /// Parses the output of [`BlockId::hex`].
     pub(super) fn from_hex(hex: &str) -> Option<Self> {
-        let digits: Option<Vec<u8>> =
-            hex.chars().map(|c| u8::try_from(c.to_digit(16)?).ok()).collect();
-        Some(Self(digits?.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()))
+        hex::decode(hex).ok().map(Self)
     }
 
     /// The id in hexadecimal digits, for file names.
     pub(super) fn hex(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&self.0)
     }
 }
 

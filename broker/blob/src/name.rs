@@ -93,7 +93,7 @@ impl BlobName {
 
     /// The digest of the name, for file names: 64 hexadecimal digits.
     pub(super) fn digest(&self) -> String {
-        Sha256::digest(&self.0).iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(Sha256::digest(&self.0))
     }
 }
 

@@ -164,8 +164,7 @@ mod tests {
     const MESSAGE: &str = "01420000000000000001000200010005000000000000003132333435f8ca62ffb7e26a1602000400000000000000363738393707d0428f36d6e08898790a86148bae";
 
     fn message() -> Vec<u8> {
-        let digit = |at| u8::from_str_radix(&MESSAGE[at..at + 2], 16).unwrap();
-        (0..MESSAGE.len()).step_by(2).map(digit).collect()
+        hex::decode(MESSAGE).unwrap()
     }
 
     fn decode(message: &[u8], piece: usize) -> Result<Vec<u8>, Mismatch> {

@@ -2,10 +2,8 @@
 
 use std::borrow::Cow;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-
-/// All characters except the unreserved characters of RFC 3986.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+use ironhub_wire::mqtt::percent::ENCODED;
+use percent_encoding::{percent_decode_str, utf8_percent_encode};
 
 /// Replaces all characters except unreserved ones by `%XX`, with uppercase digits.
 pub fn encode(text: &str) -> String {
@@ -15,13 +13,14 @@ pub fn encode(text: &str) -> String {
 /// Decodes `%XX` once. Other characters, including `+`, are not changed. Returns `None` if `%` is not followed by two
 /// hexadecimal digits, or if the result is not UTF-8.
 pub fn decode(text: &str) -> Option<String> {
-    let has_digits = |rest: &str| {
-        rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
-    };
-    if !text.split('%').skip(1).all(has_digits) {
+    if !text.split('%').skip(1).all(starts_with_two_digits) {
         return None;
     }
     percent_decode_str(text).decode_utf8().ok().map(Cow::into_owned)
+}
+
+fn starts_with_two_digits(text: &str) -> bool {
+    text.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
 }
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use uuid::Uuid;
+use uuid::fmt::Hyphenated;
+
 use crate::limits::DEVICE_ID_CHARS_MAX;
 
 /// An invalid id.
@@ -136,3 +139,8 @@ macro_rules! text_id {
 }
 text_id!(DeviceId);
 text_id!(ModuleId);
+
+/// Parses a UUID with hyphens, ignoring letter case. The other forms that [`Uuid`] accepts have other lengths.
+pub fn parse_uuid(text: &str) -> Option<Uuid> {
+    Uuid::try_parse(text).ok().filter(|_| text.len() == Hyphenated::LENGTH)
+}

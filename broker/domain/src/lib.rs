@@ -28,6 +28,5 @@ pub mod routing;
 pub mod time;
 pub mod twin;
 pub mod upload;
-pub mod uuid;
 
 pub use error::HubError;

@@ -78,8 +78,7 @@ fn common_name(name: &X509Name<'_>) -> Option<String> {
 }
 
 fn thumbprint(algorithm: &'static Algorithm, der: &[u8]) -> String {
-    let hash = digest::digest(algorithm, der);
-    hash.as_ref().iter().map(|byte| format!("{byte:02X}")).collect()
+    hex::encode_upper(digest::digest(algorithm, der))
 }
 
 /// Why an uploaded certificate authority is refused.

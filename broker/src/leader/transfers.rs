@@ -7,7 +7,7 @@ use ironhub_domain::job::JobId;
 use ironhub_domain::job::transfer::{TransferEvent, TransferJob, TransferRequest, admit};
 use ironhub_domain::registry::{ExistingIdentity, IfMatch, PutMode, RegistryOperation};
 use ironhub_domain::twin::Twin;
-use ironhub_domain::uuid::Uuid;
+use uuid::Uuid;
 
 use super::Leader;
 use crate::clock;
@@ -25,7 +25,7 @@ impl Leader {
         for old in admit(&self.transfers()?, now)? {
             self.delete_document(KIND, old.as_str(), IfMatch::Any).await?;
         }
-        let id = Uuid(rand::random()).to_string();
+        let id = Uuid::from_bytes(rand::random()).to_string();
         let job = TransferJob::new(JobId::new(&id)?, request, now);
         self.put_document(KIND, &id, job.to_stored().into(), PutMode::Create).await?;
         Ok(job)

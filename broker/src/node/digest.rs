@@ -59,6 +59,5 @@ fn digest(view: &dyn StateView, group: GroupId, pace: Pace) -> Result<String, St
         })
         .map_err(|error| error.to_string())?;
     }
-    let hex = |byte: &u8| format!("{byte:02x}");
-    Ok(digest.finish().as_ref().iter().take(16).map(hex).collect())
+    Ok(hex::encode(&digest.finish().as_ref()[..16]))
 }

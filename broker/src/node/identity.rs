@@ -13,7 +13,7 @@ use ironhub_peer::{Member, Members};
 use serde::{Deserialize, Serialize};
 
 use super::first_step::{FirstStep, first_step};
-use super::membership::{Membership, NODES_MAX, hex, hub_id};
+use super::membership::{Membership, NODES_MAX, hub_id};
 use super::shared_files::{self, JOIN_TOKEN, OLD_JOIN_TOKEN};
 use crate::client::atomic_file::{write_secret, write_with_mode};
 use crate::config::{ClusterConfig, Config};
@@ -84,7 +84,7 @@ impl NodeFile {
             _ => Self::founder(config)?,
         };
         if node.hub.is_empty() {
-            node.hub = hex(&rand::random());
+            node.hub = hex::encode(rand::random::<[u8; 16]>());
         }
         node.format = FORMAT;
         node.write(dir)?;
@@ -180,7 +180,7 @@ impl NodeFile {
                     format: FORMAT,
                     node_id: cluster.node_id,
                     partitions,
-                    hub: hex(&hub.0),
+                    hub: hex::encode(hub.0),
                     incarnation,
                     members: entries(&members),
                     // The data directory may still have the state of an earlier time.
@@ -225,7 +225,7 @@ impl NodeFile {
 
     /// Gives the hub a new id. Nodes that still have the old one cannot connect to this node any more.
     pub(super) fn renew_hub(&mut self, dir: &Path) -> anyhow::Result<()> {
-        self.hub = hex(&rand::random());
+        self.hub = hex::encode(rand::random::<[u8; 16]>());
         self.write(dir)
     }
 

@@ -34,7 +34,7 @@ struct KnownKey {
 type Ages = BTreeMap<String, u64>;
 
 pub(super) fn fingerprint(secret: &[u8]) -> String {
-    Sha256::digest(secret)[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&Sha256::digest(secret)[..8])
 }
 
 /// Identifies the newest authority of the nodes that a node trusts.

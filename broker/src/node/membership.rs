@@ -80,7 +80,7 @@ impl Membership {
     /// whether the document changed.
     pub(super) fn admit(&mut self, request: &JoinRequest, is_up: bool) -> Result<bool, Refusal> {
         let node = request.node.0;
-        let instance = hex(&request.instance);
+        let instance = hex::encode(request.instance);
         match self.nodes.get(&node) {
             Some(known) if known.instance == instance => return Ok(false),
             Some(known) if is_up => {
@@ -155,11 +155,6 @@ impl Membership {
         };
         self.nodes.iter().map(member).collect()
     }
-}
-
-/// The text form of a hub id or instance.
-pub(super) fn hex(bytes: &[u8; 16]) -> String {
-    format!("{:032x}", u128::from_be_bytes(*bytes))
 }
 
 /// Reads a hub id.

@@ -9,4 +9,5 @@
 pub mod amqp;
 pub mod client_hello;
 pub mod mqtt;
+pub mod query_string;
 pub mod websocket;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::MessageKind;
 use tokio::runtime::Handle;
@@ -118,10 +119,15 @@ impl Peer {
     }
 }
 
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(RECONNECT_MIN)
+    .with_max_delay(RECONNECT_MAX)
+    .without_max_times();
+
 /// Starts with short pauses again, unless the connection broke immediately.
-fn restart(pause: &mut Duration, connected_since: Instant) {
+fn restart(pauses: &mut ExponentialBackoff, connected_since: Instant) {
     if connected_since.elapsed() > RECONNECT_MAX {
-        *pause = RECONNECT_MIN;
+        *pauses = BACKOFF.build();
     }
 }
 
@@ -145,7 +151,7 @@ impl Keeper {
                 self.0.disconnect();
             }
         }
-        let mut pause = RECONNECT_MIN;
+        let mut pauses = BACKOFF.build();
         loop {
             if let Ok(mut link) = self.connect().await {
                 let since = Instant::now();
@@ -159,15 +165,15 @@ impl Keeper {
                     let reason = ended.err().map(|status| cause(&status)).unwrap_or_default();
                     tracing::info!(node = self.node.0, reason, "lost the connection to a node");
                 }
-                restart(&mut pause, since);
+                restart(&mut pauses, since);
             }
-            self.pause(&mut pause).await;
+            self.pause(&mut pauses).await;
         }
     }
 
     async fn serve_calls(mut self, state: watch::Sender<CallState>) {
         let metrics = LaneMetrics::new(self.node, self.lane);
-        let mut pause = RECONNECT_MIN;
+        let mut pauses = BACKOFF.build();
         loop {
             match self.connect().await {
                 Ok(mut link) => {
@@ -180,13 +186,13 @@ impl Keeper {
                     self.lost_at = Instant::now();
                     metrics.connected(false);
                     state.send_replace(CallState::Disconnected("the connection broke".into()));
-                    restart(&mut pause, since);
+                    restart(&mut pauses, since);
                 }
                 Err(reason) => {
                     state.send_replace(CallState::Disconnected(reason));
                 }
             }
-            self.pause(&mut pause).await;
+            self.pause(&mut pauses).await;
         }
     }
 
@@ -202,11 +208,11 @@ impl Keeper {
 
     /// Waits before the next attempt, twice as long each time. Ends at once when the peer connects to this node: it has
     /// returned.
-    async fn pause(&self, pause: &mut Duration) {
+    async fn pause(&self, pauses: &mut ExponentialBackoff) {
+        let pause = pauses.next().unwrap_or(RECONNECT_MAX);
         let jitter = rand::random_range(0.75..1.25);
         // Either way the next attempt is due.
         let _ = timeout(pause.mul_f64(jitter), self.returned.notified()).await;
-        *pause = (*pause * 2).min(RECONNECT_MAX);
     }
 
     /// Short interruptions are normal: nodes start one after the other.

@@ -190,7 +190,5 @@ impl Asked {
 
 /// A random id in the form of a UUID, as clients log it.
 pub(super) fn request_id() -> String {
-    let hex = format!("{:032x}", rand::random::<u128>());
-    let parts = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
-    parts.join("-")
+    uuid::Uuid::from_bytes(rand::random()).to_string()
 }

@@ -1,6 +1,7 @@
 //! Parses the topics of messages to devices (device-protocols.md 2.10 to 2.12).
 
 use ironhub_wire::mqtt::{percent, property_bag};
+use ironhub_wire::query_string;
 
 /// Prefix of the request ids for reading the twin.
 pub(super) const GET: char = 'g';
@@ -83,8 +84,7 @@ fn message<'t>(bag: &str) -> Option<Topic<'t>> {
 }
 
 fn value<'q>(query: &'q str, name: &str) -> Option<&'q str> {
-    let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+    query_string::pairs(query).find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
 #[cfg(test)]

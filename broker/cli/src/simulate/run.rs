@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ironhub_client::{ClientError, Stream, tls, websocket};
 use tokio::signal::unix::{SignalKind, signal};
@@ -24,10 +25,13 @@ use crate::{CommandError, hint};
 const CONNECTS_MAX: usize = 32;
 /// Number of attempts after which a device stops if it was never connected.
 const FIRST_ATTEMPTS_MAX: u32 = 4;
-/// Delay before the first retry. It doubles with each further attempt.
-const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 /// Maximum delay between retries.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// The delay before a retry doubles with each attempt.
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_secs(1))
+    .with_max_delay(RETRY_DELAY_MAX)
+    .without_max_times();
 /// The first messages of all devices are spread over this time, or over one interval if that is shorter.
 const SPREAD_MAX: Duration = Duration::from_secs(1);
 /// Time limit for pending acknowledgements at the end.
@@ -359,7 +363,7 @@ impl Simulation<'_> {
 
 /// Returns the delay before the next retry. `random` is between 0 and 1 and spreads the retries of many devices.
 fn retry_delay(attempts: u32, random: f64) -> Duration {
-    let longest = RETRY_DELAY_MIN.saturating_mul(1 << attempts.min(16)).min(RETRY_DELAY_MAX);
+    let longest = BACKOFF.build().nth(attempts.min(16) as usize).unwrap_or(RETRY_DELAY_MAX);
     longest.mul_f64(0.5 + random / 2.0)
 }
 

@@ -8,7 +8,7 @@ mod watch;
 
 use clap::Args;
 use ironhub_client::blobs::{BlobContainer, BlobTransferError, StorageAccount};
-use ironhub_domain::uuid::Uuid;
+use uuid::Uuid;
 
 use super::CommandError;
 use super::connection::{ConnectionArgs, HubConnection};
@@ -52,7 +52,7 @@ impl TransferArgs {
             ))
         })?;
         let account = StorageAccount::parse(text)?;
-        let name = format!("transfer-{}", Uuid(rand::random()));
+        let name = format!("transfer-{}", Uuid::from_bytes(rand::random()));
         let mut container = BlobContainer::connect(account, &name, &hub.https, &hub.trust).await?;
         container.create().await?;
         Ok(container)

@@ -42,8 +42,8 @@ fn signed_texts(raw: &str) -> Vec<String> {
     let mut texts = vec![raw.to_owned()];
     for text in [
         decoded.clone().into_owned(),
-        percent::encode(&decoded, percent::LOWER),
-        percent::encode(&decoded, percent::UPPER),
+        percent::encode_lower(&decoded),
+        percent::encode_upper(&decoded),
     ] {
         if !texts.contains(&text) {
             texts.push(text);

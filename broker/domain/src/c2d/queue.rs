@@ -2,9 +2,11 @@
 
 use std::fmt;
 
+use uuid::Uuid;
+
 use crate::c2d::message::{AckMode, C2dMessage};
+use crate::ids::parse_uuid;
 use crate::time::UnixMs;
-use crate::uuid::Uuid;
 
 /// The lock token of a delivery: a random UUID. It is also the AMQP delivery tag (device-protocols.md 3.7).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -13,13 +15,13 @@ pub struct LockToken(pub [u8; 16]);
 impl LockToken {
     /// Parses the canonical form, ignoring letter case.
     pub fn parse(text: &str) -> Option<Self> {
-        Uuid::parse(text).map(|uuid| Self(uuid.0))
+        parse_uuid(text).map(|uuid| Self(uuid.into_bytes()))
     }
 }
 
 impl fmt::Display for LockToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Uuid(self.0).fmt(f)
+        Uuid::from_bytes(self.0).fmt(f)
     }
 }
 

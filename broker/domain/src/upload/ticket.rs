@@ -14,8 +14,7 @@ use crate::upload::{UploadResult, UploadTicket};
 pub fn correlation_id(device: &DeviceId, random: u64) -> String {
     let random = format!("{random:016x}");
     let digest = Sha256::digest(format!("{random}{device}"));
-    let check: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
-    random + &check
+    random + &hex::encode(&digest[..8])
 }
 
 /// Finds an open upload of a device. The error tells an upload that has ended from an unknown one.

@@ -3,8 +3,8 @@
 
 use ironhub_domain::HubError;
 use ironhub_domain::time::UnixMs;
-use ironhub_domain::uuid::Uuid;
 use ironhub_wire::amqp::Value;
+use uuid::Uuid;
 
 /// The reason for which a value cannot be converted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,7 +35,7 @@ pub(super) fn text_of(value: &Value) -> Result<Option<String>, NotText> {
         Value::Float(n) => n.to_string(),
         Value::Double(n) => n.to_string(),
         Value::Char(c) => c.to_string(),
-        Value::Uuid(bytes) => Uuid(*bytes).to_string(),
+        Value::Uuid(bytes) => Uuid::from_bytes(*bytes).to_string(),
         Value::Binary(bytes) => std::str::from_utf8(bytes).map_err(|_| NotText::Binary)?.to_owned(),
         Value::Ubyte(_)
         | Value::Ushort(_)

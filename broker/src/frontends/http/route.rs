@@ -8,6 +8,7 @@
 mod tests;
 
 use hyper::Method;
+use ironhub_client::percent;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 
@@ -183,21 +184,7 @@ fn matches<'p>(pattern: &str, path: &'p str) -> Option<Vec<&'p str>> {
 
 /// Decodes `%XX` once. All other characters, including `+`, stay unchanged.
 fn percent_decode(text: &str) -> Result<String, RouteError> {
-    let broken = || RouteError::BrokenEncoding(echo(text));
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
-            decoded.push(byte);
-            continue;
-        }
-        let mut digit = || bytes.next().and_then(|b| char::from(b).to_digit(16));
-        match (digit(), digit()) {
-            (Some(high), Some(low)) => decoded.push((high * 16 + low) as u8),
-            (Some(_) | None, Some(_) | None) => return Err(broken()),
-        }
-    }
-    String::from_utf8(decoded).map_err(|_| broken())
+    percent::decode(text).ok_or_else(|| RouteError::BrokenEncoding(echo(text)))
 }
 
 pub(super) fn echo(text: &str) -> String {

@@ -392,8 +392,5 @@ fn is_free(entry: &c2d::Entry, now: UnixMs) -> bool {
 
 /// A random UUID, version 4 (RFC 9562 5.4).
 fn new_token() -> LockToken {
-    let mut token: [u8; 16] = rand::random();
-    token[6] = token[6] & 0x0f | 0x40;
-    token[8] = token[8] & 0x3f | 0x80;
-    LockToken(token)
+    LockToken(uuid::Builder::from_random_bytes(rand::random()).into_uuid().into_bytes())
 }

@@ -13,9 +13,9 @@ use ironhub_domain::c2d::{
     self, C2dMessage, Delivery, Entry, LockToken, Queue, QueueTime, Settlement,
 };
 use ironhub_domain::ids::ModuleId;
+use ironhub_domain::ids::parse_uuid;
 use ironhub_domain::partition::{Command, EnqueueC2d, Outcome};
 use ironhub_domain::time::UnixMs;
-use ironhub_domain::uuid::Uuid;
 
 use super::c2d_time::expiry_in;
 use super::call::Reply;
@@ -78,7 +78,7 @@ impl DeliveredMessages {
 
 /// A digest of the id and content of a message whose id is a UUID.
 fn digest(message: &C2dMessage) -> Option<u64> {
-    let id = Uuid::parse(message.system.message_id.as_deref()?)?;
+    let id = parse_uuid(message.system.message_id.as_deref()?)?;
     let mut hasher = DefaultHasher::new();
     (id, &message.body).hash(&mut hasher);
     for property in &message.properties {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use ironhub_domain::routing::Webhook;
 
 /// Maximum number of events in one request.
@@ -98,9 +99,12 @@ impl Attempts {
         if failure.is_refusal {
             self.size = (sent / 2).max(1);
         }
-        let doublings = u32::try_from(self.made - 1).unwrap_or(u32::MAX).min(32);
-        let seconds = webhook.pause_seconds.saturating_mul(1 << doublings);
-        let pause = Duration::from_secs(seconds.min(webhook.pause_seconds_max));
+        let longest = Duration::from_secs(webhook.pause_seconds_max);
+        let backoff = ExponentialBuilder::new()
+            .with_min_delay(Duration::from_secs(webhook.pause_seconds))
+            .with_max_delay(longest)
+            .without_max_times();
+        let pause = backoff.build().nth((self.made - 1).min(32) as usize).unwrap_or(longest);
         let pause = pause.mul_f64(1.0 - jitter.clamp(0.0, 1.0) / 2.0);
         let wanted = failure.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
         Next::Retry(pause.max(wanted))

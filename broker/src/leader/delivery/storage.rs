@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use ironhub_domain::event::Event;
 use ironhub_domain::routing::{Container, Encoding, Storage as Settings};
 use ironhub_domain::time::UnixMs;
@@ -21,6 +22,10 @@ const READ_BYTES: usize = 256 * 1024;
 const READ_EVENTS_MAX: usize = 1024;
 /// Maximum delay between two attempts. Attempts continue until the events expire.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(HUB_PAUSE)
+    .with_max_delay(PAUSE_MAX)
+    .without_max_times();
 
 /// The storage, and the name of the hub for blob names.
 pub(super) struct BlobTarget {
@@ -45,7 +50,7 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, targe
         tracing::warn!(endpoint = endpoint_log.endpoint, %error, "failed to start deliveries; they will be retried");
         tokio::time::sleep(HUB_PAUSE).await;
     }
-    let mut pause = HUB_PAUSE;
+    let mut pauses = BACKOFF.build();
     loop {
         endpoint_log.wait().await;
         let mut spans = Spans::default();
@@ -63,15 +68,15 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, targe
                 endpoint_log.advance(end);
                 endpoint_log.health.delivered(&endpoint, number, count, clock::now());
                 endpoint_log.save().await;
-                pause = HUB_PAUSE;
+                pauses = BACKOFF.build();
             }
             Err(error) => {
                 spans.fail(&error);
                 drop(spans);
                 tracing::warn!(endpoint, number, %error, "failed to write a blob");
                 endpoint_log.health.failed(&endpoint, number, &error.to_string(), clock::now());
+                let pause = pauses.next().unwrap_or(PAUSE_MAX);
                 tokio::time::sleep(pause.mul_f64(1.0 - rand::random::<f64>() / 2.0)).await;
-                pause = (pause * 2).min(PAUSE_MAX);
             }
         }
     }

@@ -5,6 +5,7 @@
 use std::fmt::Write as _;
 
 use super::percent;
+use crate::query_string;
 
 /// A topic below `$iothub/` to which a device publishes. `rid` is the request id, which may be any text without `/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,8 +66,7 @@ fn query(text: &str) -> Result<Query<'_>, IothubTopicError> {
     let text = text.strip_prefix('?').ok_or(IothubTopicError::NoRequestId)?;
     let mut rid = None;
     let mut version = None;
-    for pair in text.split('&') {
-        let Some((key, value)) = pair.split_once('=') else { continue };
+    for (key, value) in query_string::pairs(text) {
         match key.strip_prefix('$').or_else(|| key.strip_prefix("%24")) {
             Some("rid") => rid = Some(value),
             Some("version") => version = Some(value),

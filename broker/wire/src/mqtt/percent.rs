@@ -4,8 +4,15 @@
 
 use std::borrow::Cow;
 
+use hex::FromHex;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// All characters except the unreserved characters of RFC 3986.
+pub const ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
 /// Decodes all sequences that are valid UTF-8. Others stay as they are, as in Azure IoT Hub: firmware that encodes `°` in
-/// Latin-1 sends `%B0`. Allocates only if `text` contains a percent sign.
+/// Latin-1 sends `%B0`. `percent_encoding` can only replace or reject them. Allocates only if `text` contains a percent sign.
 pub fn decode(text: &str) -> Cow<'_, str> {
     let mut rest = text;
     let mut decoded = String::new();
@@ -15,7 +22,7 @@ pub fn decode(text: &str) -> Cow<'_, str> {
         decoded.push_str(plain);
         // A character has at most four bytes.
         let mut bytes = [0; 4];
-        let escapes = encoded.as_bytes().chunks(3).map_while(escaped);
+        let escapes = encoded.as_bytes().chunks(3).map_while(decode_escape);
         let count = bytes.iter_mut().zip(escapes).map(|(byte, escaped)| *byte = escaped).count();
         match bytes[..count].utf8_chunks().next().map(|chunk| chunk.valid()) {
             None | Some("") => {
@@ -35,31 +42,13 @@ pub fn decode(text: &str) -> Cow<'_, str> {
     Cow::Owned(decoded)
 }
 
-/// The byte of a sequence such as `%20`.
-fn escaped(sequence: &[u8]) -> Option<u8> {
-    let [b'%', high, low] = sequence else { return None };
-    Some(nibble(*high)? << 4 | nibble(*low)?)
-}
-
-fn nibble(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
-    }
+/// Decodes a sequence such as `%20`.
+fn decode_escape(sequence: &[u8]) -> Option<u8> {
+    let [b'%', high, low] = *sequence else { return None };
+    <[u8; 1]>::from_hex([high, low]).ok().map(|[byte]| byte)
 }
 
 /// Appends `text`. Encodes all characters except `A-Z a-z 0-9 - . _ ~`.
 pub fn encode(text: &str, out: &mut String) {
-    const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push('%');
-            out.push(char::from(HEX[usize::from(byte >> 4)]));
-            out.push(char::from(HEX[usize::from(byte & 15)]));
-        }
-    }
+    out.extend(utf8_percent_encode(text, ENCODED));
 }

@@ -12,6 +12,7 @@
 use std::borrow::Cow;
 
 use super::percent;
+use crate::query_string;
 
 /// The maximum length of an interface id in DTDL v2. Limited because the model id is added to each event.
 pub const MODEL_ID_BYTES_MAX: usize = 2048;
@@ -61,8 +62,7 @@ pub fn parse<'a>(username: &'a str, client_id: &'a str) -> Result<Username<'a>, 
     };
     let mut name =
         Username { host, device, module, api_version: None, model_id: None, client_type: None };
-    for param in query.split('&') {
-        let Some((key, value)) = param.split_once('=') else { continue };
+    for (key, value) in query_string::pairs(query) {
         match percent::decode(key).as_ref() {
             "api-version" => name.api_version = Some(percent::decode(value)),
             "DeviceClientType" => name.client_type = Some(percent::decode(value)),

@@ -14,9 +14,8 @@ pub(super) type Nonce = [u8; 12];
 
 /// Creates a nonce that makes the correlation ids valid random UUIDs.
 pub(super) fn nonce() -> Nonce {
-    let mut nonce: Nonce = rand::random();
-    nonce[6] = 0x40 | nonce[6] & 0x0f;
-    nonce[8] = 0x80 | nonce[8] & 0x3f;
+    let uuid = uuid::Builder::from_random_bytes(rand::random()).into_uuid();
+    let [nonce @ .., _, _, _, _] = uuid.into_bytes();
     nonce
 }
 

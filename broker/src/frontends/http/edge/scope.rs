@@ -8,6 +8,7 @@ use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::edge::{EDGE_HUB, ScopePosition};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_wire::mqtt::percent;
+use ironhub_wire::query_string;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -162,8 +163,6 @@ fn module_json(module: &ModuleIdentity) -> Value {
 
 /// Returns a decoded query parameter.
 fn parameter(head: &Parts, name: &str) -> Option<String> {
-    let pairs = head.uri.query().unwrap_or_default().split('&');
-    let mut pairs = pairs.filter_map(|pair| pair.split_once('='));
-    let (_, value) = pairs.find(|(key, _)| key.eq_ignore_ascii_case(name))?;
+    let value = query_string::find(head.uri.query()?, name)?;
     Some(percent::decode(value).into_owned())
 }

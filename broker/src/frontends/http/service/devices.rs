@@ -9,6 +9,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
 use ironhub_domain::registry::AuthenticationRequest;
+use ironhub_wire::query_string;
 use serde_json::Value;
 
 use super::device_json;
@@ -91,11 +92,7 @@ fn device_id(text: &str) -> Result<DeviceId, HubError> {
 
 /// Reads the query parameter `top`. Larger values are reduced to the maximum.
 pub(super) fn top(query: &str) -> Result<usize, HubError> {
-    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    let Some((_, value)) = pairs.into_iter().find(|(name, _)| name.eq_ignore_ascii_case("top"))
-    else {
-        return Ok(DEVICE_LIST_MAX);
-    };
+    let Some(value) = query_string::find(query, "top") else { return Ok(DEVICE_LIST_MAX) };
     match value.parse::<u64>() {
         Ok(top) if top > 0 => {
             Ok(usize::try_from(top).map_or(DEVICE_LIST_MAX, |top| top.min(DEVICE_LIST_MAX)))

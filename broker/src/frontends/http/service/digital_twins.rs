@@ -15,6 +15,7 @@ use ironhub_domain::limits::{METHOD_PAYLOAD_BYTES_MAX, TWIN_JSON_BYTES_MAX};
 use ironhub_domain::method::MethodCall;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::digital;
+use ironhub_wire::query_string;
 
 use super::request::{if_match, json_reply, json_text};
 use super::twins::payload as answered;
@@ -148,13 +149,10 @@ async fn invoke(
 }
 
 fn seconds(query: &str, name: &str) -> Result<Option<Duration>, HubError> {
-    let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    let found = pairs.find(|(key, _)| key.eq_ignore_ascii_case(name));
-    let read = |(_, value): (&str, &str)| {
-        let wrong = |_| HubError::InvalidArgument(format!("{name} must be a number of seconds"));
-        value.parse().map(Duration::from_secs).map_err(wrong)
-    };
-    found.map(read).transpose()
+    let seconds = query_string::find(query, name).map(str::parse).transpose();
+    let seconds = seconds
+        .map_err(|_| HubError::InvalidArgument(format!("{name} must be a number of seconds")))?;
+    Ok(seconds.map(Duration::from_secs))
 }
 
 fn tag(reply: &mut Reply, view: &TwinView) {

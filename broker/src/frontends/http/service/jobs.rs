@@ -7,6 +7,7 @@ use ironhub_api::requests::jobs::{CancelJob, CreateJob, GetJob, ListJobs};
 use ironhub_domain::HubError;
 use ironhub_domain::job::{Job, JobId, JobRequest, JobStatus, JobType};
 use ironhub_domain::limits::JOB_JSON_BYTES_MAX;
+use ironhub_wire::query_string;
 
 use super::queries::{CONTINUATION, ITEM_TYPE, page_rows};
 use super::request::json_reply;
@@ -115,7 +116,7 @@ impl Filter {
     /// Names are case-insensitive, and empty values are ignored. Other query parameters are ignored as well.
     fn read(query: &str) -> Result<Self, HubError> {
         let mut filter = Self::default();
-        for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
+        for (name, value) in query_string::pairs(query) {
             let wrong =
                 || HubError::InvalidArgument(format!("{name} has an unknown value: {value:?}"));
             if value.is_empty() {

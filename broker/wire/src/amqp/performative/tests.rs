@@ -8,11 +8,7 @@ use crate::amqp::frame::{FrameKind, next_frame, put_frame};
 use crate::amqp::sasl::{SaslCode, SaslFrame};
 
 fn hex(text: &str) -> Vec<u8> {
-    let digits: String = text.split_whitespace().collect();
-    (0..digits.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hex digits"))
-        .collect()
+    hex::decode(text.split_whitespace().collect::<String>()).expect("hex digits")
 }
 
 fn frame(kind: FrameKind, write: impl FnOnce(&mut BytesMut)) -> Vec<u8> {
