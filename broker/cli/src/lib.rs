@@ -7,7 +7,6 @@
 
 #![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
 
-mod amqp_frames;
 pub mod c2d;
 pub mod ca;
 pub mod cluster;
@@ -123,7 +122,7 @@ pub enum CommandError {
     /// The hub refused the request or cannot be reached.
     #[error("{0}")]
     Client(#[from] ClientError),
-    /// The hub refused an AMQP request, or the connection was lost.
+    /// The operation failed for a reason other than an error of the client.
     #[error("{0}")]
     Refused(String),
     /// Writing to standard output failed.

@@ -70,6 +70,9 @@ pub enum ClientError {
         /// Reason of the error.
         reason: String,
     },
+    /// The hub refused an AMQP request, or the connection was lost.
+    #[error("{0}")]
+    Amqp(String),
     /// The hub did not respond in time.
     #[error("the hub at {address} did not respond within {} s", waited.as_secs())]
     Timeout {
@@ -81,6 +84,14 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    pub(crate) fn bad_reply(address: &str, reason: impl ToString) -> Self {
+        Self::BadReply { address: address.to_owned(), reason: reason.to_string() }
+    }
+
+    pub(crate) fn timeout(address: &str, waited: Duration) -> Self {
+        Self::Timeout { address: address.to_owned(), waited }
+    }
+
     /// Whether the hub returned that an entity other than a device does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { name, .. } if name == "GenericNotFound")

@@ -5,12 +5,13 @@
 //! [`rest`] sends requests. [`twins`], [`queries`], [`messages`], [`jobs`], [`transfers`], [`certificates`],
 //! [`configurations`], [`routing`] and [`hub`] are the operations of back ends, and [`cluster`] those of administrators. [`blobs`] reads and writes the hub's own
 //! storage. [`device_http`] is the HTTPS endpoint for devices, and [`websocket`] carries MQTT and AMQP over the HTTPS port.
-//! [`admin`] reads from the admin listener of a node.
+//! [`amqp`] is the AMQP client, and [`admin`] reads from the admin listener of a node.
 //!
 //! Two modules need files of the hub and therefore its machine: [`storage_key`] signs URLs of the hub's storage, and
 //! [`atomic_file`] replaces files such as its key.
 
 pub mod admin;
+pub mod amqp;
 pub mod atomic_file;
 pub mod blobs;
 pub mod certificates;

@@ -7,7 +7,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod amqp;
-mod amqp_client;
 mod cli;
 mod cli_service;
 mod events;

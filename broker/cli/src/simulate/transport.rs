@@ -5,7 +5,6 @@ use std::time::Duration;
 use ironhub_client::{ClientError, DeviceConnectionString};
 
 use super::event::{Action, HubEvent};
-use crate::CommandError;
 
 /// Time limit for opening a connection, including the login.
 pub const CONNECT_TIME_MAX: Duration = Duration::from_secs(30);
@@ -63,18 +62,9 @@ impl From<ClientError> for Failure {
             ClientError::Refused { .. }
             | ClientError::Connect { .. }
             | ClientError::Tls { .. }
+            | ClientError::Amqp(_)
             | ClientError::BadReply { .. }
             | ClientError::Timeout { .. } => Self::Lost(text),
-        }
-    }
-}
-
-impl From<CommandError> for Failure {
-    fn from(error: CommandError) -> Self {
-        match error {
-            CommandError::Client(error) => error.into(),
-            CommandError::Connection(_) | CommandError::Usage(_) => Self::Final(error.to_string()),
-            CommandError::Refused(_) | CommandError::Output(_) => Self::Lost(error.to_string()),
         }
     }
 }

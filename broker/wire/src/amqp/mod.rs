@@ -8,6 +8,7 @@
 //! list8 or list32 after a smallulong descriptor, and writes all fields, including trailing nulls.
 
 mod budget;
+pub mod client;
 pub mod codec;
 pub mod condition;
 pub mod connection;

@@ -29,17 +29,6 @@ const GET: &str = "get-";
 const PATCH: &str = "patch-";
 const SUBSCRIBE: &str = "put-";
 
-pub(super) fn put_token(audience: &str, token: &str) -> Bytes {
-    MessageBuilder::default()
-        .application_properties(|keys| {
-            keys.text("operation").text("put-token");
-            keys.text("type").text("servicebus.windows.net:sastoken");
-            keys.text("name").text(audience);
-        })
-        .value(&Value::String(Text::from(token)))
-        .finish()
-}
-
 pub(super) fn telemetry(identity: &Identity, number: u64, body: &[u8]) -> Bytes {
     let properties = Properties {
         message_id: Some(MessageId::String(Text::from(number.to_string()))),

@@ -3,40 +3,43 @@
 //! It uses one session. Tokens, twin and methods have two links each, and telemetry and cloud-to-device messages one link
 //! each.
 
+mod link;
 mod message;
-mod session;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use bytes::Bytes;
 use ironhub_client::Stream;
+use ironhub_client::amqp::{Client, Delivery, Event, refusal};
 use ironhub_client::percent::encode;
 use ironhub_client::sas::TOKEN_TIME;
-use ironhub_wire::amqp::performative::{Disposition, Performative};
+use ironhub_wire::amqp::client::put_token;
+use ironhub_wire::amqp::performative::Disposition;
 use ironhub_wire::amqp::{DeliveryState, Message, MessageId, Role};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use self::session::{Link, Session};
+use self::link::Link;
 use super::event::{Action, C2dMessage, HubEvent, Ticket};
 use super::transport::{CONNECT_TIME_MAX, Failure, Identity, Transport};
-use crate::amqp_frames::Frames;
 
-/// Interval of empty frames that keep the connection open.
-const HEARTBEAT_EVERY: Duration = Duration::from_secs(60);
+/// The connection has only one session.
+const CHANNEL: u16 = 0;
+/// Link credit: maximum number of messages that the hub sends in advance.
+const CREDIT: u32 = 50;
 
 /// An AMQP connection with all links.
 pub struct Amqp {
-    session: Session,
+    client: Client,
     identity: Identity,
     ready: VecDeque<HubEvent>,
     /// Unsettled telemetry: message numbers by delivery id, at most [`super::device::IN_FLIGHT_MAX`].
     open: BTreeMap<u32, u64>,
     requests: u64,
+    /// Whether the hub has accepted the token.
+    has_token: bool,
     /// Whether the subscription to desired properties is active.
     subscribed: bool,
     renew: Instant,
-    heartbeat: Instant,
 }
 
 impl Amqp {
@@ -46,18 +49,17 @@ impl Amqp {
         address: &str,
         identity: &Identity,
     ) -> Result<Self, Failure> {
-        let frames = Frames::open(stream, address).await?;
-        let now = Instant::now();
         let account = &identity.account;
+        let container = format!("{}-{:08x}", account.device, rand::random::<u32>());
         let mut this = Self {
-            session: Session::begin(frames, &account.host, &account.device).await?,
+            client: Client::connect(stream, address, &account.host, &container).await?,
             identity: identity.clone(),
             ready: VecDeque::new(),
             open: BTreeMap::new(),
             requests: 0,
+            has_token: false,
             subscribed: false,
-            renew: now,
-            heartbeat: now + HEARTBEAT_EVERY,
+            renew: Instant::now(),
         };
         let opened = timeout(CONNECT_TIME_MAX, this.attach_all());
         opened.await.unwrap_or_else(|_| Err(Failure::Lost("no response from the hub".into())))?;
@@ -66,10 +68,10 @@ impl Amqp {
 
     async fn attach_all(&mut self) -> Result<(), Failure> {
         for link in [Link::CbsOut, Link::CbsIn] {
-            self.session.attach(link, "$cbs").await?;
+            self.client.attach(CHANNEL, link.attach_frame("$cbs"), CREDIT).await?;
         }
         self.put_token().await?;
-        while !self.session.has_token {
+        while !self.has_token {
             self.step().await?;
         }
         let device = format!("/devices/{}", encode(&self.identity.account.device));
@@ -81,9 +83,11 @@ impl Amqp {
             (Link::MethodsOut, "methods/devicebound"),
             (Link::MethodsIn, "methods/devicebound"),
         ] {
-            self.session.attach(link, &format!("{device}/{path}")).await?;
+            self.client
+                .attach(CHANNEL, link.attach_frame(&format!("{device}/{path}")), CREDIT)
+                .await?;
         }
-        while !self.session.is_attached() {
+        while !self.client.is_attached() {
             self.step().await?;
         }
         self.request_twin(message::Request::Subscribe).await?;
@@ -96,50 +100,49 @@ impl Amqp {
     async fn put_token(&mut self) -> Result<(), Failure> {
         let account = &self.identity.account;
         let audience = format!("{}/devices/{}", account.host, account.device);
-        let message = message::put_token(&audience, &account.token()?);
+        let message = put_token(&audience, &account.token()?);
         self.renew = Instant::now() + TOKEN_TIME * 3 / 4;
-        self.session.send(Link::CbsOut, message, true).await.map(drop)
+        self.send_settled(Link::CbsOut, message).await
     }
 
     async fn request_twin(&mut self, request: message::Request<'_>) -> Result<(), Failure> {
         self.requests += 1;
         let message = message::twin_request(&request, self.requests);
-        self.session.send(Link::TwinOut, message, true).await.map(drop)
+        self.send_settled(Link::TwinOut, message).await
     }
 
-    /// Processes one frame.
+    async fn send_settled(&mut self, link: Link, message: Bytes) -> Result<(), Failure> {
+        self.client.send(CHANNEL, link as u32, message, true).await?;
+        Ok(())
+    }
+
+    /// Waits for a frame and processes it.
     async fn step(&mut self) -> Result<(), Failure> {
-        let (performative, payload) = self.session.next().await?;
-        match performative {
-            Performative::Transfer(transfer) => {
-                let delivery = transfer.delivery_id;
-                let settled = transfer.settled == Some(true);
-                if let Some((link, bytes)) = self.session.assemble(&transfer, &payload).await? {
-                    let message = Message::split(&bytes).map_err(|error| protocol_error(&error))?;
-                    // The delivery id is required only in the first frame of a message.
-                    let delivery = delivery.unwrap_or_else(|| self.session.last_delivery());
-                    self.receive(link, delivery, settled, &message).await?;
-                }
+        self.client.wait().await?;
+        self.process().await
+    }
+
+    async fn process(&mut self) -> Result<(), Failure> {
+        match self.client.process().await? {
+            Some(Event::Message(delivery)) => self.receive(&delivery).await?,
+            Some(Event::Disposition(disposition)) => self.settle(&disposition),
+            Some(Event::Detach(error)) => {
+                return Err(refusal("detached a link", error.as_deref()).into());
             }
-            Performative::Disposition(disposition) => self.settle(&disposition),
-            other => self.session.process(&other).await?,
+            None => {}
         }
         Ok(())
     }
 
-    async fn receive(
-        &mut self,
-        link: Link,
-        delivery: u32,
-        settled: bool,
-        message: &Message,
-    ) -> Result<(), Failure> {
-        if link != Link::Messages && !settled {
-            self.session.accept(delivery).await?;
+    async fn receive(&mut self, delivery: &Delivery) -> Result<(), Failure> {
+        let Some(link) = Link::find_receiver(delivery.handle) else { return Ok(()) };
+        let message = &Message::split(&delivery.message).map_err(|error| protocol_error(&error))?;
+        if link != Link::Messages && !delivery.settled {
+            self.client.accept(CHANNEL, delivery.id).await?;
         }
         match link {
             Link::CbsIn => match message::status(message, "status-code") {
-                Some(200..=299) => self.session.has_token = true,
+                Some(200..=299) => self.has_token = true,
                 status => {
                     let keys = message.application_properties().unwrap_or_default();
                     let reason = keys.text("status-description").unwrap_or("no reason given");
@@ -152,7 +155,7 @@ impl Amqp {
             Link::Messages => {
                 let (id, properties, body) =
                     message::command(message).map_err(|error| protocol_error(&error))?;
-                let ticket = Ticket(Bytes::copy_from_slice(&delivery.to_be_bytes()));
+                let ticket = Ticket(Bytes::copy_from_slice(&delivery.id.to_be_bytes()));
                 let received = C2dMessage { ticket, id, properties, body };
                 self.ready.push_back(HubEvent::Received(received));
             }
@@ -206,24 +209,19 @@ impl Transport for Amqp {
     async fn wait(&mut self) -> Result<(), Failure> {
         if self.ready.is_empty() {
             tokio::select! {
-                arrived = self.session.arrival() => arrived?,
-                () = sleep_until(self.renew.min(self.heartbeat)) => {}
+                outcome = self.client.wait() => outcome?,
+                () = sleep_until(self.renew) => {}
             }
         }
         Ok(())
     }
 
     async fn take(&mut self) -> Result<Option<HubEvent>, Failure> {
-        let now = Instant::now();
-        if self.ready.is_empty() && self.session.has_arrived() {
-            self.step().await?;
+        if self.ready.is_empty() {
+            self.process().await?;
         }
-        if self.renew <= now {
+        if self.renew <= Instant::now() {
             self.put_token().await?;
-        }
-        if self.heartbeat <= now {
-            self.session.heartbeat().await?;
-            self.heartbeat = now + HEARTBEAT_EVERY;
         }
         Ok(self.ready.pop_front())
     }
@@ -232,20 +230,21 @@ impl Transport for Amqp {
         match action {
             Action::Send { number, body, .. } => {
                 let message = message::telemetry(&self.identity, number, &body);
-                let delivery = self.session.send(Link::Telemetry, message, false).await?;
+                let delivery =
+                    self.client.send(CHANNEL, Link::Telemetry as u32, message, false).await?;
                 self.open.insert(delivery, number);
                 Ok(())
             }
             Action::Complete { ticket, id } => {
                 let delivery = ticket.0[..].try_into().map(u32::from_be_bytes).unwrap_or_default();
-                self.session.accept(delivery).await?;
+                self.client.accept(CHANNEL, delivery).await?;
                 self.ready.push_back(HubEvent::Completed { id });
                 Ok(())
             }
             Action::Respond { ticket, status, payload } => {
                 let correlation = MessageId::Uuid(ticket.0[..].try_into().unwrap_or_default());
                 let message = message::method_response(correlation, status, &payload);
-                self.session.send(Link::MethodsOut, message, true).await.map(drop)
+                self.send_settled(Link::MethodsOut, message).await
             }
             Action::ReadTwin => self.request_twin(message::Request::Get).await,
             Action::Report(patch) => self.request_twin(message::Request::Patch(&patch)).await,
@@ -253,7 +252,7 @@ impl Transport for Amqp {
     }
 
     async fn close(self) {
-        self.session.close().await;
+        self.client.close().await;
     }
 }
 

@@ -1,20 +1,18 @@
-//! An AMQP client that reads and writes single frames.
+//! Test steps on top of [`Frames`]. They panic instead of returning errors.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use ironhub_client::amqp::Frames;
+use ironhub_wire::amqp::client::{attach, attach_at, grant, transfer};
 use ironhub_wire::amqp::codec::Compound;
-use ironhub_wire::amqp::frame::{AMQP_HEADER, FrameKind, next_frame, put_frame};
+use ironhub_wire::amqp::frame::AMQP_HEADER;
 use ironhub_wire::amqp::message::MessageBuilder;
-use ironhub_wire::amqp::performative::{Attach, Begin, Flow, Open, Performative, Transfer};
-use ironhub_wire::amqp::{
-    Described, Map, Message, MessageId, Properties, Role, Source, Target, Text, Value,
-};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use ironhub_wire::amqp::performative::{Attach, Begin, Open, Performative, Transfer};
+use ironhub_wire::amqp::{Map, Message, MessageId, Properties, Role, Text, Value};
+use tokio::io::DuplexStream;
 
 use super::hub::KEY;
 use crate::client::sas::{KeyForm, token};
 use crate::clock;
-
-const SELECTOR: &str = "apache.org:selector-filter:string";
 
 /// Maximum size of the message part in a frame.
 const PART_BYTES: usize = 60_000;
@@ -23,19 +21,18 @@ const PART_BYTES: usize = 60_000;
 pub const CHANNEL: u16 = 1;
 
 pub struct Client {
-    stream: DuplexStream,
-    input: BytesMut,
+    frames: Frames<DuplexStream>,
     delivery: u32,
 }
 
 impl Client {
     pub fn new(stream: DuplexStream) -> Self {
-        Self { stream, input: BytesMut::new(), delivery: 0 }
+        Self { frames: Frames::new(stream, "the hub"), delivery: 0 }
     }
 
     /// Returns the stream. Data that was read but not processed is lost.
     pub fn into_stream(self) -> DuplexStream {
-        self.stream
+        self.frames.into_stream()
     }
 
     pub async fn open(&mut self) {
@@ -71,39 +68,20 @@ impl Client {
     }
 
     pub async fn raw(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).await.expect("the hub reads");
+        self.frames.write(bytes).await.expect("the hub reads");
     }
 
     pub async fn write(&mut self, channel: u16, performative: Performative, payload: &[u8]) {
-        let mut out = BytesMut::new();
-        put_frame(&mut out, FrameKind::Amqp, channel, |out| {
-            performative.encode(out);
-            out.extend_from_slice(payload);
-        });
-        self.raw(&out).await;
+        self.frames.send(channel, &performative, payload).await.expect("the hub reads");
     }
 
     pub async fn header(&mut self) -> [u8; 8] {
-        while self.input.len() < 8 {
-            self.fill().await;
-        }
-        self.input.split_to(8)[..].try_into().expect("eight bytes")
-    }
-
-    async fn fill(&mut self) {
-        let count = self.stream.read_buf(&mut self.input).await.expect("reads");
-        assert!(count > 0, "the hub closed the stream");
+        self.frames.read_header().await.expect("a header")
     }
 
     /// Returns the body of the next SASL or AMQP frame.
     pub async fn frame(&mut self) -> Bytes {
-        loop {
-            match next_frame(&mut self.input, u32::MAX).expect("a frame") {
-                Some(frame) if frame.body.is_empty() => {}
-                Some(frame) => return frame.body,
-                None => self.fill().await,
-            }
-        }
+        self.frames.read_frame().await.expect("a frame").body
     }
 
     pub async fn read(&mut self) -> (Performative, Bytes) {
@@ -125,9 +103,7 @@ impl Client {
 
     /// Waits for the end of the stream and returns the remaining bytes.
     pub async fn ended(&mut self) -> Vec<u8> {
-        let mut rest = self.input.to_vec();
-        self.stream.read_to_end(&mut rest).await.expect("reads");
-        rest
+        self.frames.read_to_end().await.expect("reads")
     }
 
     /// Returns the condition of the next detach, end or close, and skips other frames.
@@ -147,19 +123,7 @@ impl Client {
     }
 
     pub async fn attach(&mut self, handle: u32, role: Role, address: &str) {
-        let address = Some(Text::from(address));
-        let (source, target) = match role {
-            Role::Sender => (None, address),
-            Role::Receiver => (address, None),
-        };
-        self.attach_with(Attach {
-            handle,
-            role,
-            source: Some(Source { address: source, ..Source::default() }),
-            target: Some(Target { address: target, ..Target::default() }),
-            ..Attach::default()
-        })
-        .await;
+        self.attach_with(attach(handle, role, address)).await;
     }
 
     pub async fn attach_with(&mut self, attach: Attach) {
@@ -170,30 +134,14 @@ impl Client {
 
     /// Attaches a receiver to partition 0 or another address, with a selector filter.
     pub fn receiver(handle: u32, address: &str, selector: Option<&'static str>) -> Attach {
-        let described = |text| {
-            let descriptor = Value::symbol(SELECTOR);
-            Value::Described(Box::new(Described { descriptor, value: Value::string(text) }))
-        };
-        let source = Source {
-            address: Some(Text::from(address)),
-            filter: selector.map(|text| Map::default().with(SELECTOR, described(text))),
-            ..Source::default()
-        };
-        let source = Some(source);
-        let target = Some(Target::default());
-        Attach { handle, role: Role::Receiver, source, target, ..Attach::default() }
+        match selector {
+            Some(selector) => attach_at(handle, address, selector),
+            None => attach(handle, Role::Receiver, address),
+        }
     }
 
     pub async fn grant(&mut self, handle: u32, delivery_count: u32, credit: u32) {
-        let flow = Flow {
-            next_incoming_id: Some(0),
-            incoming_window: u32::MAX,
-            outgoing_window: 100,
-            handle: Some(handle),
-            delivery_count: Some(delivery_count),
-            link_credit: Some(credit),
-            ..Flow::default()
-        };
+        let flow = grant(handle, delivery_count, credit);
         self.write(CHANNEL, Performative::Flow(flow), b"").await;
     }
 
@@ -238,24 +186,11 @@ impl Client {
     ) -> u32 {
         let delivery = self.delivery;
         self.delivery += 1;
-        let mut rest = message;
-        loop {
-            let (part, left) = rest.split_at(rest.len().min(PART_BYTES));
-            rest = left;
-            let transfer = Transfer {
-                handle,
-                delivery_id: Some(delivery),
-                delivery_tag: Some(Bytes::copy_from_slice(&delivery.to_be_bytes())),
-                message_format: Some(format),
-                settled: Some(settled),
-                more: !rest.is_empty(),
-                ..Transfer::default()
-            };
-            self.write(CHANNEL, Performative::Transfer(transfer), part).await;
-            if rest.is_empty() {
-                return delivery;
-            }
-        }
+        let transfer =
+            Transfer { message_format: Some(format), ..transfer(handle, delivery, settled) };
+        let sent = self.frames.send_message(CHANNEL, &transfer, message, PART_BYTES).await;
+        sent.expect("the hub reads");
+        delivery
     }
 
     /// Returns the next message on a link.

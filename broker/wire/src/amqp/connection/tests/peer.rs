@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
+use crate::amqp::client::{grant, put_performative};
 use crate::amqp::codec::Text;
 use crate::amqp::connection::{Connection, ConnectionConfig};
 use crate::amqp::event::{AttachReply, Event, LinkId};
-use crate::amqp::frame::{AMQP_HEADER, FrameKind, next_frame, put_frame};
+use crate::amqp::frame::{AMQP_HEADER, next_frame};
 use crate::amqp::performative::{
     Attach, Begin, Error, Flow, Open, Performative, Role, Source, Target, Transfer,
 };
@@ -86,10 +87,7 @@ impl Peer {
     }
 
     pub fn write_with(&mut self, channel: u16, performative: Performative, payload: &[u8]) {
-        put_frame(&mut self.input, FrameKind::Amqp, channel, |out| {
-            performative.encode(out);
-            out.extend_from_slice(payload);
-        });
+        put_performative(&mut self.input, channel, &performative, payload);
     }
 
     pub fn attach_frame(handle: u32, role: Role) -> Attach {
@@ -124,15 +122,7 @@ impl Peer {
     }
 
     pub fn grant(&mut self, handle: u32, delivery_count: u32, credit: u32, window: u32) {
-        let flow = Flow {
-            next_incoming_id: Some(0),
-            incoming_window: window,
-            outgoing_window: 100,
-            handle: Some(handle),
-            delivery_count: Some(delivery_count),
-            link_credit: Some(credit),
-            ..Flow::default()
-        };
+        let flow = Flow { incoming_window: window, ..grant(handle, delivery_count, credit) };
         self.write(3, Performative::Flow(flow));
     }
 
