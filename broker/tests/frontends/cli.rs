@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::support::Hub;
+use crate::support::HubProcess;
 
 /// Runs a command, checks its exit code, and returns standard output and standard error.
 fn run(hub: &HubProcess, command: &str, code: i32) -> (String, String) {

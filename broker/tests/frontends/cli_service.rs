@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::https::{ask, summary};
 use crate::mqtt_client::{Device, Mqtt};
 use crate::packets;
-use crate::support::Hub;
+use crate::support::HubProcess;
 
 /// Runs a command, checks its exit code, and returns standard output and standard error.
 fn run(hub: &HubProcess, arguments: &[&str], code: i32) -> (String, String) {

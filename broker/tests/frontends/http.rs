@@ -4,7 +4,7 @@
 use ironhub::client::percent::encode;
 
 use crate::https::{FAR_FUTURE, Https, ask, head, owner_token, summary};
-use crate::support::Hub;
+use crate::support::HubProcess;
 
 /// All valid characters of an id (service-protocols.md 2.4).
 const GRAMMAR: &str = "azAZ09-:.+%_#*?!(),=@$'";

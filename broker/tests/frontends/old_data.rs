@@ -14,7 +14,7 @@ use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::{Area, RocksOptions, RocksStore, StateStore};
 use ironhub_cluster::{GroupId, NodeId};
 
-use crate::support::Hub;
+use crate::support::HubProcess;
 
 const PARTITIONS: u32 = 4;
 /// The replication engine stores its position in the log below this key of a partition. Each start changes it.

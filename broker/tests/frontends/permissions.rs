@@ -6,7 +6,7 @@ use ironhub::client::ServiceConnectionString;
 use ironhub::client::sas::{KeyForm, token};
 
 use crate::https::{FAR_FUTURE, Https, ask, head, summary};
-use crate::support::Hub;
+use crate::support::HubProcess;
 
 /// The senders that may call an operation, and the operations. This table is written by hand, and does not use that of the
 /// hub. Add each new operation here.
