@@ -116,13 +116,13 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Called after the transaction was written to the store: publish watermarks, drop caches.
-    fn committed(&mut self) {}
+    fn on_commit(&mut self) {}
 
     /// Reloads cached state from the store, at start and after a snapshot replaced the group's state.
     fn reload(&mut self, group: GroupId, store: &dyn StateStore) -> Result<(), StorageError>;
 
     /// Leadership of the group changed on this node. `Some(term)` while this node leads.
-    fn leadership(&mut self, _leading: Option<u64>) {}
+    fn on_leadership_change(&mut self, _leading: Option<u64>) {}
 }
 
 #[cfg(test)]

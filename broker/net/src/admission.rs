@@ -337,7 +337,7 @@ impl Login {
     /// Counts the connection for `identity` from now on. Only the first login of a connection has an effect.
     ///
     /// Errors: `Busy` if the identity has reached its limit, or if this connection is being closed.
-    pub fn succeeded(&self, identity: Identity<'_>) -> Result<(), HubError> {
+    pub fn complete(&self, identity: Identity<'_>) -> Result<(), HubError> {
         let Some(entry) = &self.0 else { return Ok(()) };
         self.note_acceptance(identity);
         if entry.identity.load(Ordering::Relaxed) != PENDING {

@@ -19,7 +19,7 @@ pub const TIME_MAX: Duration = Duration::from_secs(15);
 const CHECK: Duration = Duration::from_millis(20);
 
 /// Set when the hub on this node ends because another node leads. Idle devices are then disconnected gradually.
-pub type Leaving = Arc<OnceLock<Arc<GradualClose>>>;
+pub type Handover = Arc<OnceLock<Arc<GradualClose>>>;
 
 /// Closes connections in turns.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl GradualClose {
     }
 
     /// Waits until all tasks have ended.
-    pub async fn finished(&self) {
+    pub async fn join(&self) {
         while self.tasks.load(Ordering::Relaxed) > 0 {
             sleep(CHECK).await;
         }
@@ -144,7 +144,7 @@ mod tests {
     async fn tasks_are_counted_until_they_end() {
         let gradual = GradualClose::new(1);
         gradual.spawn(sleep(MOMENT));
-        assert!(timeout(MOMENT / 2, gradual.finished()).await.is_err());
-        timeout(PATIENCE, gradual.finished()).await.unwrap();
+        assert!(timeout(MOMENT / 2, gradual.join()).await.is_err());
+        timeout(PATIENCE, gradual.join()).await.unwrap();
     }
 }

@@ -109,7 +109,7 @@ impl Abort {
     }
 
     /// Waits for [`Abort::abort`]. Only for the one task that owns the connection.
-    pub async fn requested(&self) {
+    pub async fn wait(&self) {
         self.0.1.notified().await;
     }
 
@@ -142,7 +142,12 @@ impl DeliveryTracker {
 
     /// Returns the number of the latest item once it has arrived. `flushed` says that the protocol has no data left to
     /// write.
-    pub fn arrived(&mut self, flushed: bool, socket: RawSocket, now: Instant) -> Option<u64> {
+    pub fn take_delivered(
+        &mut self,
+        flushed: bool,
+        socket: RawSocket,
+        now: Instant,
+    ) -> Option<u64> {
         let sent = self.0.as_mut()?;
         if flushed && socket.has_arrived() {
             return self.0.take().map(|sent| sent.what);
@@ -197,17 +202,17 @@ mod tests {
     fn sent_items_arrive_once_and_only_after_a_flush() {
         let start = Instant::now();
         let mut tracker = DeliveryTracker::default();
-        assert_eq!(tracker.arrived(true, RawSocket::default(), start), None);
+        assert_eq!(tracker.take_delivered(true, RawSocket::default(), start), None);
         tracker.send(3, start);
         tracker.send(2, start);
-        assert_eq!(tracker.arrived(false, RawSocket::default(), start), None);
+        assert_eq!(tracker.take_delivered(false, RawSocket::default(), start), None);
         assert_eq!(tracker.due(), Some(start + LOOK_PAUSE));
         let later = start + LOOK_PAUSE;
-        assert_eq!(tracker.arrived(false, RawSocket::default(), later), None);
+        assert_eq!(tracker.take_delivered(false, RawSocket::default(), later), None);
         assert_eq!(tracker.due(), Some(later + 2 * LOOK_PAUSE), "asked more and more rarely");
-        assert_eq!(tracker.arrived(true, RawSocket::default(), later), Some(3));
+        assert_eq!(tracker.take_delivered(true, RawSocket::default(), later), Some(3));
         assert_eq!(
-            (tracker.arrived(true, RawSocket::default(), later), tracker.due()),
+            (tracker.take_delivered(true, RawSocket::default(), later), tracker.due()),
             (None, None)
         );
     }

@@ -22,7 +22,7 @@ use crate::frontends::amqp::{self, AmqpContext, AmqpOptions};
 use crate::frontends::http::{self, HttpContext};
 use crate::frontends::mqtt::{self, MqttContext};
 use crate::hub::test_hub::{HOST, KEY, TestHub, device, run};
-use crate::net::gradual_close::Leaving;
+use crate::net::gradual_close::Handover;
 use crate::router::Router;
 
 /// MQTT packets of a client. The tests of the codec define them.
@@ -67,7 +67,7 @@ impl Mqtt {
     async fn connect(hub: &TestHub, draining: watch::Receiver<bool>) -> Self {
         let config = Config::load(ServeArgs::default()).unwrap();
         let router = Router::new(hub.state.clone());
-        let context = MqttContext::new(router, &config, draining, Leaving::default());
+        let context = MqttContext::new(router, &config, draining, Handover::default());
         let (client, server) = duplex(64 * 1024);
         actix_rt::spawn(mqtt::serve(server, ADDRESS, context));
         let username = format!("{HOST}/d/?api-version=2021-04-12");

@@ -78,16 +78,16 @@ pub(crate) struct Figures {
 
 /// How the hub closes its connections when it ends.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Goodbye {
+pub(crate) enum StopMode {
     /// Sessions end with the normal close of their protocol, if their clients take it within this time.
-    Close(Duration),
+    Graceful(Duration),
     /// Another node serves the clients now. Idle devices are disconnected gradually, also after the end of the hub.
-    Leave,
+    Handover,
 }
 
 /// A running hub.
 pub(crate) struct Hub {
-    stop: watch::Sender<Option<Goodbye>>,
+    stop: watch::Sender<Option<StopMode>>,
     /// `None` after the end is known.
     ended: Option<oneshot::Receiver<anyhow::Result<()>>>,
 }
@@ -116,8 +116,8 @@ impl Hub {
     }
 
     /// Ends all sessions and the hub. Can be called again if the future was dropped.
-    pub(crate) async fn stop(&mut self, goodbye: Goodbye) -> anyhow::Result<()> {
-        self.stop.send_replace(Some(goodbye));
+    pub(crate) async fn stop(&mut self, mode: StopMode) -> anyhow::Result<()> {
+        self.stop.send_replace(Some(mode));
         self.ended().await
     }
 }

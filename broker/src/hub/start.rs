@@ -9,7 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use super::initial_state::bootstrap_hub;
-use super::{Environment, Goodbye, housekeeping};
+use super::{Environment, StopMode, housekeeping};
 use super::{changes, guard, hub_env, shutdown};
 use crate::blob::{Storage, warn_about_large_files};
 use crate::clock;
@@ -27,7 +27,7 @@ use crate::leader::stored_settings::{self, index_tags};
 use crate::metrics;
 use crate::net::accept::AcceptOptions;
 use crate::net::admission::Gate;
-use crate::net::gradual_close::{self, Leaving};
+use crate::net::gradual_close::{self, Handover};
 use crate::net::{authorities, certificates, tls};
 use crate::partition::blob_state::PartitionBlobs;
 use crate::router::request::CloseReason;
@@ -37,7 +37,7 @@ use crate::tasks::transfer;
 /// Runs the hub until it is told to stop.
 pub(super) async fn run(
     environment: Environment,
-    mut stopping: watch::Receiver<Option<Goodbye>>,
+    mut stopping: watch::Receiver<Option<StopMode>>,
 ) -> anyhow::Result<()> {
     let Environment { config, partitions, store, watermarks, .. } = &environment;
     metrics::device::reset();
@@ -84,7 +84,7 @@ pub(super) async fn run(
     let certificates = tls::Certificates::open(source, &hostname)?;
     actix_rt::spawn(certificates.clone().watch(signal(SignalKind::hangup())?));
     let (drain, draining) = shutdown::channel();
-    let leaving = Leaving::default();
+    let handover = Handover::default();
     let gate = Gate::within(config.admission, environment.condition.memory.clone());
     let renewal = certificates::renewal::Renewal::read(&config.data_dir)?;
     gate.observe_certificate(renewal.is_some_and(|renewal| renewal.switched));
@@ -103,8 +103,8 @@ pub(super) async fn run(
     amqp.credential_changes = Some(router.watch_credentials());
     amqp.handshake_timeout = config.handshake_timeout;
     amqp.settings = settings.clone();
-    amqp.leaving = leaving.clone();
-    let mqtt = MqttContext::new(router.clone(), config, draining.clone(), leaving.clone());
+    amqp.handover = handover.clone();
+    let mqtt = MqttContext::new(router.clone(), config, draining.clone(), handover.clone());
     let amqp = AmqpContext::new(amqp);
     let storage = config.storage(&hostname, guard::disk_levels(config).uploads);
     let small = PartitionBlobs::new(partitions[1..].to_vec(), store.clone(), clock::now())?;
@@ -179,15 +179,15 @@ pub(super) async fn run(
         "hub is ready"
     );
 
-    let goodbye = stopping.wait_for(Option::is_some).await.ok().and_then(|goodbye| *goodbye);
+    let mode = stopping.wait_for(Option::is_some).await.ok().and_then(|mode| *mode);
     environment.figures.ready.store(false, Ordering::Relaxed);
     tracing::info!("stopping the hub: refusing new connections and closing sessions");
     environment.entry.close();
     gate.close();
     facts.stopping.store(true, Ordering::Relaxed);
-    let goodbye = goodbye.unwrap_or(Goodbye::Close(Duration::ZERO));
-    if matches!(goodbye, Goodbye::Leave) {
-        let _ = leaving.set(environment.gradual_close.clone());
+    let mode = mode.unwrap_or(StopMode::Graceful(Duration::ZERO));
+    if matches!(mode, StopMode::Handover) {
+        let _ = handover.set(environment.gradual_close.clone());
     }
     // Sending fails if there are no receivers.
     let _ = drain.send(true);
@@ -196,13 +196,13 @@ pub(super) async fn run(
             worker.stop();
         }
     };
-    match goodbye {
-        Goodbye::Close(patience) => {
+    match mode {
+        StopMode::Graceful(patience) => {
             close_sessions(&router, &gate, patience).await;
             stop();
         }
         // The threads run until the idle clients are disconnected.
-        Goodbye::Leave => environment.gradual_close.spawn(async move {
+        StopMode::Handover => environment.gradual_close.spawn(async move {
             close_sessions(&router, &gate, gradual_close::TIME_MAX).await;
             stop();
         }),
@@ -217,13 +217,13 @@ pub(super) async fn run(
 
 /// Closes all device sessions, and waits for the end of all connections, at most for this time.
 async fn close_sessions(router: &Router, gate: &Gate, patience: Duration) {
-    let goodbye = async {
+    let close_all = async {
         router.close_sessions(CloseReason::ShuttingDown).await;
         while gate.open() > 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    if tokio::time::timeout(patience, goodbye).await.is_err() {
+    if tokio::time::timeout(patience, close_all).await.is_err() {
         tracing::info!(open = gate.open(), "some connections did not close within the time limit");
     }
 }

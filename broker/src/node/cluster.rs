@@ -115,7 +115,7 @@ impl Cluster {
 
     /// The replica of this node is wrong. It hands over its leadership, and the leader replaces it.
     pub(super) fn report_damage(&self, call: &ReportDamage) {
-        self.store.damaged().note(GroupId(call.group));
+        self.store.damaged_groups().insert(GroupId(call.group));
     }
 
     /// The node that leads the system partition.
@@ -360,7 +360,7 @@ impl Handler for Cluster {
         }
     }
 
-    fn forwarded(&self, connection: ForwardedConnection) {
+    fn on_forwarded(&self, connection: ForwardedConnection) {
         let ForwardedConnection { stream, client, listener, via, .. } = connection;
         let entry = self.entry.clone();
         tokio::spawn(async move {

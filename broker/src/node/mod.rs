@@ -121,7 +121,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
             signal.context("waiting for signals")?;
             None
         }
-        reason = node.failed() => Some(reason.to_string()),
+        reason = node.wait_for_failure() => Some(reason.to_string()),
         ended = serving => return ended,
         error = outdated => Some(error.to_string()),
     };

@@ -82,7 +82,7 @@ impl Copies {
         let count = self.node_file.partitions;
         let positions: Vec<_> = self.groups.iter().map(|group| self.position(*group)).collect();
         let watermarks = Watermarks::new(count);
-        let mut config = NodeConfig::replicated(id, None);
+        let mut config = NodeConfig::new(id, None);
         config.engine.hub = self.node_file.hub()?;
         config.engine.incarnation = self.node_file.incarnation.into();
         if carry_out {

@@ -15,7 +15,7 @@ use super::membership::Membership;
 use super::shared_files::SharedFiles;
 use super::{secrets, tasks};
 use crate::clock;
-use crate::hub::{Environment, Goodbye, Hub};
+use crate::hub::{Environment, Hub, StopMode};
 use crate::net::gradual_close;
 use crate::partition::LedStore;
 
@@ -68,7 +68,7 @@ impl Runner {
                     }
                 },
             };
-            self.stop(Goodbye::Leave).await;
+            self.stop(StopMode::Handover).await;
             self.forwarding.send_replace(true);
             let Some(terms) = terms else { continue };
             match self.start(terms.clone()).await {
@@ -125,10 +125,10 @@ impl Runner {
     }
 
     /// Ends the hub, if it runs here. Can be called again if the future was dropped.
-    async fn stop(&mut self, goodbye: Goodbye) {
+    async fn stop(&mut self, mode: StopMode) {
         if let Some(Running { hub, files, .. }) = &mut self.running {
             files.abort();
-            if let Err(error) = hub.stop(goodbye).await {
+            if let Err(error) = hub.stop(mode).await {
                 tracing::info!(error = format!("{error:#}"), "the hub has ended");
             }
             self.running = None;
@@ -142,10 +142,10 @@ impl Runner {
         // Clients whose connections are closed must not come back to this node.
         self.environment.listeners.close();
         if !self.hand_over().await {
-            return self.stop(Goodbye::Close(patience)).await;
+            return self.stop(StopMode::Graceful(patience)).await;
         }
         self.forwarding.send_replace(false);
-        self.stop(Goodbye::Leave).await;
+        self.stop(StopMode::Handover).await;
         if let (Some(leader), Some(peers)) = (self.cluster.leader(), self.cluster.peers.get())
             && let Err(error) = calls::call(peers, leader, &Leave {}).await
         {
@@ -153,7 +153,7 @@ impl Runner {
         }
         self.leaving.send_replace(true);
         let closed = async {
-            self.environment.gradual_close.finished().await;
+            self.environment.gradual_close.join().await;
             while self.cluster.forwarded.get().is_some_and(|forwarded| forwarded() > 0) {
                 tokio::time::sleep(CHECK).await;
             }

@@ -171,7 +171,7 @@ pub(super) async fn start(
     };
 
     let founders = node_file.is_creating().then(|| vec![id]);
-    let mut node_config = NodeConfig::replicated(id, founders);
+    let mut node_config = NodeConfig::new(id, founders);
     node_config.engine.hub = cluster.hub;
     node_config.engine.incarnation = node_file.incarnation.into();
     node_config.engine.leaders_together = config.cluster.leaders == Leaders::Together;

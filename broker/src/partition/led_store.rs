@@ -37,7 +37,7 @@ impl LedStore {
     }
 }
 
-impl StateStore for LedStore {
+impl StateView for LedStore {
     fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         self.check(key)?;
         self.store.get(area, key)
@@ -64,7 +64,9 @@ impl StateStore for LedStore {
         self.check(from)?;
         self.store.scan_back(area, from, to, visit)
     }
+}
 
+impl StateStore for LedStore {
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
         self.store.write(changes)
     }
@@ -73,8 +75,8 @@ impl StateStore for LedStore {
         self.store.flush()
     }
 
-    fn damaged(&self) -> &DamagedGroups {
-        self.store.damaged()
+    fn damaged_groups(&self) -> &DamagedGroups {
+        self.store.damaged_groups()
     }
 
     fn view(&self) -> Result<Box<dyn StateView>, StorageError> {

@@ -198,7 +198,7 @@ impl StateMachine for PartitionMachine {
         commands::frees_space(command)
     }
 
-    fn committed(&mut self) {
+    fn on_commit(&mut self) {
         for (stream, log) in self.logs.iter() {
             self.watermarks.publish(self.group, stream, *log);
         }
@@ -222,7 +222,7 @@ impl StateMachine for PartitionMachine {
             let wrong = || encode::damaged("event counters", "invalid key length");
             *self.logs.get_mut(stream.ok_or_else(wrong)?) = log?;
         }
-        self.committed();
+        self.on_commit();
         Ok(())
     }
 }

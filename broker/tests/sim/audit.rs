@@ -144,8 +144,8 @@ impl StateMachine for AuditedMachine {
         Ok(outcomes)
     }
 
-    fn committed(&mut self) {
-        self.machine.committed();
+    fn on_commit(&mut self) {
+        self.machine.on_commit();
     }
 
     fn reload(&mut self, group: GroupId, store: &dyn StateStore) -> Result<(), StorageError> {

@@ -188,7 +188,7 @@ impl Workload for Clients {
         bytes
     }
 
-    fn acknowledged(
+    fn on_acknowledged(
         &mut self,
         group: GroupId,
         number: u64,
@@ -234,7 +234,7 @@ impl Workload for Clients {
         Ok(())
     }
 
-    fn refused(&mut self, _group: GroupId, number: u64) {
+    fn on_refused(&mut self, _group: GroupId, number: u64) {
         self.refused.insert(number);
     }
 

@@ -258,7 +258,7 @@ impl Workload for Fleet {
         bytes
     }
 
-    fn acknowledged(
+    fn on_acknowledged(
         &mut self,
         group: GroupId,
         number: u64,
@@ -269,7 +269,7 @@ impl Workload for Fleet {
         self.observer.lock().broken.clone().map_or(Ok(()), Err)
     }
 
-    fn refused(&mut self, _group: GroupId, _number: u64) {}
+    fn on_refused(&mut self, _group: GroupId, _number: u64) {}
 
     fn check(
         &mut self,

@@ -49,7 +49,7 @@ fn seeds() -> Range<u64> {
 
 /// Executes one run and returns the number of acknowledged commands.
 fn run_once<W: Workload>(seed: u64, workload: W) -> usize {
-    let report = chaos::run(seed, Defects::seeded(None), workload).unwrap_or_else(|error| {
+    let report = chaos::run(seed, Defects::new(None), workload).unwrap_or_else(|error| {
         panic!("SEED={seed} failed: {error}\nto repeat the run: SEED={seed} cargo test --release -p ironhub --test sim")
     });
     report.acknowledged
@@ -110,7 +110,7 @@ fn jobs_and_configurations_survive_all_failures() {
 fn is_detected(mistake: Mistake, words: &str) {
     for seed in 1..=MISTAKE_SEEDS {
         let (clients, _) = Clients::new(Some(mistake));
-        if let Err(error) = chaos::run(seed, Defects::seeded(None), clients) {
+        if let Err(error) = chaos::run(seed, Defects::new(None), clients) {
             println!("{mistake:?} detected with seed {seed}: {error}");
             assert!(error.contains(words), "unexpected reason: {error}");
             return;
@@ -157,7 +157,7 @@ fn a_session_that_is_not_fenced_is_detected() {
 fn is_detected_in_a_fleet(mistake: FleetMistake, words: &str) {
     for seed in 1..=MISTAKE_SEEDS {
         let (fleet, _) = Fleet::new(Some(mistake));
-        if let Err(error) = chaos::run(seed, Defects::seeded(None), fleet) {
+        if let Err(error) = chaos::run(seed, Defects::new(None), fleet) {
             println!("{mistake:?} detected with seed {seed}: {error}");
             assert!(error.contains(words), "unexpected reason: {error}");
             return;

@@ -97,7 +97,7 @@ impl Workload for Telemetry {
         if rng.random_bool(0.8) { self.batch(number, rng) } else { self.device(number) }
     }
 
-    fn acknowledged(
+    fn on_acknowledged(
         &mut self,
         _group: GroupId,
         number: u64,
@@ -122,7 +122,7 @@ impl Workload for Telemetry {
         }
     }
 
-    fn refused(&mut self, _group: GroupId, number: u64) {
+    fn on_refused(&mut self, _group: GroupId, number: u64) {
         self.refused.insert(number);
     }
 

@@ -42,7 +42,7 @@ pub trait Handler: Send + Sync + 'static {
     async fn admit(&self, request: JoinRequest) -> Result<Grant, Refusal>;
 
     /// Takes a client connection that another member forwarded to this one.
-    fn forwarded(&self, connection: ForwardedConnection);
+    fn on_forwarded(&self, connection: ForwardedConnection);
 }
 
 /// The Raft engine, as the cluster port sees it. None of the methods may block.

@@ -94,7 +94,7 @@ impl ConnectionHandler for PortHandler {
                 service::serve(Arc::clone(&self.0), *stream, name, closer).await;
             }
             AuthenticatedConnection::Joining(question) => self.0.answer(*question).await,
-            AuthenticatedConnection::Client(forwarded) => self.0.handler.forwarded(forwarded),
+            AuthenticatedConnection::Client(forwarded) => self.0.handler.on_forwarded(forwarded),
         }
     }
 }

@@ -221,7 +221,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             }
         }
         self.applied = batch.applied;
-        self.machine.committed();
+        self.machine.on_commit();
         self.views.applied(self.applied.index, &*self.shared.state).map_err(ReplicaError::from)?;
         out.completions.extend(batch.answers);
         self.barriers.applied(self.applied.index, |reply| out.done.push((reply, Ok(()))));

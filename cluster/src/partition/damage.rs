@@ -10,7 +10,7 @@ use crate::machine::StateMachine;
 impl<M: StateMachine, P, D> Engine<M, P, D> {
     /// Learns what readers of the state store have found.
     pub(super) fn note_damage(&mut self) {
-        for id in self.shared.state.damaged().take() {
+        for id in self.shared.state.damaged_groups().take() {
             if let Some((_, group)) = self.running(id)
                 && !std::mem::replace(&mut group.is_damaged, true)
             {

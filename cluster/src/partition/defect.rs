@@ -101,7 +101,7 @@ pub struct Defects {
 impl Defects {
     /// Switches one defect on.
     #[cfg(feature = "testing")]
-    pub fn seeded(defect: Option<Defect>) -> Self {
+    pub fn new(defect: Option<Defect>) -> Self {
         Self { on: defect }
     }
 

@@ -136,7 +136,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             self.published = now;
             let after = leading.then_some(term);
             if before != after {
-                self.machine.leadership(after);
+                self.machine.on_leadership_change(after);
             }
             out.leadership.push((self.id, now));
         }

@@ -37,11 +37,11 @@ pub struct NodeConfig {
 impl NodeConfig {
     /// A hub on one node, which is the only voter of every group.
     pub fn single(node: NodeId) -> Self {
-        Self::replicated(node, Some(vec![node]))
+        Self::new(node, Some(vec![node]))
     }
 
     /// A node that founds its groups together with the others in the list, or joins later (`None`).
-    pub fn replicated(node: NodeId, founders: Option<Vec<NodeId>>) -> Self {
+    pub fn new(node: NodeId, founders: Option<Vec<NodeId>>) -> Self {
         Self { engine: EngineConfig::new(node, founders) }
     }
 }
@@ -51,7 +51,7 @@ type Failure = watch::Sender<Option<Arc<NodeError>>>;
 /// A running node.
 ///
 /// Its threads end with [`stop`](Self::stop), at the latest when the node is dropped. If the node has to stop by itself,
-/// [`failed`](Self::failed) returns the reason, and the process must end: a log that failed cannot be trusted
+/// [`wait_for_failure`](Self::wait_for_failure) returns the reason, and the process must end: a log that failed cannot be trusted
 /// before it is read again.
 pub struct Node<M: StateMachine> {
     inbox: Arc<Inbox<M>>,
@@ -217,7 +217,7 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// Waits until the node has to stop by itself, and returns the reason. Pending for ever otherwise.
-    pub async fn failed(&self) -> Arc<NodeError> {
+    pub async fn wait_for_failure(&self) -> Arc<NodeError> {
         let mut failure = self.failure.subscribe();
         loop {
             if let Some(error) = &*failure.borrow_and_update() {
@@ -244,7 +244,7 @@ impl<M: StateMachine> Node<M> {
         }
         // The engine first: its end closes the channels that the others read from.
         for thread in threads.drain(..).rev() {
-            // Panics were caught and reported by `failed`.
+            // Panics were caught and reported by `wait_for_failure`.
             drop(thread.join());
         }
     }

@@ -186,7 +186,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             }
             Replica::Running(group) if group.replica == replica => {
                 group.refuse_all(ProposeError::UnknownGroup, &mut self.out);
-                group.machine.leadership(None);
+                group.machine.on_leadership_change(None);
             }
             Replica::Failed { replica: failed, .. } if *failed == replica => {}
             Replica::Absent | Replica::Running(_) | Replica::Failed { .. } => return,
@@ -242,7 +242,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             },
         };
         group.refuse_all(ProposeError::UnknownGroup, out);
-        group.machine.leadership(None);
+        group.machine.on_leadership_change(None);
         let replica = group.replica;
         self.failed(slot, replica, error);
         None

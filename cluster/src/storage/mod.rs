@@ -86,7 +86,7 @@ pub struct DamagedGroups(Mutex<BTreeSet<GroupId>>);
 
 impl DamagedGroups {
     /// Notes a group. Its replica hands over its leadership and is replaced, if the group has enough others.
-    pub fn note(&self, group: GroupId) {
+    pub fn insert(&self, group: GroupId) {
         self.0.lock().insert(group);
     }
 
@@ -97,7 +97,7 @@ impl DamagedGroups {
         result: Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         if let (Err(StorageError::Damaged(_)), Some(group)) = (&result, key.first_chunk()) {
-            self.note(GroupId(u32::from_be_bytes(*group)));
+            self.insert(GroupId(u32::from_be_bytes(*group)));
         }
         result
     }
@@ -110,28 +110,7 @@ impl DamagedGroups {
 
 /// An ordered map with atomic batches. All methods may be called from any thread; writes of one group come from one thread at
 /// a time.
-pub trait StateStore: Send + Sync + 'static {
-    /// The value of one key.
-    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
-
-    /// Visits `from..to` in key order until the visitor breaks.
-    fn scan(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError>;
-
-    /// Visits `from..to` from the last key down.
-    fn scan_back(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError>;
-
+pub trait StateStore: StateView + Sync + 'static {
     /// Applies a batch, all or nothing. Not durable until `flush`.
     fn write(&self, changes: &[Change]) -> Result<(), StorageError>;
 
@@ -148,7 +127,7 @@ pub trait StateStore: Send + Sync + 'static {
     }
 
     /// The groups whose rows cannot be read, or are known to be wrong.
-    fn damaged(&self) -> &DamagedGroups;
+    fn damaged_groups(&self) -> &DamagedGroups;
 
     /// Bytes on disk, about.
     fn bytes(&self) -> u64;

@@ -151,11 +151,7 @@ impl State {
     }
 }
 
-impl StateStore for MemoryStore {
-    fn has_room(&self) -> bool {
-        !self.0.read().crowded
-    }
-
+impl StateView for MemoryStore {
     fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let state = self.0.read_recursive();
         self.1.check(key, state.check_readable(key, &[key, &[0]].concat()))?;
@@ -172,7 +168,8 @@ impl StateStore for MemoryStore {
         // Recursive, so that a visitor may read the store.
         let state = self.0.read_recursive();
         self.1.check(from, state.check_readable(from, to))?;
-        scan(&state.live, area, from, to, visit);
+        let mut rows = range(state.live.area(area), from, to);
+        while rows.next().is_some_and(|(key, value)| visit(key, value).is_continue()) {}
         Ok(())
     }
 
@@ -185,8 +182,15 @@ impl StateStore for MemoryStore {
     ) -> Result<(), StorageError> {
         let state = self.0.read_recursive();
         self.1.check(from, state.check_readable(from, to))?;
-        scan_back(&state.live, area, from, to, visit);
+        let mut rows = range(state.live.area(area), from, to).rev();
+        while rows.next().is_some_and(|(key, value)| visit(key, value).is_continue()) {}
         Ok(())
+    }
+}
+
+impl StateStore for MemoryStore {
+    fn has_room(&self) -> bool {
+        !self.0.read().crowded
     }
 
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
@@ -216,10 +220,10 @@ impl StateStore for MemoryStore {
         let rows = state.live.clone();
         let damaged = state.damaged.clone();
         let state = State { live: rows, damaged, ..State::default() };
-        Ok(Box::new(View(state, Arc::clone(&self.1))))
+        Ok(Box::new(MemoryStore(Arc::new(RwLock::new(state)), Arc::clone(&self.1))))
     }
 
-    fn damaged(&self) -> &DamagedGroups {
+    fn damaged_groups(&self) -> &DamagedGroups {
         &self.1
     }
 
@@ -228,48 +232,4 @@ impl StateStore for MemoryStore {
         let rows = state.live.records.iter().chain(&state.live.events);
         rows.map(|(key, value)| (key.len() + value.len()) as u64).sum()
     }
-}
-
-/// A copy of the state.
-struct View(State, Arc<DamagedGroups>);
-
-impl StateView for View {
-    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        self.1.check(key, self.0.check_readable(key, &[key, &[0]].concat()))?;
-        Ok(self.0.live.area(area).get(key).cloned())
-    }
-
-    fn scan(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.1.check(from, self.0.check_readable(from, to))?;
-        scan(&self.0.live, area, from, to, visit);
-        Ok(())
-    }
-
-    fn scan_back(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.1.check(from, self.0.check_readable(from, to))?;
-        scan_back(&self.0.live, area, from, to, visit);
-        Ok(())
-    }
-}
-
-fn scan(rows: &Areas, area: Area, from: &[u8], to: &[u8], visit: Visit<'_>) {
-    let mut rows = range(rows.area(area), from, to);
-    while rows.next().is_some_and(|(key, value)| visit(key, value).is_continue()) {}
-}
-
-fn scan_back(rows: &Areas, area: Area, from: &[u8], to: &[u8], visit: Visit<'_>) {
-    let mut rows = range(rows.area(area), from, to).rev();
-    while rows.next().is_some_and(|(key, value)| visit(key, value).is_continue()) {}
 }

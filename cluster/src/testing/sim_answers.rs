@@ -99,7 +99,7 @@ impl<W: Workload> Sim<W> {
             }
             Ok(outcome) => {
                 (3, number, self.now).hash(&mut self.trace);
-                self.workload.acknowledged(group, number, outcome)?;
+                self.workload.on_acknowledged(group, number, outcome)?;
                 self.acknowledged.entry(group).or_default().push(number);
             }
             Err(ProposeError::OutcomeUnknown | ProposeError::Stopped) => {}
@@ -111,7 +111,7 @@ impl<W: Workload> Sim<W> {
                 | ProposeError::Dropped
                 | ProposeError::UnknownGroup
                 | ProposeError::MembershipBusy,
-            ) => self.workload.refused(group, number),
+            ) => self.workload.on_refused(group, number),
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ pub trait Workload {
     fn command(&mut self, group: GroupId, number: u64, rng: &mut StdRng) -> Bytes;
 
     /// The command took effect. An `Err` is a broken promise and ends the run.
-    fn acknowledged(
+    fn on_acknowledged(
         &mut self,
         group: GroupId,
         number: u64,
@@ -33,7 +33,7 @@ pub trait Workload {
     ) -> Result<(), String>;
 
     /// The command was refused with the promise that it never takes effect.
-    fn refused(&mut self, group: GroupId, number: u64);
+    fn on_refused(&mut self, group: GroupId, number: u64);
 
     /// Looks at the state of one replica, which must hold the effects of these acknowledged commands.
     fn check(
@@ -84,7 +84,12 @@ impl Workload for EventLogWorkload {
         EventLog::command(client, number, &payload)
     }
 
-    fn acknowledged(&mut self, group: GroupId, number: u64, sequence: u64) -> Result<(), String> {
+    fn on_acknowledged(
+        &mut self,
+        group: GroupId,
+        number: u64,
+        sequence: u64,
+    ) -> Result<(), String> {
         let floor = self.floors.get(&number).copied().unwrap_or(0);
         if sequence <= floor {
             return Err(format!(
@@ -99,7 +104,7 @@ impl Workload for EventLogWorkload {
         }
     }
 
-    fn refused(&mut self, _group: GroupId, number: u64) {
+    fn on_refused(&mut self, _group: GroupId, number: u64) {
         self.refused.insert(number);
     }
 

@@ -73,7 +73,7 @@ impl Cluster {
         let store = MemoryStore::new();
         let groups = if founders.is_some() { GROUPS } else { 0 };
         let machines = (0..groups).map(|group| (GroupId(group), machine())).collect();
-        let mut config = NodeConfig::replicated(id, founders);
+        let mut config = NodeConfig::new(id, founders);
         config.engine.defects = defects;
         config.engine.flush_bytes = 256 << 10;
         config.engine.log_bytes_kept = 64 << 20;
@@ -178,7 +178,7 @@ fn follower_that_was_away_catches_up_in_small_messages() {
     let most = APPEND_BYTES_MAX as usize + 1_024;
     let largest = largest_append(Defects::default());
     assert!((64 << 10..=most).contains(&largest), "a message of {largest} bytes");
-    let joined = largest_append(Defects::seeded(Some(Defect::AppendWithGap)));
+    let joined = largest_append(Defects::new(Some(Defect::AppendWithGap)));
     assert!(joined > most, "joined appends are not noticed: {joined} bytes");
 }
 
@@ -222,7 +222,7 @@ impl Transport for Stuck {
 fn messages_for_a_node_that_stands_still_are_bounded() {
     let log = SegmentLog::open(Arc::new(SimDisk::new(1)), LogOptions::default()).unwrap();
     let founders = (1..=3).map(NodeId).collect();
-    let config = NodeConfig::replicated(NodeId(1), Some(founders));
+    let config = NodeConfig::new(NodeId(1), Some(founders));
     let (is_stuck, stuck) = mpsc::channel();
     let (release, released) = mpsc::channel();
     let machines = vec![(GROUP, machine())];

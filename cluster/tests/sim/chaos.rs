@@ -26,7 +26,7 @@ pub fn run(seed: u64, defects: Defects) -> Result<Report, String> {
 fn defects() -> Defects {
     let name = std::env::var("DEFECT").ok();
     let is_named = |defect: &Defect| name.as_deref() == Some(format!("{defect:?}").as_str());
-    Defects::seeded(Defect::ALL.into_iter().find(is_named))
+    Defects::new(Defect::ALL.into_iter().find(is_named))
 }
 
 fn must_hold(seed: u64) -> Report {

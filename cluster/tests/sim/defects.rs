@@ -21,7 +21,7 @@ type Scenario = fn(u64, Defects) -> Result<(), String>;
 /// The scenario must hold without the defect, and fail with it for one of the seeds.
 fn is_noticed(defect: Defect, seeds: u64, scenario: Scenario, reason: &str) {
     for seed in 1..=seeds {
-        if let Err(error) = scenario(seed, Defects::seeded(Some(defect))) {
+        if let Err(error) = scenario(seed, Defects::new(Some(defect))) {
             assert!(error.contains(reason), "seed {seed}, not for the expected reason: {error}");
             println!("{defect:?} noticed with seed {seed}: {error}");
             for seed in 1..=seed {

@@ -41,7 +41,7 @@ fn nodes_lose_their_disks_one_after_the_other_and_no_write_is_lost() {
 
 /// One disk is lost while the leader is away; the third node did not have the newest entries.
 fn lose_disk_of_the_only_other_copy(defect: Option<Defect>) -> Result<(), String> {
-    let defects = Defects::seeded(defect);
+    let defects = Defects::new(defect);
     let mut sim = cluster(5, SimOptions { defects, ..SimOptions::default() });
     acknowledge(&mut sim, 5);
     let old = leader(&sim);

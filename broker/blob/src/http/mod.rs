@@ -36,7 +36,7 @@ use hyper::header::EXPECT;
 use hyper::{Request, Response};
 use ironhub_domain::blob::Stamp;
 use ironhub_domain::time::UnixMs;
-use ironhub_net::metrics::http::answered;
+use ironhub_net::metrics::http::count_response;
 use ironhub_net::{Abort, Login};
 use tokio::time::Instant;
 
@@ -164,7 +164,7 @@ where
         Ok(reply) => asked.answer(reply).map(|body| lease.of_body(body, connection).boxed_unsync()),
         Err(error) => asked.refuse(&error, now),
     };
-    answered(label, reply.status().as_u16());
+    count_response(label, reply.status().as_u16());
     reply
 }
 
@@ -187,7 +187,7 @@ fn admit(
         Target::Account | Target::Container(_) => None,
     };
     if let Some(login) = head.extensions.get::<Login>() {
-        login.succeeded(target.identity()).map_err(|_| BlobError::Busy)?;
+        login.complete(target.identity()).map_err(|_| BlobError::Busy)?;
     }
     Ok((operation, target, Call { head, query, grant, now, begun: Instant::now() }, bearer))
 }

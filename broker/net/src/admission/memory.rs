@@ -218,7 +218,7 @@ mod tests {
 
     fn connect_as(gate: &Arc<Gate>, identity: Identity, bytes: usize) -> Slot {
         let slot = gate.admit(None).unwrap();
-        slot.login().succeeded(identity).unwrap();
+        slot.login().complete(identity).unwrap();
         slot.login().set_memory(bytes);
         slot
     }
@@ -276,7 +276,7 @@ mod tests {
         let slot = gate.admit(None).unwrap();
         let held = slot.login().hold(MB);
         assert_eq!(memory.bytes(), 0);
-        slot.login().succeeded(Identity::Device("d")).unwrap();
+        slot.login().complete(Identity::Device("d")).unwrap();
         assert_eq!(memory.bytes(), MB);
         drop((held, slot));
         assert_eq!(memory.bytes(), 0);

@@ -18,7 +18,7 @@ fn admit(gate: &Arc<Gate>, address: &str) -> Result<Slot, Refused> {
 }
 
 fn log_in(slot: &Slot, device: &str) -> Result<(), HubError> {
-    slot.login().succeeded(Identity::Device(device))
+    slot.login().complete(Identity::Device(device))
 }
 
 /// Why the connection must close. `None` if it may stay open for a day.
@@ -144,10 +144,7 @@ async fn a_device_has_a_bound_over_all_its_connections() {
     connect("e").unwrap();
     let module = admit(&gate, "192.0.2.1").unwrap();
     let of_module = IdentityId::module(DeviceId::new("d").unwrap(), ModuleId::new("m").unwrap());
-    assert!(
-        module.login().succeeded((&of_module).into()).is_err(),
-        "it shares the device's places"
-    );
+    assert!(module.login().complete((&of_module).into()).is_err(), "it shares the device's places");
     drop(first);
     connect("d").unwrap();
 }

@@ -11,6 +11,6 @@ pub fn describe() {
 }
 
 /// Counts an answered request. `status` has few values: success, and the errors that the hub returns.
-pub fn answered(operation: &'static str, status: u16) {
+pub fn count_response(operation: &'static str, status: u16) {
     counter!(REQUESTS, "operation" => operation, "status" => status.to_string()).increment(1);
 }

@@ -47,7 +47,7 @@ impl GatewayService {
         let certificate = self.peer.certificate.clone();
         let login = AdapterLogin::verify(request.metadata(), certificate, &self.context.router);
         let login = login.await.and_then(|login| {
-            self.peer.login.succeeded(login.identity())?;
+            self.peer.login.complete(login.identity())?;
             Ok(login)
         });
         login.map_err(|error| {

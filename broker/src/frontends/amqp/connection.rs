@@ -181,7 +181,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     async fn leave(&mut self) {
         let is_receiver = |link: &Link| matches!(link, Link::Receiver(_));
         let is_for_devices = self.services.is_none() && !self.links.values().any(is_receiver);
-        if let Some(gradual) = self.context.options.leaving.get().filter(|_| is_for_devices) {
+        if let Some(gradual) = self.context.options.handover.get().filter(|_| is_for_devices) {
             self.devices.clear();
             gradual.wait(self.socket.stream(), self.raw_socket).await;
         }

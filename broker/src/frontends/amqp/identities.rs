@@ -54,7 +54,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             && let Some(identity) = self.devices.first_open()
         {
             self.token_due = None;
-            if self.login.succeeded(identity.into()).is_err() {
+            if self.login.complete(identity.into()).is_err() {
                 let text = format!("too many connections of {identity}");
                 return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
             }

@@ -40,7 +40,7 @@ use tokio::sync::watch;
 
 use crate::config::LiveSettings;
 use crate::leader::event_source::{EventSource, Receivers};
-use crate::net::gradual_close::Leaving;
+use crate::net::gradual_close::Handover;
 use crate::router::Router;
 use device::DeviceActors;
 
@@ -78,7 +78,7 @@ pub struct AmqpOptions {
     /// All connections close when this becomes true.
     pub draining: watch::Receiver<bool>,
     /// How connections of devices close then.
-    pub leaving: Leaving,
+    pub handover: Handover,
 }
 
 impl AmqpOptions {
@@ -101,7 +101,7 @@ impl AmqpOptions {
             handshake_timeout: Duration::from_secs(30),
             token_grace: Duration::from_millis(SAS_CLOCK_SKEW_MS),
             draining,
-            leaving: Leaving::default(),
+            handover: Handover::default(),
         }
     }
 }

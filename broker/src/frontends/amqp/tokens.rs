@@ -133,7 +133,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             Bearer::Policy(principal) => Identity::Policy(&principal.policy),
             Bearer::Identity(identity) => identity.into(),
         };
-        let login = self.login.succeeded(identity);
+        let login = self.login.complete(identity);
         login.map_err(|error| {
             Response::failed(token_validator::status(&error), None, &error.to_string())
         })?;

@@ -27,7 +27,7 @@ pub fn authorize(
     let registry = &*context.registry;
     let principal = principal(headers, registry.hub_host(), &registry.policies(), clock::now())?;
     principal.check(permission, path, registry)?;
-    context.login.succeeded(Identity::Policy(&principal.policy))?;
+    context.login.complete(Identity::Policy(&principal.policy))?;
     Ok(principal)
 }
 

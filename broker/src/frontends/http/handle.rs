@@ -27,7 +27,7 @@ use super::operation::{Call, RequestBody};
 use super::route::{Matched, route};
 use crate::clock;
 use crate::metrics::device::{login_accepted, login_refused};
-use crate::metrics::http::answered;
+use crate::metrics::http::count_response;
 
 /// Handles a request.
 pub async fn handle<B>(request: Request<B>, context: &HttpContext) -> Reply
@@ -73,7 +73,7 @@ where
     }
     let reply = outcome.unwrap_or_else(|error| refuse(&error));
     let status = reply.status().as_u16();
-    answered(label, status);
+    count_response(label, status);
     if let Some(entry) = audited {
         entry.log(status);
     }

@@ -154,7 +154,7 @@ where
     };
     let outcome = tokio::select! {
         outcome = ended => Some(outcome),
-        () = aborted.requested() => None,
+        () = aborted.wait() => None,
         () = peer.login.closing() => {
             debug!(%peer, "HTTP connection closed: its client uses too much memory");
             peer.raw_socket.discard_unsent();

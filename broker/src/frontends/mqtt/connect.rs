@@ -230,7 +230,7 @@ async fn log_in(
         sink: waker.clone(),
     };
     let device = context.router.connect(request).await.map_err(|error| Refusal::hub(&error))?;
-    login.succeeded((&id).into()).map_err(|error| Refusal::hub(&error))?;
+    login.complete((&id).into()).map_err(|error| Refusal::hub(&error))?;
     tracing::debug!(
         device = %identity.device,
         module = identity.module(),

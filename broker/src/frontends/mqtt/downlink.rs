@@ -206,7 +206,7 @@ impl Downlink {
         socket: RawSocket,
         device: &DeviceSession,
     ) {
-        if let Some(version) = self.desired.arrived(flushed, socket, Instant::now()) {
+        if let Some(version) = self.desired.take_delivered(flushed, socket, Instant::now()) {
             device.saw_desired(version);
         }
     }

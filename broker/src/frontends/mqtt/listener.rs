@@ -51,6 +51,6 @@ where
         }
         metrics::closed(cause.label());
         tracing::debug!(%peer, device = session.device(), reason = %cause, "MQTT connection closed");
-        Box::pin(session.close(&cause, &context.leaving)).await;
+        Box::pin(session.close(&cause, &context.handover)).await;
     }
 }

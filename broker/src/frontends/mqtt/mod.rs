@@ -31,7 +31,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::config::Config;
-use crate::net::gradual_close::Leaving;
+use crate::net::gradual_close::Handover;
 use crate::router::Router;
 
 pub use listener::serve;
@@ -41,18 +41,18 @@ pub struct MqttContext {
     router: Router,
     handshake_timeout: Duration,
     draining: watch::Receiver<bool>,
-    leaving: Leaving,
+    handover: Handover,
 }
 
 impl MqttContext {
     /// Uses the `handshake_timeout` of `config` as the time limit for CONNECT. Connections without a CONNECT close when
-    /// `draining` becomes true. `leaving` determines how sessions close when the hub ends.
+    /// `draining` becomes true. `handover` determines how sessions close when the hub ends.
     pub fn new(
         router: Router,
         config: &Config,
         draining: watch::Receiver<bool>,
-        leaving: Leaving,
+        handover: Handover,
     ) -> Arc<Self> {
-        Arc::new(Self { router, handshake_timeout: config.handshake_timeout, draining, leaving })
+        Arc::new(Self { router, handshake_timeout: config.handshake_timeout, draining, handover })
     }
 }

@@ -17,7 +17,7 @@ use hyper::body::Incoming;
 use crate::frontends::amqp::AmqpContext;
 use crate::frontends::http::{Reply, Serve, UpgradeHandler};
 use crate::frontends::mqtt::MqttContext;
-use crate::metrics::http::answered;
+use crate::metrics::http::count_response;
 use handshake::Subprotocol;
 use ironhub_wire::mqtt::encode::first_packet_size;
 use stream::FrameStream;
@@ -39,7 +39,7 @@ impl UpgradeHandler for WebSockets {
     fn upgrade(&self, request: &Request<Incoming>) -> (Reply, Option<Serve>) {
         let (reply, subprotocol) = handshake::answer(request);
         let label = subprotocol.map_or("websocket", Subprotocol::label);
-        answered(label, reply.status().as_u16());
+        count_response(label, reply.status().as_u16());
         (reply, subprotocol.map(|subprotocol| self.server(subprotocol)))
     }
 }

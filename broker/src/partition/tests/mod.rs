@@ -13,7 +13,7 @@ mod twins;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ironhub_cluster::storage::{StateStore, StateTx};
+use ironhub_cluster::storage::{StateStore, StateTx, StateView};
 use ironhub_cluster::testing::MemoryStore;
 use ironhub_cluster::{ApplyContext, ApplyError, GroupId, StateMachine};
 use ironhub_domain::event::{
@@ -86,7 +86,7 @@ impl Rig {
         let outcomes = self.machine.apply(context, commands, &mut tx)?;
         assert_eq!(outcomes.len(), commands.len());
         self.store.write(&tx.into_changes()).unwrap();
-        self.machine.committed();
+        self.machine.on_commit();
         Ok(outcomes)
     }
 

@@ -228,7 +228,7 @@ impl Handler for TestHandler {
         })
     }
 
-    fn forwarded(&self, connection: ForwardedConnection) {
+    fn on_forwarded(&self, connection: ForwardedConnection) {
         // Fails only when the test has ended.
         let _ = self.forwarded.send(connection);
     }

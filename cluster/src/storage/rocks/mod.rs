@@ -37,9 +37,9 @@ use parking_lot::Mutex;
 use rocksdb::{Cache, ColumnFamilyDescriptor, DB, FlushOptions, WriteBatch, WriteOptions};
 
 use self::ranges::{DeletedRanges, KeyRange};
-use self::read::{RocksView, bounded, family, visit_back, visit_forward};
+use self::read::{RocksView, family};
 use self::tuning::{database_options, events_options, records_options, unused_options};
-use super::{Area, Change, DamagedGroups, StateStore, StateView, StorageError, Visit};
+use super::{Area, Change, DamagedGroups, StateStore, StateView, StorageError};
 
 const RECORDS: &str = "records";
 const EVENTS: &str = "events";
@@ -240,38 +240,6 @@ impl RocksStore {
 }
 
 impl StateStore for RocksStore {
-    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        self.damage.read(key, self.db.get_cf(family(&self.db, area)?, key).map_err(engine_error))
-    }
-
-    fn scan(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        if from >= to {
-            return Ok(());
-        }
-        let rows = self.db.raw_iterator_cf_opt(family(&self.db, area)?, bounded(from, to));
-        self.damage.read(from, visit_forward(rows, from, visit))
-    }
-
-    fn scan_back(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        if from >= to {
-            return Ok(());
-        }
-        let rows = self.db.raw_iterator_cf_opt(family(&self.db, area)?, bounded(from, to));
-        self.damage.read(from, visit_back(rows, visit))
-    }
-
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
         let records = family(&self.db, Area::Records)?;
         let events = family(&self.db, Area::Events)?;
@@ -339,7 +307,7 @@ impl StateStore for RocksStore {
         !is_crowded
     }
 
-    fn damaged(&self) -> &DamagedGroups {
+    fn damaged_groups(&self) -> &DamagedGroups {
         &self.damage.groups
     }
 

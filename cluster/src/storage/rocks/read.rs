@@ -1,11 +1,12 @@
 //! Reads of rows, from the database itself or from a snapshot of it.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use rocksdb::{ColumnFamily, DB, DBRawIterator, ReadOptions, Snapshot};
+use rocksdb::{ColumnFamily, DB, Direction, ReadOptions, Snapshot};
 
-use super::{Damage, EVENTS, RECORDS, engine_error};
+use super::{Damage, EVENTS, RECORDS, RocksStore, engine_error};
 use crate::storage::{Area, StateView, StorageError, Visit};
 
 pub(super) fn family(db: &DB, area: Area) -> Result<&ColumnFamily, StorageError> {
@@ -17,40 +18,63 @@ pub(super) fn family(db: &DB, area: Area) -> Result<&ColumnFamily, StorageError>
     db.cf_handle(name).ok_or_else(missing)
 }
 
-pub(super) fn bounded(from: &[u8], to: &[u8]) -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.set_iterate_lower_bound(from);
-    options.set_iterate_upper_bound(to);
-    options
-}
-
-pub(super) fn visit_forward(
-    mut rows: DBRawIterator<'_>,
-    from: &[u8],
+fn scan(
+    db: &DB,
+    area: Area,
+    keys: Range<&[u8]>,
+    direction: Direction,
+    mut options: ReadOptions,
     visit: Visit<'_>,
 ) -> Result<(), StorageError> {
-    rows.seek(from);
+    if keys.is_empty() {
+        return Ok(());
+    }
+    options.set_iterate_lower_bound(keys.start);
+    options.set_iterate_upper_bound(keys.end);
+    let mut rows = db.raw_iterator_cf_opt(family(db, area)?, options);
+    match direction {
+        Direction::Forward => rows.seek(keys.start),
+        Direction::Reverse => rows.seek_to_last(),
+    }
     while let Some((key, value)) = rows.item() {
         if visit(key, value).is_break() {
             return Ok(());
         }
-        rows.next();
+        match direction {
+            Direction::Forward => rows.next(),
+            Direction::Reverse => rows.prev(),
+        }
     }
     rows.status().map_err(engine_error)
 }
 
-pub(super) fn visit_back(
-    mut rows: DBRawIterator<'_>,
-    visit: Visit<'_>,
-) -> Result<(), StorageError> {
-    rows.seek_to_last();
-    while let Some((key, value)) = rows.item() {
-        if visit(key, value).is_break() {
-            return Ok(());
-        }
-        rows.prev();
+impl StateView for RocksStore {
+    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        let value = self.db.get_cf(family(&self.db, area)?, key).map_err(engine_error);
+        self.damage.read(key, value)
     }
-    rows.status().map_err(engine_error)
+
+    fn scan(
+        &self,
+        area: Area,
+        from: &[u8],
+        to: &[u8],
+        visit: Visit<'_>,
+    ) -> Result<(), StorageError> {
+        let options = ReadOptions::default();
+        self.damage.read(from, scan(&self.db, area, from..to, Direction::Forward, options, visit))
+    }
+
+    fn scan_back(
+        &self,
+        area: Area,
+        from: &[u8],
+        to: &[u8],
+        visit: Visit<'_>,
+    ) -> Result<(), StorageError> {
+        let options = ReadOptions::default();
+        self.damage.read(from, scan(&self.db, area, from..to, Direction::Reverse, options, visit))
+    }
 }
 
 /// The state at one moment: a snapshot that keeps its database open.
@@ -71,6 +95,12 @@ impl RocksView {
         // on the heap. The snapshot is dropped before it.
         let snapshot = unsafe { std::mem::transmute::<Snapshot<'_>, Snapshot<'static>>(snapshot) };
         Self { snapshot, db: Arc::clone(db), open: Arc::clone(open), damage: Arc::clone(damage) }
+    }
+
+    fn read_options(&self) -> ReadOptions {
+        let mut options = ReadOptions::default();
+        options.set_snapshot(&self.snapshot);
+        options
     }
 }
 
@@ -93,15 +123,10 @@ impl StateView for RocksView {
         to: &[u8],
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
-        if from >= to {
-            return Ok(());
-        }
-        let mut options = bounded(from, to);
-        // Large reads for another node would push the rows that clients read out of the cache.
+        let mut options = self.read_options();
+        // A large read for another node must not evict the rows that clients read from the cache.
         options.fill_cache(false);
-        let family = family(&self.db, area)?;
-        let rows = self.snapshot.raw_iterator_cf_opt(family, options);
-        self.damage.read(from, visit_forward(rows, from, visit))
+        self.damage.read(from, scan(&self.db, area, from..to, Direction::Forward, options, visit))
     }
 
     fn scan_back(
@@ -111,11 +136,7 @@ impl StateView for RocksView {
         to: &[u8],
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
-        if from >= to {
-            return Ok(());
-        }
-        let family = family(&self.db, area)?;
-        let rows = self.snapshot.raw_iterator_cf_opt(family, bounded(from, to));
-        self.damage.read(from, visit_back(rows, visit))
+        let options = self.read_options();
+        self.damage.read(from, scan(&self.db, area, from..to, Direction::Reverse, options, visit))
     }
 }

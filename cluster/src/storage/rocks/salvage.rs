@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use super::{RocksOptions, RocksStore, engine_error};
-use crate::storage::{Area, Change, StateStore, StorageError};
+use crate::storage::{Area, Change, StateStore, StateView, StorageError};
 
 /// If a database directory contains this file, the next start rebuilds the database.
 pub(super) const MARKER: &str = "DAMAGED";

@@ -148,7 +148,7 @@ impl Devices {
     /// Reports to the device actors which desired properties have reached the client. Pre-settled messages are not
     /// acknowledged, so this depends on the state of the socket.
     pub(crate) fn confirm_desired(&mut self, flushed: bool, socket: RawSocket) {
-        if self.desired.arrived(flushed, socket, Instant::now()).is_some() {
+        if self.desired.take_delivered(flushed, socket, Instant::now()).is_some() {
             self.devices.iter_mut().flatten().for_each(|device| device.desired_arrived());
         }
     }

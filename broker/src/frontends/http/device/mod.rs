@@ -79,6 +79,6 @@ pub(crate) async fn authenticate(
     // from an invalid token (device-protocols.md 4.5).
     let authenticate = Authenticate { identity: identity.clone(), credentials };
     let connected = context.hub()?.call(authenticate).await?;
-    context.login.succeeded(identity.into())?;
+    context.login.complete(identity.into())?;
     Ok(connected)
 }
