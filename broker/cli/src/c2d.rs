@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
 use super::CommandError;
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::output::println;
 pub(super) use send::property;
 
@@ -59,8 +59,7 @@ pub async fn run(args: &C2dArgs) -> Result<(), CommandError> {
     match &args.command {
         C2dCommand::Send(args) => send::run(args).await,
         C2dCommand::Purge(args) => {
-            let hub = HubConnection::find(&args.connection)?;
-            println(&hub.rest().purge_c2d(&args.id).await?.to_string())
+            println(&args.connection.rest()?.purge_c2d(&args.id).await?.to_string())
         }
         C2dCommand::Feedback(args) => feedback::run(args).await,
     }

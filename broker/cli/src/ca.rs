@@ -1,15 +1,16 @@
 //! `ironhub ca add|list|remove`: manages certificate authorities for devices. `ironhub ca download` returns those of the hub.
 
-use std::io::{IsTerminal, Write};
-use std::path::PathBuf;
+use std::io::Write;
+use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::CommandError;
+use super::connection::ConnectionArgs;
 use super::output::{print_json, text};
-use super::{CommandError, colored_stdout, hint, table};
+use super::resource::{ListArgs, Listing, allow_missing};
 
 /// Maximum size of a certificate file. Certificates usually have less than a hundredth of it.
 const FILE_BYTES_MAX: u64 = 256 * 1024;
@@ -97,17 +98,6 @@ pub struct AddArgs {
     pub connection: ConnectionArgs,
 }
 
-/// Options of `ca list`.
-#[derive(Clone, Debug, Args)]
-pub struct ListArgs {
-    /// Print a JSON array
-    #[arg(long)]
-    pub json: bool,
-    /// Connection to the hub.
-    #[command(flatten)]
-    pub connection: ConnectionArgs,
-}
-
 /// Options of `ca remove`.
 #[derive(Clone, Debug, Args)]
 pub struct RemoveArgs {
@@ -119,11 +109,19 @@ pub struct RemoveArgs {
     pub connection: ConnectionArgs,
 }
 
+const LISTING: Listing = Listing {
+    heading: &["NAME", "SUBJECT", "EXPIRES", "VERIFIED", "THUMBPRINT"],
+    row,
+    empty_hint: Some("No certificate authorities. Add one: ironhub ca add NAME FILE"),
+};
+
 /// Runs the command.
 pub async fn run(args: &CaArgs) -> Result<(), CommandError> {
     match &args.command {
         CaCommand::Add(args) => add(args).await,
-        CaCommand::List(args) => list(args).await,
+        CaCommand::List(args) => {
+            LISTING.print(&args.connection.rest()?.certificates().await?, args.json)
+        }
         CaCommand::Download(args) => download(args).await,
         CaCommand::Remove(args) => remove(args).await,
     }
@@ -135,19 +133,14 @@ async fn download(args: &DownloadArgs) -> Result<(), CommandError> {
 }
 
 async fn add(args: &AddArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let unusable = |reason: &str| {
+    let rest = args.connection.rest()?;
+    let pem = read_certificate(&args.file).map_err(|error| {
         let file = args.file.display();
         CommandError::Usage(format!(
-            "cannot use {file}: {reason}. A certificate in PEM format is required"
+            "cannot use {file}: {error}. A certificate in PEM format is required"
         ))
-    };
-    let size = std::fs::metadata(&args.file).map_err(|error| unusable(&error.to_string()))?.len();
-    if size > FILE_BYTES_MAX {
-        return Err(unusable("the file is too large for a certificate"));
-    }
-    let pem = std::fs::read(&args.file).map_err(|error| unusable(&error.to_string()))?;
-    let authority = hub.rest().put_certificate(&args.name, &pem).await?;
+    })?;
+    let authority = rest.put_certificate(&args.name, &pem).await?;
     if args.json {
         return print_json(&authority);
     }
@@ -161,31 +154,18 @@ async fn add(args: &AddArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let authorities = hub.rest().certificates().await?;
-    if args.json {
-        return print_json(&Value::Array(authorities));
+fn read_certificate(file: &Path) -> std::io::Result<Vec<u8>> {
+    if std::fs::metadata(file)?.len() > FILE_BYTES_MAX {
+        return Err(std::io::Error::other("the file is too large for a certificate"));
     }
-    let rows: Vec<Vec<String>> = authorities.iter().map(row).collect();
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    if aligned && rows.is_empty() {
-        hint("No certificate authorities. Add one: ironhub ca add NAME FILE");
-        return Ok(());
-    }
-    let heading = ["NAME", "SUBJECT", "EXPIRES", "VERIFIED", "THUMBPRINT"];
-    Ok(table::write(&mut out.lock(), &heading, &rows, aligned, colored_stdout())?)
+    std::fs::read(file)
 }
 
 async fn remove(args: &RemoveArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    match hub.rest().delete_certificate(&args.name).await {
-        Ok(()) => eprintln!("removed {}", args.name),
-        Err(error) if error.is_not_found() => {
-            eprintln!("{} not found, nothing to remove", args.name);
-        }
-        Err(error) => return Err(error.into()),
+    if allow_missing(args.connection.rest()?.delete_certificate(&args.name).await)? {
+        eprintln!("removed {}", args.name);
+    } else {
+        eprintln!("{} not found, nothing to remove", args.name);
     }
     Ok(())
 }

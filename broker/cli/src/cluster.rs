@@ -13,10 +13,10 @@ use ironhub_client::ClientError;
 use ironhub_client::cluster::admin_status;
 use serde_json::Value;
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::hub_files::admin_address;
 use super::output::{print_json, text};
-use super::{CommandError, colored_stdout, table};
+use super::{CommandError, table};
 use recover::RecoverNode;
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -179,7 +179,7 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
             stopping::wait(&args.source, args.node, Duration::from_secs(*seconds)).await
         }
         NodeCommand::Drain(DrainArgs { wait, node: args, .. }) => {
-            HubConnection::find(&args.source.connection)?.rest().drain(args.node, true).await?;
+            args.source.connection.rest()?.drain(args.node, true).await?;
             if *wait {
                 let node = args.node;
                 wait_until(&args.source, |status| leaders(status).all(|it| it != Some(node)))
@@ -188,8 +188,7 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
             Ok(())
         }
         NodeCommand::Undrain(args) => {
-            let hub = HubConnection::find(&args.source.connection)?;
-            Ok(hub.rest().drain(args.node, false).await?)
+            Ok(args.source.connection.rest()?.drain(args.node, false).await?)
         }
     }
 }
@@ -197,8 +196,7 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
 /// Runs `partition`.
 pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
     let PartitionCommand::Transfer(args) = &args.command;
-    let hub = HubConnection::find(&args.source.connection)?;
-    hub.rest().transfer_partition(args.partition, args.to).await?;
+    args.source.connection.rest()?.transfer_partition(args.partition, args.to).await?;
     // A partition that has lost its majority has no leader.
     let has_moved = |leader: Option<u64>| leader.is_none_or(|leader| leader == args.to);
     wait_until(&args.source, |status| leaders(status).all(has_moved)).await
@@ -216,7 +214,7 @@ async fn status(source: &SourceArgs) -> Result<Value, CommandError> {
     let local = || admin_address(source.connection.data_dir.as_deref());
     match source.admin.clone().or_else(local) {
         Some(address) => Ok(admin_status(&address).await?),
-        None => Ok(HubConnection::find(&source.connection)?.rest().cluster().await?),
+        None => Ok(source.connection.rest()?.cluster().await?),
     }
 }
 
@@ -297,42 +295,39 @@ fn problems(status: &Value) -> Vec<String> {
 }
 
 fn show(status: &Value) -> Result<(), CommandError> {
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    let colored = colored_stdout();
-    let node = |node: &Value| {
-        vec![
-            count(&node["id"]),
-            text(&node["address"]),
-            text(&node["zone"]),
-            text(&node["host"]),
-            text(&node["state"]),
-            text(&node["version"]),
-            count(&node["connections"]),
-        ]
-    };
-    let nodes: Vec<_> = list(&status["nodes"]).map(node).collect();
     let heading = ["NODE", "ADDRESS", "ZONE", "HOST", "STATE", "VERSION", "CONNECTIONS"];
-    table::write(&mut out.lock(), &heading, &nodes, aligned, colored)?;
-    if aligned {
+    table::print(&heading, list(&status["nodes"]).map(node_row))?;
+    if std::io::stdout().is_terminal() {
         println!();
     }
-    let joined = |value: &Value| {
-        let ids: Vec<String> = ids(value).iter().map(u64::to_string).collect();
-        ids.join(",")
-    };
-    let partition = |partition: &Value| {
-        vec![
-            count(&partition["id"]),
-            count(&partition["leader"]),
-            joined(&partition["replicas"]),
-            joined(&partition["learners"]),
-            count(&partition["applied_index"]),
-        ]
-    };
-    let partitions: Vec<_> = list(&status["partitions"]).map(partition).collect();
     let heading = ["PARTITION", "LEADER", "REPLICAS", "LEARNERS", "INDEX"];
-    Ok(table::write(&mut out.lock(), &heading, &partitions, aligned, colored)?)
+    table::print(&heading, list(&status["partitions"]).map(partition_row))
+}
+
+fn node_row(node: &Value) -> Vec<String> {
+    vec![
+        count(&node["id"]),
+        text(&node["address"]),
+        text(&node["zone"]),
+        text(&node["host"]),
+        text(&node["state"]),
+        text(&node["version"]),
+        count(&node["connections"]),
+    ]
+}
+
+fn partition_row(partition: &Value) -> Vec<String> {
+    vec![
+        count(&partition["id"]),
+        count(&partition["leader"]),
+        join_ids(&partition["replicas"]),
+        join_ids(&partition["learners"]),
+        count(&partition["applied_index"]),
+    ]
+}
+
+fn join_ids(value: &Value) -> String {
+    ids(value).iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
 //! `ironhub configuration list|show|create|update|delete|metrics`: manages automatic device configurations.
 
-use std::io::{IsTerminal, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::output::{print_json, println, text};
-use super::{CommandError, colored_stdout, hint, table};
+use super::resource::{ListArgs, Listing};
+use super::{CommandError, hint, table};
 
 const EXAMPLES: &str = "\
 Set desired properties on all devices on the third floor, and keep them set:
@@ -90,17 +90,6 @@ const METRICS_EXAMPLES: &str = "\
 Print a table or JSON:
   ironhub configuration metrics chill
   ironhub configuration metrics chill --json | jq .appliedCount";
-
-/// Options of `configuration list`.
-#[derive(Clone, Debug, Args)]
-pub struct ListArgs {
-    /// Print a JSON array
-    #[arg(long)]
-    pub json: bool,
-    /// Connection to the hub.
-    #[command(flatten)]
-    pub connection: ConnectionArgs,
-}
 
 /// Options of `configuration show`.
 #[derive(Clone, Debug, Args)]
@@ -189,69 +178,58 @@ pub struct MetricsArgs {
     pub connection: ConnectionArgs,
 }
 
+const LISTING: Listing = Listing {
+    heading: &["ID", "PRIORITY", "TARGETED", "APPLIED", "CONDITION"],
+    row,
+    empty_hint: None,
+};
+
 /// Runs the command.
 pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
     match &args.command {
         ConfigurationCommand::List(args) => {
-            let all = HubConnection::find(&args.connection)?.rest().configurations().await?;
-            if args.json {
-                return print_json(&all.into());
-            }
-            let rows: Vec<_> = all.iter().map(row).collect();
-            let heading = ["ID", "PRIORITY", "TARGETED", "APPLIED", "CONDITION"];
-            print_table(&heading, &rows)
+            LISTING.print(&args.connection.rest()?.configurations().await?, args.json)
         }
         ConfigurationCommand::Show(args) => {
-            let hub = HubConnection::find(&args.connection)?;
-            print_json(&hub.rest().configuration(&args.id).await?)
+            print_json(&args.connection.rest()?.configuration(&args.id).await?)
         }
         ConfigurationCommand::Create(args) => {
-            let configuration = merged(json!({}), &args.options)?;
-            let hub = HubConnection::find(&args.connection)?;
-            let configuration =
-                hub.rest().put_configuration(&args.id, &configuration, None).await?;
+            let configuration = merge(json!({}), &args.options)?;
+            let rest = args.connection.rest()?;
+            let configuration = rest.put_configuration(&args.id, &configuration, None).await?;
             print_put(&configuration, args.json)
         }
         ConfigurationCommand::Update(UpdateArgs { put, if_match }) => {
-            let hub = HubConnection::find(&put.connection)?;
-            let before = hub.rest().configuration(&put.id).await?;
+            let rest = put.connection.rest()?;
+            let before = rest.configuration(&put.id).await?;
             let current = text(&before["etag"]);
             let etag = if_match.as_deref().unwrap_or(&current);
-            let wanted = merged(before, &put.options)?;
-            let configuration = hub.rest().put_configuration(&put.id, &wanted, Some(etag)).await?;
+            let wanted = merge(before, &put.options)?;
+            let configuration = rest.put_configuration(&put.id, &wanted, Some(etag)).await?;
             print_put(&configuration, put.json)
         }
         ConfigurationCommand::Delete(args) => {
-            HubConnection::find(&args.connection)?.rest().delete_configuration(&args.id).await?;
+            args.connection.rest()?.delete_configuration(&args.id).await?;
             hint("The values of the configuration are removed from the twins in the background.");
             Ok(())
         }
         ConfigurationCommand::Metrics(args) => {
-            let hub = HubConnection::find(&args.connection)?;
-            let numbers = numbers(&hub.rest().configuration(&args.id).await?);
+            let numbers = numbers(&args.connection.rest()?.configuration(&args.id).await?);
             if args.json {
                 return print_json(&numbers.into());
             }
-            let row = |(name, number): (&String, &Value)| vec![name.clone(), number.to_string()];
-            print_table(&["METRIC", "ROWS"], &numbers.iter().map(row).collect::<Vec<_>>())
+            let rows = numbers.iter().map(|(name, number)| vec![name.clone(), number.to_string()]);
+            table::print(&["METRIC", "ROWS"], rows)
         }
     }
 }
 
 /// Merges the existing configuration, the file and the options. Options override the file, and the file overrides the
 /// existing values.
-fn merged(mut configuration: Value, options: &ConfigurationOptions) -> Result<Value, CommandError> {
+fn merge(mut configuration: Value, options: &ConfigurationOptions) -> Result<Value, CommandError> {
     if let Some(file) = &options.file {
-        let read = match file.as_os_str() == "-" {
-            true => std::io::read_to_string(std::io::stdin().by_ref()),
-            false => std::fs::read_to_string(file),
-        };
-        let wrong = |error: &dyn std::fmt::Display| {
-            CommandError::Usage(format!("--file {}: {error}", file.display()))
-        };
-        let values: Value = serde_json::from_str(&read.map_err(|error| wrong(&error))?)
-            .map_err(|error| wrong(&error))?;
-        let Value::Object(values) = values else { return Err(wrong(&"must be a JSON object")) };
+        let values = read_object(file)
+            .map_err(|error| CommandError::Usage(format!("--file {}: {error}", file.display())))?;
         for (name, value) in values {
             configuration[name] = value;
         }
@@ -287,23 +265,39 @@ fn merged(mut configuration: Value, options: &ConfigurationOptions) -> Result<Va
     Ok(configuration)
 }
 
+fn read_object(file: &Path) -> Result<Map<String, Value>, Box<dyn std::error::Error>> {
+    let text = if file.as_os_str() == "-" {
+        std::io::read_to_string(std::io::stdin())?
+    } else {
+        std::fs::read_to_string(file)?
+    };
+    match serde_json::from_str(&text)? {
+        Value::Object(values) => Ok(values),
+        _ => Err("must be a JSON object".into()),
+    }
+}
+
+fn format_number(value: &Value) -> String {
+    value.as_u64().map_or("-".to_owned(), |number| number.to_string())
+}
+
 fn row(configuration: &Value) -> Vec<String> {
     let counted = &configuration["systemMetrics"]["results"];
-    let number = |value: &Value| value.as_u64().map_or("-".to_owned(), |number| number.to_string());
     vec![
         text(&configuration["id"]),
-        number(&configuration["priority"]),
-        number(&counted["targetedCount"]),
-        number(&counted["appliedCount"]),
+        format_number(&configuration["priority"]),
+        format_number(&counted["targetedCount"]),
+        format_number(&counted["appliedCount"]),
         text(&configuration["targetCondition"]),
     ]
 }
 
 /// Returns the system metrics, followed by the custom metrics.
 fn numbers(configuration: &Value) -> Map<String, Value> {
-    let results = |part: &str| configuration[part]["results"].as_object().cloned();
-    let mut numbers = results("systemMetrics").unwrap_or_default();
-    numbers.extend(results("metrics").unwrap_or_default());
+    let mut numbers = Map::new();
+    for part in ["systemMetrics", "metrics"] {
+        numbers.extend(configuration[part]["results"].as_object().cloned().unwrap_or_default());
+    }
     numbers
 }
 
@@ -316,12 +310,6 @@ fn print_put(configuration: &Value, json: bool) -> Result<(), CommandError> {
         "\nTwins are updated in the background. Show the progress: ironhub configuration metrics ID",
     );
     Ok(())
-}
-
-fn print_table(heading: &[&str], rows: &[Vec<String>]) -> Result<(), CommandError> {
-    let mut out = std::io::stdout();
-    let aligned = out.is_terminal();
-    Ok(table::write(&mut out, heading, rows, aligned, colored_stdout())?)
 }
 
 fn json_object(text: &str) -> Result<Value, String> {
@@ -353,7 +341,7 @@ mod tests {
 
     fn check(before: Value, line: &[&str], expected: Result<Value, &str>) {
         let options = Line::try_parse_from([&["x"], line].concat()).unwrap().options;
-        let found = merged(before, &options).map_err(|error| error.to_string());
+        let found = merge(before, &options).map_err(|error| error.to_string());
         match expected {
             Ok(expected) => assert_eq!(found, Ok(expected), "{line:?}"),
             Err(part) => assert!(found.as_ref().unwrap_err().contains(part), "{found:?}"),

@@ -147,6 +147,11 @@ impl HubConnection {
 }
 
 impl ConnectionArgs {
+    /// Returns a client for the HTTPS endpoint of the selected hub.
+    pub fn rest(&self) -> Result<RestClient, ConnectionError> {
+        Ok(HubConnection::find(self)?.rest())
+    }
+
     /// Returns the connection string, unless it is empty.
     fn given(&self) -> Option<&str> {
         self.connection_string.as_deref().filter(|text| !text.trim().is_empty())

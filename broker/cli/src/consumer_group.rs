@@ -1,14 +1,12 @@
 //! `ironhub consumer-group list|create|delete`: manages consumer groups.
 
-use std::io::IsTerminal;
-
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use serde_json::Value;
 
-use super::connection::{ConnectionArgs, HubConnection};
-use super::output::{print_json, text};
-use super::{CommandError, colored_stdout, table};
+use super::CommandError;
+use super::connection::ConnectionArgs;
+use super::output::text;
+use super::resource::{ListArgs, Listing, allow_missing, report_deletion};
 
 const EXAMPLES: &str = "\
 Let another program read all events independently:
@@ -35,17 +33,6 @@ pub enum ConsumerGroupCommand {
     Delete(NameArgs),
 }
 
-/// Options of `consumer-group list`.
-#[derive(Clone, Debug, Args)]
-pub struct ListArgs {
-    /// Print a JSON array
-    #[arg(long)]
-    pub json: bool,
-    /// Connection to the hub.
-    #[command(flatten)]
-    pub connection: ConnectionArgs,
-}
-
 /// Options of `consumer-group create` and `delete`.
 #[derive(Clone, Debug, Args)]
 pub struct NameArgs {
@@ -57,38 +44,27 @@ pub struct NameArgs {
     pub connection: ConnectionArgs,
 }
 
+const LISTING: Listing = Listing {
+    heading: &["NAME", "CREATED"],
+    row: |group| vec![text(&group["name"]), text(&group["properties"]["created"])],
+    empty_hint: None,
+};
+
 /// Runs the command. It succeeds if the group already exists, or if the group to delete does not exist.
 pub async fn run(args: &ConsumerGroupArgs) -> Result<(), CommandError> {
     match &args.command {
-        ConsumerGroupCommand::List(args) => list(args).await,
+        ConsumerGroupCommand::List(args) => {
+            LISTING.print(&args.connection.rest()?.consumer_groups().await?, args.json)
+        }
         ConsumerGroupCommand::Create(args) => {
-            let hub = HubConnection::find(&args.connection)?;
-            hub.rest().put_consumer_group(&args.name).await?;
+            args.connection.rest()?.put_consumer_group(&args.name).await?;
             eprintln!("{} exists", args.name);
             Ok(())
         }
         ConsumerGroupCommand::Delete(args) => {
-            let hub = HubConnection::find(&args.connection)?;
-            match hub.rest().delete_consumer_group(&args.name).await {
-                Ok(()) => eprintln!("deleted {}", args.name),
-                Err(error) if error.is_not_found() => {
-                    eprintln!("{} not found, nothing to delete", args.name);
-                }
-                Err(error) => return Err(error.into()),
-            }
+            let result = args.connection.rest()?.delete_consumer_group(&args.name).await;
+            report_deletion(&args.name, allow_missing(result)?);
             Ok(())
         }
     }
-}
-
-async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let groups = HubConnection::find(&args.connection)?.rest().consumer_groups().await?;
-    if args.json {
-        return print_json(&Value::Array(groups));
-    }
-    let row = |group: &Value| vec![text(&group["name"]), text(&group["properties"]["created"])];
-    let rows: Vec<Vec<String>> = groups.iter().map(row).collect();
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    Ok(table::write(&mut out.lock(), &["NAME", "CREATED"], &rows, aligned, colored_stdout())?)
 }

@@ -2,15 +2,14 @@
 
 mod sas;
 
-use std::io::IsTerminal;
-
 use clap::{Args, Subcommand};
 use ironhub_domain::registry::scope::edge_device;
 use serde_json::{Value, json};
 
 use super::connection::{ConnectionArgs, HubConnection};
 use super::output::{escaped, print_json, println, text};
-use super::{CommandError, colored_stdout, hint, simulate, table};
+use super::resource::{Listing, allow_missing, report_deletion};
+use super::{CommandError, colored_stdout, hint, simulate};
 
 const EXAMPLES: &str = "\
 Create a device and print the connection string for its program:
@@ -160,6 +159,12 @@ pub struct DeleteArgs {
 /// Maximum number of devices that the hub returns (service-protocols.md 2.3).
 const LIST_MAX: usize = 1000;
 
+const LISTING: Listing = Listing {
+    heading: &["ID", "STATUS", "CONNECTION", "LAST ACTIVITY", "IOT EDGE", "PARENT"],
+    row,
+    empty_hint: Some("No devices. Create one: ironhub device create dev1"),
+};
+
 /// Runs the command.
 pub async fn run(args: &DeviceArgs) -> Result<(), CommandError> {
     match &args.command {
@@ -246,21 +251,9 @@ async fn show(args: &ShowArgs) -> Result<(), CommandError> {
 }
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let devices = hub.rest().devices(usize::from(args.top)).await?;
-    if args.json {
-        return print_json(&Value::Array(devices));
-    }
-    let rows: Vec<Vec<String>> = devices.iter().map(row).collect();
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    let heading = ["ID", "STATUS", "CONNECTION", "LAST ACTIVITY", "IOT EDGE", "PARENT"];
-    if aligned && rows.is_empty() {
-        hint("No devices. Create one: ironhub device create dev1");
-        return Ok(());
-    }
-    table::write(&mut out.lock(), &heading, &rows, aligned, colored_stdout())?;
-    if rows.len() == usize::from(args.top) {
+    let devices = args.connection.rest()?.devices(usize::from(args.top)).await?;
+    LISTING.print(&devices, args.json)?;
+    if !args.json && devices.len() == usize::from(args.top) {
         hint(&format!("\nThe list is limited to {} devices. There may be more.", args.top));
     }
     Ok(())
@@ -271,14 +264,8 @@ async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
         // With an empty id, the path would be that of the device list.
         return Err(CommandError::Usage("device id must not be empty".into()));
     }
-    let hub = HubConnection::find(&args.connection)?;
-    match hub.rest().delete_device(&args.id).await {
-        Ok(()) => eprintln!("deleted {}", args.id),
-        Err(error) if error.is_device_not_found() => {
-            eprintln!("{} not found, nothing to delete", args.id);
-        }
-        Err(error) => return Err(error.into()),
-    }
+    let result = args.connection.rest()?.delete_device(&args.id).await;
+    report_deletion(&args.id, allow_missing(result)?);
     Ok(())
 }
 

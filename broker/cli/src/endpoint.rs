@@ -1,7 +1,5 @@
 //! `ironhub endpoint list|show|create|delete`: manages endpoints for message routes.
 
-use std::io::IsTerminal;
-
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use clap::builder::NonEmptyStringValueParser;
@@ -9,9 +7,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use ironhub_client::RoutingList;
 use serde_json::{Value, json};
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::output::{print_json, println, text};
-use super::{CommandError, colored_stdout, hint, table};
+use super::resource::{ListArgs, Listing, report_deletion};
+use super::{CommandError, hint};
 
 const EXAMPLES: &str = "\
 Create an event log, a webhook and a storage endpoint:
@@ -83,17 +82,6 @@ Use a container in the hub's own storage, or an external container with a SAS UR
 
 Write an Avro file every minute:
   ironhub endpoint create storage archive --container archive --batch-seconds 60 --encoding avro";
-
-/// Options of `endpoint list`.
-#[derive(Clone, Debug, Args)]
-pub struct ListArgs {
-    /// Print a JSON array
-    #[arg(long)]
-    pub json: bool,
-    /// Connection to the hub.
-    #[command(flatten)]
-    pub connection: ConnectionArgs,
-}
 
 /// Options of `endpoint show` and `endpoint delete`.
 #[derive(Clone, Debug, Args)]
@@ -206,64 +194,67 @@ pub enum Encoding {
     Avro,
 }
 
+const LISTING: Listing = Listing {
+    heading: &["NAME", "TYPE", "HEALTH", "WAITING", "DEAD LETTERS", "DROPPED", "DESTINATION"],
+    row,
+    empty_hint: Some(
+        "There is only the built-in endpoint, events. Add one: ironhub endpoint create --help",
+    ),
+};
+
 /// Runs the command.
 pub async fn run(args: &EndpointArgs) -> Result<(), CommandError> {
     match &args.command {
         EndpointCommand::List(args) => list(args).await,
         EndpointCommand::Show(args) => show(args).await,
         EndpointCommand::Create(args) => create(&args.kind).await,
-        EndpointCommand::Delete(args) => delete(args).await,
+        EndpointCommand::Delete(args) => {
+            let rest = args.connection.rest()?;
+            report_deletion(
+                &args.name,
+                rest.delete_routing_part(RoutingList::Endpoints, &args.name).await?,
+            );
+            Ok(())
+        }
     }
 }
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let (document, _) = hub.rest().routing().await?;
+    let rest = args.connection.rest()?;
+    let (document, _) = rest.routing().await?;
     let mut endpoints = Vec::new();
     for (list, kind) in
         [("eventHubs", "event-log"), ("webhooks", "webhook"), ("storageContainers", "storage")]
     {
         for mut endpoint in document["endpoints"][list].as_array().cloned().unwrap_or_default() {
-            let health = hub.rest().endpoint_health(&text(&endpoint["name"])).await?;
+            let health = rest.endpoint_health(&text(&endpoint["name"])).await?;
             endpoint["type"] = kind.into();
             endpoint["health"] = health;
             endpoints.push(endpoint);
         }
     }
-    if args.json {
-        return print_json(&Value::Array(endpoints));
-    }
-    let row = |endpoint: &Value| {
-        let health = &endpoint["health"];
-        let destination =
-            ["url", "containerName", "containerUri"].map(|member| text(&endpoint[member]));
-        vec![
-            text(&endpoint["name"]),
-            text(&endpoint["type"]),
-            text(&health["healthStatus"]),
-            health["backlog"].to_string(),
-            health["deadLettered"].to_string(),
-            health["dropped"].to_string(),
-            destination.concat(),
-        ]
-    };
-    let rows: Vec<_> = endpoints.iter().map(row).collect();
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    if aligned && rows.is_empty() {
-        hint(
-            "There is only the built-in endpoint, events. Add one: ironhub endpoint create --help",
-        );
-        return Ok(());
-    }
-    let heading = ["NAME", "TYPE", "HEALTH", "WAITING", "DEAD LETTERS", "DROPPED", "DESTINATION"];
-    Ok(table::write(&mut out.lock(), &heading, &rows, aligned, colored_stdout())?)
+    LISTING.print(&endpoints, args.json)
+}
+
+fn row(endpoint: &Value) -> Vec<String> {
+    let health = &endpoint["health"];
+    let destination =
+        ["url", "containerName", "containerUri"].map(|member| text(&endpoint[member]));
+    vec![
+        text(&endpoint["name"]),
+        text(&endpoint["type"]),
+        text(&health["healthStatus"]),
+        health["backlog"].to_string(),
+        health["deadLettered"].to_string(),
+        health["dropped"].to_string(),
+        destination.concat(),
+    ]
 }
 
 async fn show(args: &NamedArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let mut endpoint = hub.rest().routing_part(RoutingList::Endpoints, &args.name).await?;
-    endpoint["health"] = hub.rest().endpoint_health(&args.name).await?;
+    let rest = args.connection.rest()?;
+    let mut endpoint = rest.routing_part(RoutingList::Endpoints, &args.name).await?;
+    endpoint["health"] = rest.endpoint_health(&args.name).await?;
     print_json(&endpoint)
 }
 
@@ -276,9 +267,9 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         }
         Kind::Storage(args) => (&args.new, storage(args), None),
     };
-    let hub = HubConnection::find(&new.connection)?;
+    let rest = new.connection.rest()?;
     let list = RoutingList::Endpoints;
-    let mut endpoint = hub.rest().put_routing_part(list, &new.name, &body).await?;
+    let mut endpoint = rest.put_routing_part(list, &new.name, &body).await?;
     if new.json {
         if let Some(secret) = secret {
             endpoint["secret"] = secret.into();
@@ -324,13 +315,4 @@ fn storage(args: &StorageArgs) -> Value {
         "maxChunkSizeInBytes": args.batch_bytes,
         "fileNameFormat": args.name_format,
     })
-}
-
-async fn delete(args: &NamedArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    match hub.rest().delete_routing_part(RoutingList::Endpoints, &args.name).await? {
-        true => eprintln!("deleted {}", args.name),
-        false => eprintln!("{} not found, nothing to delete", args.name),
-    }
-    Ok(())
 }

@@ -1,6 +1,5 @@
 //! `ironhub hub show|set|apply`: shows and changes the settings of the hub.
 
-use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -9,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::connection::{ConnectionArgs, HubConnection};
 use super::output::{print_json, println};
-use super::{CommandError, colored_stdout, hint, table};
+use super::{CommandError, hint, table};
 
 const EXAMPLES: &str = "\
 Keep events for three days:
@@ -94,23 +93,18 @@ pub async fn run(args: &HubArgs) -> Result<(), CommandError> {
 }
 
 async fn show(args: &ShowArgs) -> Result<(), CommandError> {
-    let settings = HubConnection::find(&args.connection)?.rest().settings().await?;
+    let settings = args.connection.rest()?.settings().await?;
     if args.json {
         return print_json(&settings);
     }
-    let rows: Vec<Vec<String>> =
-        values(&settings).into_iter().map(|(key, value)| vec![key, value]).collect();
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    Ok(table::write(&mut out.lock(), &["SETTING", "VALUE"], &rows, aligned, colored_stdout())?)
+    let rows = values(&settings).into_iter().map(|(key, value)| vec![key, value]);
+    table::print(&["SETTING", "VALUE"], rows)
 }
 
 async fn apply(args: &ApplyArgs) -> Result<(), CommandError> {
-    let bad = |error: &dyn std::fmt::Display| {
-        CommandError::Usage(format!("{}: {error}", args.file.display()))
-    };
-    let text = std::fs::read_to_string(&args.file).map_err(|error| bad(&error))?;
-    let file: Map<String, Value> = toml::from_str(&text).map_err(|error| bad(&error))?;
+    let text = std::fs::read_to_string(&args.file).map_err(|error| invalid_file(args, error))?;
+    let file: Map<String, Value> =
+        toml::from_str(&text).map_err(|error| invalid_file(args, error))?;
     let mut changes = Map::new();
     let mut groups = Vec::new();
     let mut skipped = Vec::new();
@@ -118,7 +112,8 @@ async fn apply(args: &ApplyArgs) -> Result<(), CommandError> {
         if key == CONSUMER_GROUPS {
             let names =
                 value.as_array().and_then(|names| names.iter().map(Value::as_str).collect());
-            groups = names.ok_or_else(|| bad(&format!("{key}: must be a list of names")))?;
+            groups = names
+                .ok_or_else(|| invalid_file(args, format!("{key}: must be a list of names")))?;
         } else if is_node_setting(&key) {
             skipped.push(key);
         } else {
@@ -134,6 +129,10 @@ async fn apply(args: &ApplyArgs) -> Result<(), CommandError> {
         hub.rest().put_consumer_group(group).await?;
     }
     Ok(())
+}
+
+fn invalid_file(args: &ApplyArgs, error: impl std::fmt::Display) -> CommandError {
+    CommandError::Usage(format!("{}: {error}", args.file.display()))
 }
 
 /// Changes the settings and prints the values that differ.
@@ -157,8 +156,9 @@ fn values(settings: &Value) -> Vec<(String, String)> {
     let found = flattened(settings.as_object().unwrap_or(&empty));
     let mut values: Vec<_> =
         found.into_iter().map(|(key, value)| (key, value_text(value))).collect();
-    let place = |key: &str| SETTINGS.iter().position(|setting| setting.key == key);
-    values.sort_by_key(|(key, _)| place(key).unwrap_or(usize::MAX));
+    values.sort_by_key(|(key, _)| {
+        SETTINGS.iter().position(|setting| setting.key == key).unwrap_or(usize::MAX)
+    });
     values
 }
 

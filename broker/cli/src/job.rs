@@ -3,15 +3,14 @@
 mod create;
 mod progress;
 
-use std::io::IsTerminal;
-
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::connection::{ConnectionArgs, HubConnection};
 use super::output::{escaped, print_json, println, text};
-use super::{CommandError, colored_stdout, hint, table};
+use super::resource::Listing;
+use super::{CommandError, colored_stdout, hint};
 
 const EXAMPLES: &str = "\
 Update the twins of all devices on a floor, and show the progress:
@@ -111,18 +110,20 @@ pub struct JobIdArgs {
     pub connection: ConnectionArgs,
 }
 
+const LISTING: Listing = Listing {
+    heading: &["ID", "TYPE", "STATUS", "TARGETS", "DONE", "FAILED", "START"],
+    row,
+    empty_hint: None,
+};
+
 /// Runs the command.
 pub async fn run(args: &JobArgs) -> Result<(), CommandError> {
     match &args.command {
         JobCommand::List(args) => list(args).await,
-        JobCommand::Show(args) => {
-            let hub = HubConnection::find(&args.connection)?;
-            print(&hub.rest().job(&args.id).await?, args.json)
-        }
+        JobCommand::Show(args) => print(&args.connection.rest()?.job(&args.id).await?, args.json),
         JobCommand::Create(command) => create::run(command).await,
         JobCommand::Cancel(args) => {
-            let hub = HubConnection::find(&args.connection)?;
-            print(&hub.rest().cancel_job(&args.id).await?, args.json)
+            print(&args.connection.rest()?.cancel_job(&args.id).await?, args.json)
         }
         JobCommand::Wait(args) => {
             let hub = HubConnection::find(&args.connection)?;
@@ -132,20 +133,14 @@ pub async fn run(args: &JobArgs) -> Result<(), CommandError> {
 }
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
+    let rest = args.connection.rest()?;
     let job_type = args.job_type.as_deref().map(|name| match name {
         "twin" => "scheduleUpdateTwin",
         _ => "scheduleDeviceMethod",
     });
-    let jobs = hub.rest().jobs(job_type, args.status.as_deref()).await?;
-    if args.json {
-        return print_json(&Value::Array(jobs));
-    }
-    let rows: Vec<Vec<String>> = jobs.iter().map(row).collect();
-    let out = std::io::stdout();
-    let heading = ["ID", "TYPE", "STATUS", "TARGETS", "DONE", "FAILED", "START"];
-    table::write(&mut out.lock(), &heading, &rows, out.is_terminal(), colored_stdout())?;
-    if rows.is_empty() {
+    let jobs = rest.jobs(job_type, args.status.as_deref()).await?;
+    LISTING.print(&jobs, args.json)?;
+    if !args.json && jobs.is_empty() {
         hint("No jobs. Create one: ironhub job create --help");
     }
     Ok(())
@@ -179,14 +174,13 @@ fn row(job: &Value) -> Vec<String> {
         Some("scheduleDeviceMethod") => "method".to_owned(),
         _ => text(&job["type"]),
     };
-    let number = |name| count(job, name).to_string();
     vec![
         text(&job["jobId"]),
         kind,
         text(&job["status"]),
-        number("deviceCount"),
-        number("succeededCount"),
-        number("failedCount"),
+        count(job, "deviceCount").to_string(),
+        count(job, "succeededCount").to_string(),
+        count(job, "failedCount").to_string(),
         text(&job["startTime"]),
     ]
 }

@@ -1,13 +1,11 @@
 //! `ironhub key list|renew|switch|end|devices`: renews the keys of the hub while it runs.
 
-use std::io::IsTerminal;
-
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::output::{print_json, println, text};
-use super::{CommandError, colored_stdout, hint, table};
+use super::{CommandError, hint, table};
 
 const EXAMPLES: &str = "\
 Renew the join token. New nodes can use the old one until you end it:
@@ -141,9 +139,7 @@ pub struct EndArgs {
 /// Runs the command.
 pub async fn run(args: &KeyArgs) -> Result<(), CommandError> {
     match &args.command {
-        KeyCommand::List(args) => {
-            show(&HubConnection::find(&args.connection)?.rest().keys().await?, args.json)
-        }
+        KeyCommand::List(args) => show(&args.connection.rest()?.keys().await?, args.json),
         KeyCommand::Renew(args) => change(args.key, "renew", &args.list).await,
         KeyCommand::Switch(args) => {
             let step = if args.back { "switch-back" } else { "switch" };
@@ -163,8 +159,7 @@ async fn change(key: Key, step: &str, args: &ListArgs) -> Result<(), CommandErro
         Key::HubCa => "hub-ca",
         Key::Storage => "storage",
     };
-    let hub = HubConnection::find(&args.connection)?;
-    let keys = hub.rest().change_key(name, step).await?;
+    let keys = args.connection.rest()?.change_key(name, step).await?;
     if step == "renew" {
         hint(match key {
             Key::JoinToken => "The new token is in DIR/join-token of every node.",
@@ -182,10 +177,8 @@ fn show(keys: &Value, json: bool) -> Result<(), CommandError> {
     if json {
         return print_json(keys);
     }
-    let rows: Vec<Vec<String>> = keys["keys"].as_array().into_iter().flatten().map(row).collect();
-    let out = std::io::stdout();
-    let heading = ["KEY", "CREATED", "OLD KEY", "STATE"];
-    Ok(table::write(&mut out.lock(), &heading, &rows, out.is_terminal(), colored_stdout())?)
+    let rows = keys["keys"].as_array().into_iter().flatten().map(row);
+    table::print(&["KEY", "CREATED", "OLD KEY", "STATE"], rows)
 }
 
 fn row(key: &Value) -> Vec<String> {
@@ -212,17 +205,16 @@ fn row(key: &Value) -> Vec<String> {
 }
 
 async fn devices(args: &ListArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let keys = hub.rest().keys().await?;
-    let is_switched = |key: &Value| key["switched"] == true;
-    if !keys["keys"].as_array().into_iter().flatten().any(is_switched) {
+    let rest = args.connection.rest()?;
+    let keys = rest.keys().await?;
+    if !keys["keys"].as_array().into_iter().flatten().any(|key| key["switched"] == true) {
         let why = "the hub can tell only after `ironhub key switch hub-ca` which devices accept the new one";
         return Err(CommandError::Refused(why.into()));
     }
     let mut all = Vec::new();
     let mut continuation = None;
     loop {
-        let (page, next) = hub.rest().unverified_devices(continuation.as_deref()).await?;
+        let (page, next) = rest.unverified_devices(continuation.as_deref()).await?;
         if args.json {
             all.extend(page);
         } else {

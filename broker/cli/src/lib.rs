@@ -28,6 +28,7 @@ pub mod method;
 mod output;
 pub mod policy;
 pub mod query;
+pub mod resource;
 pub mod route;
 pub mod simulate;
 pub mod storage;
@@ -197,8 +198,7 @@ fn finish(outcome: Result<(), CommandError>) -> ExitCode {
 /// Prints an error message to standard error.
 pub fn complain(text: &str) {
     let colored = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let (on, off) = if colored { ("\x1b[1;31m", "\x1b[0m") } else { ("", "") };
-    eprintln!("{on}error:{off} {text}");
+    eprintln!("{} {text}", output::paint(colored, "1;31", "error:"));
 }
 
 /// Prints a hint to standard error, but only on a terminal.

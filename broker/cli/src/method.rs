@@ -1,6 +1,5 @@
 //! `ironhub method invoke`: calls a direct method on one or more devices.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -10,9 +9,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use ironhub_client::{ClientError, MethodRequest, Target};
 use serde_json::{Value, json};
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::output::{escaped, print_json};
-use super::{CommandError, colored_stdout, table};
+use super::{CommandError, table};
 
 /// Maximum number of concurrent calls.
 const CALLS_MAX: usize = 32;
@@ -92,8 +91,7 @@ struct MethodCall<'a> {
 /// Runs the command.
 pub async fn run(args: &MethodArgs) -> Result<(), CommandError> {
     let MethodCommand::Invoke(args) = &args.command;
-    let hub = HubConnection::find(&args.connection)?;
-    let rest = hub.rest();
+    let rest = args.connection.rest()?;
     let progress = progress(args.ids.len());
     let request = MethodRequest {
         name: args.name.clone(),
@@ -152,10 +150,7 @@ fn print(calls: &[MethodCall<'_>], json: bool) -> Result<(), CommandError> {
     if json {
         return print_json(&calls.iter().map(MethodCall::json).collect());
     }
-    let rows: Vec<Vec<String>> = calls.iter().map(MethodCall::row).collect();
-    let out = std::io::stdout();
-    let heading = ["ID", "STATUS", "RESPONSE"];
-    Ok(table::write(&mut out.lock(), &heading, &rows, out.is_terminal(), colored_stdout())?)
+    table::print(&["ID", "STATUS", "RESPONSE"], calls.iter().map(MethodCall::row))
 }
 
 /// Creates a progress bar, which is visible only if standard error is a terminal.

@@ -21,6 +21,11 @@ pub(super) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
+/// Formats a text with an ANSI code such as `1;36`, if colors are used.
+pub(super) fn paint(colored: bool, code: &str, text: &str) -> String {
+    if colored { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
+}
+
 /// Escapes control characters, so that data from devices cannot control the terminal.
 pub(super) fn escaped(text: &str) -> String {
     text.chars()

@@ -1,6 +1,5 @@
 //! `ironhub policy list|show|create|regenerate|delete|sas`: manages shared access policies.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -11,7 +10,8 @@ use serde_json::Value;
 use super::connection::{ConnectionArgs, HubConnection};
 use super::lifetime::{expiry, lifetime};
 use super::output::{print_json, println, text};
-use super::{CommandError, colored_stdout, hint, table};
+use super::resource::{Listing, allow_missing, report_deletion};
+use super::{CommandError, hint};
 
 /// The policy whose key the chart knows.
 const OWNER: &str = "iothubowner";
@@ -159,10 +159,18 @@ pub struct SasArgs {
     pub connection: ConnectionArgs,
 }
 
+const LISTING: Listing = Listing {
+    heading: &["NAME", "RIGHTS"],
+    row: |policy| vec![text(&policy["keyName"]), text(&policy["rights"])],
+    empty_hint: None,
+};
+
 /// Runs the command.
 pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
     match &args.command {
-        PolicyCommand::List(args) => list(args).await,
+        PolicyCommand::List(args) => {
+            LISTING.print(&args.connection.rest()?.policies().await?, args.json)
+        }
         PolicyCommand::Show(args) => {
             let hub = HubConnection::find(&args.connection)?;
             let policy = hub.rest().policy(&args.name).await?;
@@ -191,21 +199,13 @@ pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
             }
             show(&hub, &policy, args.json)
         }
-        PolicyCommand::Delete(args) => delete(args).await,
+        PolicyCommand::Delete(args) => {
+            let result = args.connection.rest()?.delete_policy(&args.name).await;
+            report_deletion(&args.name, allow_missing(result)?);
+            Ok(())
+        }
         PolicyCommand::Sas(args) => sas(args).await,
     }
-}
-
-async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let policies = HubConnection::find(&args.connection)?.rest().policies().await?;
-    if args.json {
-        return print_json(&Value::Array(policies));
-    }
-    let row = |policy: &Value| vec![text(&policy["keyName"]), text(&policy["rights"])];
-    let rows: Vec<Vec<String>> = policies.iter().map(row).collect();
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    Ok(table::write(&mut out.lock(), &["NAME", "RIGHTS"], &rows, aligned, colored_stdout())?)
 }
 
 fn show(hub: &HubConnection, policy: &Value, json: bool) -> Result<(), CommandError> {
@@ -218,18 +218,6 @@ fn show(hub: &HubConnection, policy: &Value, json: bool) -> Result<(), CommandEr
         text(&policy["keyName"]),
         text(&policy["primaryKey"])
     ))
-}
-
-async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    match hub.rest().delete_policy(&args.name).await {
-        Ok(()) => eprintln!("deleted {}", args.name),
-        Err(error) if error.is_not_found() => {
-            eprintln!("{} not found, nothing to delete", args.name);
-        }
-        Err(error) => return Err(error.into()),
-    }
-    Ok(())
 }
 
 async fn sas(args: &SasArgs) -> Result<(), CommandError> {

@@ -8,7 +8,7 @@ use ironhub_client::ResultPage;
 use ironhub_domain::query::{Query, Select};
 use serde_json::Value;
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::output::{escaped, text};
 use super::{CommandError, colored_stdout, hint, table};
 
@@ -55,8 +55,7 @@ pub struct QueryArgs {
 
 /// Runs the command.
 pub async fn run(args: &QueryArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let rest = hub.rest();
+    let rest = args.connection.rest()?;
     let mut output = Output::new(args);
     let progress = progress(args);
     let mut left = args.limit.unwrap_or(u64::MAX);

@@ -1,16 +1,17 @@
 //! `ironhub route list|show|set|create|delete|test`: manages message routes.
 
-use std::io::{IsTerminal, Read};
-use std::path::PathBuf;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_client::RoutingList;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::output::{print_json, println, text};
-use super::{CommandError, c2d, colored_stdout, hint, table};
+use super::resource::{ListArgs, Listing, report_deletion};
+use super::{CommandError, c2d, hint};
 
 const EXAMPLES: &str = "\
 Send alarms to a separate event log, and all other messages to the built-in endpoint:
@@ -104,17 +105,6 @@ const SOURCES: [&str; 5] = [
     "DeviceJobLifecycleEvents",
 ];
 
-/// Options of `route list`.
-#[derive(Clone, Debug, Args)]
-pub struct ListArgs {
-    /// Print a JSON array
-    #[arg(long)]
-    pub json: bool,
-    /// Connection to the hub.
-    #[command(flatten)]
-    pub connection: ConnectionArgs,
-}
-
 /// Options of `route show`.
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
@@ -193,7 +183,7 @@ pub struct TestArgs {
     #[arg(long = "system", value_name = "NAME=VALUE", value_parser = c2d::property)]
     pub system: Vec<(String, String)>,
     /// Twin of the sender, as a JSON object with tags and properties
-    #[arg(long, value_name = "JSON", value_parser = object)]
+    #[arg(long, value_name = "JSON", value_parser = parse_object)]
     pub twin: Option<Value>,
     /// Test this condition instead of the hub's routes
     #[arg(long, value_name = "CONDITION")]
@@ -206,6 +196,12 @@ pub struct TestArgs {
     pub connection: ConnectionArgs,
 }
 
+const LISTING: Listing = Listing {
+    heading: &["NAME", "STATUS", "SOURCE", "ENDPOINTS", "CONDITION"],
+    row,
+    empty_hint: None,
+};
+
 /// Runs the command.
 pub async fn run(args: &RouteArgs) -> Result<(), CommandError> {
     match &args.command {
@@ -213,70 +209,70 @@ pub async fn run(args: &RouteArgs) -> Result<(), CommandError> {
         RouteCommand::Show(args) => show(args).await,
         RouteCommand::Set(args) => set(args).await,
         RouteCommand::Create(args) => create(args).await,
-        RouteCommand::Delete(args) => delete(args).await,
+        RouteCommand::Delete(args) => {
+            let rest = args.connection.rest()?;
+            report_deletion(
+                &args.name,
+                rest.delete_routing_part(RoutingList::Routes, &args.name).await?,
+            );
+            Ok(())
+        }
         RouteCommand::Test(args) => test(args).await,
     }
 }
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let (document, _) = hub.rest().routing().await?;
+    let (document, _) = args.connection.rest()?.routing().await?;
     let mut routes = document["routes"].as_array().cloned().unwrap_or_default();
     routes.push(document["fallbackRoute"].clone());
-    if args.json {
-        return print_json(&Value::Array(routes));
-    }
-    let row = |route: &Value| {
-        let endpoints = route["endpointNames"].as_array().into_iter().flatten().map(text);
-        vec![
-            text(&route["name"]),
-            if route["isEnabled"] == true { "enabled" } else { "disabled" }.to_owned(),
-            text(&route["source"]),
-            endpoints.collect::<Vec<_>>().join(","),
-            text(&route["condition"]),
-        ]
-    };
-    let rows: Vec<_> = routes.iter().map(row).collect();
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    let heading = ["NAME", "STATUS", "SOURCE", "ENDPOINTS", "CONDITION"];
-    Ok(table::write(&mut out.lock(), &heading, &rows, aligned, colored_stdout())?)
+    LISTING.print(&routes, args.json)
+}
+
+fn row(route: &Value) -> Vec<String> {
+    let endpoints = route["endpointNames"].as_array().into_iter().flatten().map(text);
+    vec![
+        text(&route["name"]),
+        if route["isEnabled"] == true { "enabled" } else { "disabled" }.to_owned(),
+        text(&route["source"]),
+        endpoints.collect::<Vec<_>>().join(","),
+        text(&route["condition"]),
+    ]
 }
 
 async fn show(args: &ShowArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
+    let rest = args.connection.rest()?;
     match &args.name {
-        Some(name) => print_json(&hub.rest().routing_part(RoutingList::Routes, name).await?),
-        None => print_json(&hub.rest().routing().await?.0),
+        Some(name) => print_json(&rest.routing_part(RoutingList::Routes, name).await?),
+        None => print_json(&rest.routing().await?.0),
     }
 }
 
 async fn set(args: &SetArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let unusable = |reason: String| {
+    let rest = args.connection.rest()?;
+    let document = read_document(&args.file).map_err(|reason| {
         CommandError::Usage(format!("cannot use {}: {reason}", args.file.display()))
-    };
-    let mut bytes = Vec::new();
-    let read = match args.file.as_os_str() == "-" {
-        true => std::io::stdin().read_to_end(&mut bytes),
-        false => std::fs::File::open(&args.file).and_then(|mut file| file.read_to_end(&mut bytes)),
-    };
-    read.map_err(|error| unusable(error.to_string()))?;
-    let document: Value = serde_json::from_slice(&bytes)
-        .map_err(|error| unusable(format!("invalid JSON: {error}")))?;
-    let stored = hub.rest().put_routing(&document).await?;
-    match args.json {
-        true => print_json(&stored),
-        false => {
-            let count = |list: &Value| list.as_array().map_or(0, Vec::len);
-            eprintln!("stored {} routes", count(&stored["routes"]));
-            Ok(())
-        }
+    })?;
+    let stored = rest.put_routing(&document).await?;
+    if args.json {
+        return print_json(&stored);
     }
+    eprintln!("stored {} routes", stored["routes"].as_array().map_or(0, Vec::len));
+    Ok(())
+}
+
+fn read_document(file: &Path) -> Result<Value, String> {
+    let mut bytes = Vec::new();
+    let read = if file.as_os_str() == "-" {
+        std::io::stdin().read_to_end(&mut bytes)
+    } else {
+        std::fs::File::open(file).and_then(|mut file| file.read_to_end(&mut bytes))
+    };
+    read.map_err(|error| error.to_string())?;
+    serde_json::from_slice(&bytes).map_err(|error| format!("invalid JSON: {error}"))
 }
 
 async fn create(args: &CreateArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
+    let rest = args.connection.rest()?;
     let route = json!({
         "name": args.name,
         "source": args.source,
@@ -284,7 +280,7 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
         "endpointNames": args.endpoints,
         "isEnabled": !args.disabled,
     });
-    let route = hub.rest().put_routing_part(RoutingList::Routes, &args.name, &route).await?;
+    let route = rest.put_routing_part(RoutingList::Routes, &args.name, &route).await?;
     if args.json {
         return print_json(&route);
     }
@@ -295,18 +291,8 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    match hub.rest().delete_routing_part(RoutingList::Routes, &args.name).await? {
-        true => eprintln!("deleted {}", args.name),
-        false => eprintln!("{} not found, nothing to delete", args.name),
-    }
-    Ok(())
-}
-
 async fn test(args: &TestArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let response = hub.rest().try_routes(&trial(args)).await?;
+    let response = args.connection.rest()?.try_routes(&test_request(args)).await?;
     if args.json {
         return print_json(&response);
     }
@@ -324,29 +310,26 @@ async fn test(args: &TestArgs) -> Result<(), CommandError> {
 }
 
 /// Returns the request body of a test.
-fn trial(args: &TestArgs) -> Value {
-    let members = |pairs: &[(String, String)]| -> Map<String, Value> {
-        pairs.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect()
-    };
-    let mut trial = json!({
+fn test_request(args: &TestArgs) -> Value {
+    let mut request = json!({
         "routingSource": args.source,
         "message": {
             "body": args.body.as_deref().unwrap_or_default(),
-            "appProperties": members(&args.properties),
-            "systemProperties": members(&args.system),
+            "appProperties": Value::from_iter(args.properties.clone()),
+            "systemProperties": Value::from_iter(args.system.clone()),
         },
         "twin": args.twin.clone().unwrap_or_else(|| json!({})),
     });
     if let Some(condition) = &args.condition {
-        trial["route"] = json!({
+        request["route"] = json!({
             "name": "tried", "source": args.source, "condition": condition,
             "endpointNames": ["events"], "isEnabled": true,
         });
     }
-    trial
+    request
 }
 
-fn object(text: &str) -> Result<Value, String> {
+fn parse_object(text: &str) -> Result<Value, String> {
     match serde_json::from_str(text) {
         Ok(value @ Value::Object(_)) => Ok(value),
         Ok(_) => Err("must be a JSON object".to_owned()),

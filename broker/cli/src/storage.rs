@@ -9,7 +9,7 @@ use ironhub_client::storage_key::{ALL, KEY_FILE, Resource, StorageKey};
 use ironhub_domain::time::UnixMs;
 use serde_json::json;
 
-use super::connection::{ConnectionArgs, ConnectionError, HubConnection};
+use super::connection::{ConnectionArgs, ConnectionError};
 use super::hub_files::HubFiles;
 use super::output::{print_json, println};
 use super::{CommandError, hint};
@@ -98,7 +98,7 @@ fn data_dir(named: Option<&Path>) -> &Path {
 }
 
 async fn renew_key(args: &ConnectionArgs) -> Result<(), CommandError> {
-    HubConnection::find(args)?.rest().regenerate_storage_key().await?;
+    args.rest()?.regenerate_storage_key().await?;
     hint("The hub writes the new storage connection string to hub.env on all nodes.");
     Ok(())
 }

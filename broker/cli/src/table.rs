@@ -1,6 +1,19 @@
 //! Prints lists: on a terminal as a table with a heading, otherwise separated by tabs without a heading.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
+
+use super::output::paint;
+use super::{CommandError, colored_stdout};
+
+/// Prints the rows to standard output.
+pub fn print(
+    heading: &[&str],
+    rows: impl IntoIterator<Item = Vec<String>>,
+) -> Result<(), CommandError> {
+    let out = io::stdout();
+    let rows: Vec<_> = rows.into_iter().collect();
+    Ok(write(&mut out.lock(), heading, &rows, out.is_terminal(), colored_stdout())?)
+}
 
 /// Writes the rows, either as an aligned table with a heading, or with their cells separated by tabs.
 pub fn write(
@@ -13,19 +26,19 @@ pub fn write(
     if !aligned {
         return rows.iter().try_for_each(|row| writeln!(out, "{}", row.join("\t")));
     }
-    let width = |column: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
-        cells.chain(heading.get(column).map(|text| text.len())).max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..heading.len()).map(width).collect();
-    let line = |cells: Vec<&str>| {
-        let padded = cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-        padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    let (on, off) = if colored { ("\x1b[1m", "\x1b[0m") } else { ("", "") };
-    writeln!(out, "{on}{}{off}", line(heading.to_vec()))?;
-    rows.iter()
-        .try_for_each(|row| writeln!(out, "{}", line(row.iter().map(String::as_str).collect())))
+    let mut widths: Vec<usize> = heading.iter().map(|text| text.len()).collect();
+    for row in rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    writeln!(out, "{}", paint(colored, "1", &align(heading, &widths)))?;
+    rows.iter().try_for_each(|row| writeln!(out, "{}", align(row, &widths)))
+}
+
+fn align(cells: &[impl AsRef<str>], widths: &[usize]) -> String {
+    let cells = cells.iter().zip(widths).map(|(cell, width)| format!("{:width$}", cell.as_ref()));
+    cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
 }
 
 #[cfg(test)]

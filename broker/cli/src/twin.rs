@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use ironhub_client::Target;
 use serde_json::{Map, Value};
 
-use super::connection::{ConnectionArgs, HubConnection};
+use super::connection::ConnectionArgs;
 use super::output::{escaped, print_json, println, text};
 use super::{CommandError, colored_stdout, hint};
 
@@ -104,16 +104,16 @@ pub struct UpdateArgs {
 pub async fn run(args: &TwinArgs) -> Result<(), CommandError> {
     match &args.command {
         TwinCommand::Show(args) => {
-            let hub = HubConnection::find(&args.connection)?;
+            let rest = args.connection.rest()?;
             let target = Target { device: &args.id, module: args.module.as_deref() };
-            let twin = hub.rest().twin(target).await?;
+            let twin = rest.twin(target).await?;
             print(&twin, args.json)
         }
         TwinCommand::Update(args) => {
-            let hub = HubConnection::find(&args.connection)?;
+            let rest = args.connection.rest()?;
             let target = Target { device: &args.id, module: args.module.as_deref() };
             let etag = args.if_match.as_deref();
-            let twin = hub.rest().update_twin(target, &patch(args), args.replace, etag).await?;
+            let twin = rest.update_twin(target, &patch(args), args.replace, etag).await?;
             print(&twin, args.json)?;
             hint(
                 "\nThe device receives the desired properties immediately, or when it connects and reads its twin.",

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
-use crate::connection::{ConnectionArgs, HubConnection};
+use crate::connection::ConnectionArgs;
 use crate::output::{println, text};
 use crate::{CommandError, hint};
 
@@ -40,8 +40,7 @@ pub struct FeedbackArgs {
 }
 
 pub(super) async fn run(args: &FeedbackArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
-    let rest = hub.rest();
+    let rest = args.connection.rest()?;
     let mut seen = 0;
     while args.count.is_none_or(|count| seen < count) {
         match rest.feedback().await? {

@@ -9,7 +9,7 @@ use clap::{Args, ValueEnum};
 use ironhub_client::OutgoingMessage;
 use ironhub_domain::time::UnixMs;
 
-use crate::connection::{ConnectionArgs, HubConnection};
+use crate::connection::ConnectionArgs;
 use crate::output::println;
 use crate::{CommandError, hint};
 
@@ -76,7 +76,7 @@ pub enum Ack {
 }
 
 pub(super) async fn run(args: &SendArgs) -> Result<(), CommandError> {
-    let hub = HubConnection::find(&args.connection)?;
+    let rest = args.connection.rest()?;
     let body = match args.body.as_deref() {
         Some("-") => read_input(&mut std::io::stdin().lock())?,
         Some(text) => Bytes::copy_from_slice(text.as_bytes()),
@@ -84,7 +84,7 @@ pub(super) async fn run(args: &SendArgs) -> Result<(), CommandError> {
     };
     let id = args.message_id.clone().unwrap_or_else(new_id);
     let message = message(args, &id, body, SystemTime::now());
-    hub.rest().send_c2d(&args.id, message).await?;
+    rest.send_c2d(&args.id, message).await?;
     println(&id)?;
     if args.ack != Ack::None {
         hint("\nShow the feedback: ironhub c2d feedback --follow");

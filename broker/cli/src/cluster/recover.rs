@@ -1,6 +1,5 @@
 //! `ironhub cluster recover`: continues with the copies that are left.
 
-use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::pin::Pin;
 
@@ -9,7 +8,7 @@ use serde_json::Value;
 
 use super::{count, list};
 use crate::output::{print_json, println, text};
-use crate::{CommandError, colored_stdout, table};
+use crate::{CommandError, table};
 
 /// Does the work. The binary provides this function, because it needs the server.
 pub type RecoverNode = for<'a> fn(&'a RecoverArgs) -> Pin<Box<dyn Future<Output = Outcome> + 'a>>;
@@ -65,13 +64,10 @@ pub(super) async fn run(args: &RecoverArgs, recover: RecoverNode) -> Result<(), 
 }
 
 fn show(outcome: &Value) -> Result<(), CommandError> {
-    let out = std::io::stdout();
-    let row = |one: &Value| {
+    let rows = list(&outcome["partitions"]).map(|one| {
         vec![count(&one["id"]), count(&one["index"]), count(&one["term"]), text(&one["last_event"])]
-    };
-    let rows: Vec<_> = list(&outcome["partitions"]).map(row).collect();
-    let heading = ["PARTITION", "INDEX", "TERM", "LAST EVENT"];
-    table::write(&mut out.lock(), &heading, &rows, out.is_terminal(), colored_stdout())?;
+    });
+    table::print(&["PARTITION", "INDEX", "TERM", "LAST EVENT"], rows)?;
     println("")?;
     println(&explanation(outcome))
 }

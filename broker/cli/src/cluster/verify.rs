@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::{ReportArgs, list};
 use crate::CommandError;
-use crate::connection::HubConnection;
 use crate::output::print_json;
 
 /// Time in which the hub must respond again, for example after a change of the leader.
@@ -18,7 +17,7 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns the partitions whose replicas differ, with the reasons.
 pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> {
-    let result = verify(&HubConnection::find(&args.source.connection)?.rest()).await?;
+    let result = verify(&args.source.connection.rest()?).await?;
     if args.json {
         print_json(&result)?;
     }

@@ -4,13 +4,11 @@
 mod operations;
 mod program;
 
-use std::io::IsTerminal;
-
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::connection::{ConnectionArgs, HubConnection};
-use super::{CommandError, colored_stdout, hint, table};
+use super::{CommandError, hint, table};
 use operations::{Check, Outcome};
 
 const EXAMPLES: &str = "\
@@ -85,15 +83,7 @@ pub async fn run(args: &GatewayArgs) -> Result<(), CommandError> {
             vec![(*operation).to_owned(), label.to_owned(), why.to_owned()]
         })
         .collect();
-    let out = std::io::stdout();
-    let aligned = out.is_terminal();
-    table::write(
-        &mut out.lock(),
-        &["OPERATION", "RESULT", "REASON"],
-        &rows,
-        aligned,
-        colored_stdout(),
-    )?;
+    table::print(&["OPERATION", "RESULT", "REASON"], rows)?;
     let deviations =
         results.iter().filter(|(_, outcome)| matches!(outcome, Outcome::Deviates(_))).count();
     match deviations {
