@@ -48,14 +48,17 @@ impl Latencies {
         }
     }
 
+    fn quantile_ms(&self, quantile: f64) -> f64 {
+        self.0.value_at_quantile(quantile) as f64 / 1_000.0
+    }
+
     /// Returns `None` if there are no latencies.
     pub fn summary(&self) -> Option<LatencySummary> {
-        let at = |quantile| self.0.value_at_quantile(quantile) as f64 / 1_000.0;
         (!self.0.is_empty()).then(|| LatencySummary {
             messages: self.0.len(),
-            p50: at(0.5),
-            p99: at(0.99),
-            p999: at(0.999),
+            p50: self.quantile_ms(0.5),
+            p99: self.quantile_ms(0.99),
+            p999: self.quantile_ms(0.999),
             max: self.0.max() as f64 / 1_000.0,
         })
     }
@@ -103,8 +106,11 @@ impl Errors {
         if self.0.is_empty() {
             return "none".to_owned();
         }
-        let each: Vec<String> =
-            self.0.iter().map(|(kind, count)| format!("{} x {kind}", grouped(*count))).collect();
+        let each: Vec<String> = self
+            .0
+            .iter()
+            .map(|(kind, count)| format!("{} x {kind}", group_digits(*count)))
+            .collect();
         each.join("\n                  ")
     }
 }
@@ -200,8 +206,8 @@ impl D2cReport {
             self.target, self.connected, self.devices, self.qos, self.size
         );
         row(&mut out, "measured", &format!("{:.2} s", self.measured_seconds));
-        let rate = grouped(self.acked_per_second.round() as u64);
-        row(&mut out, verb, &format!("{} messages, {rate} per second", grouped(self.acked)));
+        let rate = group_digits(self.acked_per_second.round() as u64);
+        row(&mut out, verb, &format!("{} messages, {rate} per second", group_digits(self.acked)));
         if let Some(latency) = &self.latency_ms {
             row(
                 &mut out,
@@ -215,7 +221,7 @@ impl D2cReport {
         if self.unsent > 0 {
             let text = format!(
                 "{} messages were due but not sent; the latencies do not include them",
-                grouped(self.unsent)
+                group_digits(self.unsent)
             );
             row(&mut out, "unsent", &text);
         }
@@ -264,10 +270,10 @@ impl ConnectReport {
             out,
             "connect to {}: {} of {} connections",
             self.target,
-            grouped(self.connected as u64),
-            grouped(self.connections as u64)
+            group_digits(self.connected as u64),
+            group_digits(self.connections as u64)
         );
-        let rate = grouped(self.connects_per_second.round() as u64);
+        let rate = group_digits(self.connects_per_second.round() as u64);
         row(&mut out, "connecting", &format!("{:.2} s, {rate} per second", self.connect_seconds));
         if let Some(latency) = &self.connect_ms {
             let text = format!(
@@ -279,8 +285,8 @@ impl ConnectReport {
         let held = format!(
             "{:.1} s, {} lost, {} pings answered",
             self.held_seconds,
-            grouped(self.lost),
-            grouped(self.pings)
+            group_digits(self.lost),
+            group_digits(self.pings)
         );
         row(&mut out, "held", &held);
         row(&mut out, "errors", &self.errors.text());
@@ -303,7 +309,7 @@ pub fn row(out: &mut String, label: &str, text: &str) {
 }
 
 /// Formats a number with thousands separators.
-pub fn grouped(number: u64) -> String {
+pub fn group_digits(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
     for (index, digit) in digits.chars().enumerate() {

@@ -132,20 +132,21 @@ impl TargetArgs {
         Ok(TlsTarget { connector: tls::connector(&ca)?, server })
     }
 
+    fn policy_fleet(&self, place: String, text: &str) -> Result<Fleet, TargetError> {
+        let parsed = parse(&place, text)?;
+        let missing = "SharedAccessKeyName";
+        let Some(policy) = parsed.policy else {
+            return Err(TargetError::WrongKind { place, missing });
+        };
+        Ok(Fleet {
+            prefix: self.id_prefix.clone(),
+            first: self.first,
+            keys: Keys::Policy { host: parsed.host, policy, key: parsed.key },
+        })
+    }
+
     /// Returns the devices and their credentials. Fails if `--devices-file` contains fewer than `count` devices.
     pub fn fleet(&self, count: usize) -> Result<Fleet, TargetError> {
-        let policy = |place: String, text: &str| {
-            let parsed = parse(&place, text)?;
-            let missing = "SharedAccessKeyName";
-            let Some(policy) = parsed.policy else {
-                return Err(TargetError::WrongKind { place, missing });
-            };
-            Ok(Fleet {
-                prefix: self.id_prefix.clone(),
-                first: self.first,
-                keys: Keys::Policy { host: parsed.host, policy, key: parsed.key },
-            })
-        };
         // The policy has the lowest priority, because it may be set in the environment for another purpose.
         if self.no_auth {
             Ok(Fleet { prefix: self.id_prefix.clone(), first: self.first, keys: Keys::None })
@@ -159,9 +160,9 @@ impl TargetArgs {
                 .lines()
                 .find_map(|line| line.trim().strip_prefix(HUB_ENV_NAME)?.strip_prefix('='))
                 .ok_or_else(|| TargetError::HubEnv(path.clone()))?;
-            policy(path.display().to_string(), value.trim_matches('"'))
+            self.policy_fleet(path.display().to_string(), value.trim_matches('"'))
         } else if let Some(text) = &self.policy_connection_string {
-            policy("--policy-connection-string".to_owned(), text)
+            self.policy_fleet("--policy-connection-string".to_owned(), text)
         } else {
             Err(TargetError::NoCredentials)
         }
@@ -172,8 +173,10 @@ impl TargetArgs {
 pub fn policy_token(place: &str, text: &str, expiry: u64) -> Result<String, TargetError> {
     let parsed = parse(place, text)?;
     let missing = "SharedAccessKeyName";
-    let wrong = || TargetError::WrongKind { place: place.to_owned(), missing };
-    let policy = parsed.policy.as_deref().ok_or_else(wrong)?;
+    let policy = parsed
+        .policy
+        .as_deref()
+        .ok_or_else(|| TargetError::WrongKind { place: place.to_owned(), missing })?;
     Ok(sas::token(&parsed.key, &parsed.host, Some(policy), expiry))
 }
 
@@ -214,13 +217,10 @@ fn without_port(host: &str) -> &str {
 }
 
 pub fn resolve(host: &str, port: u16) -> Result<SocketAddr, TargetError> {
-    let failed = |cause| TargetError::Resolve { name: host.to_owned(), cause };
-    let found = if host.contains(':') {
-        host.to_socket_addrs().map_err(failed)?.next()
-    } else {
-        (host, port).to_socket_addrs().map_err(failed)?.next()
-    };
-    found.ok_or_else(|| TargetError::NoAddress(host.to_owned()))
+    let found =
+        if host.contains(':') { host.to_socket_addrs() } else { (host, port).to_socket_addrs() };
+    let mut found = found.map_err(|cause| TargetError::Resolve { name: host.to_owned(), cause })?;
+    found.next().ok_or_else(|| TargetError::NoAddress(host.to_owned()))
 }
 
 /// A TLS client configuration and the expected name of the server.

@@ -23,10 +23,12 @@ pub enum TlsError {
 ///
 /// Does not resume sessions, so that each connection needs a full handshake, like the first connection of a device.
 pub fn connector(ca: &Path) -> Result<TlsConnector, TlsError> {
-    let read = |cause| TlsError::Read { path: ca.to_owned(), cause };
+    let certificates: Vec<_> = CertificateDer::pem_file_iter(ca)
+        .and_then(Iterator::collect)
+        .map_err(|cause| TlsError::Read { path: ca.to_owned(), cause })?;
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(ca).map_err(read)? {
-        roots.add(certificate.map_err(read)?)?;
+    for certificate in certificates {
+        roots.add(certificate)?;
     }
     if roots.is_empty() {
         return Err(TlsError::Empty(ca.to_owned()));

@@ -9,23 +9,20 @@ use clap::{Args, Subcommand};
 use super::CommandError;
 use super::connection::ConnectionArgs;
 use super::output::println;
-pub(super) use send::property;
+pub(super) use send::parse_property;
 
 const EXAMPLES: &str = "\
 Send a message and show its feedback:
   ironhub c2d send dev1 'hello' --ack full
   ironhub c2d feedback --follow";
 
-/// Options of `c2d`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct C2dArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: C2dCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum C2dCommand {
     /// Send a message to a device
@@ -43,18 +40,15 @@ const PURGE_EXAMPLES: &str = "\
 Delete all messages that the device has not received:
   ironhub c2d purge dev1";
 
-/// Options of `c2d purge`.
 #[derive(Clone, Debug, Args)]
 pub struct PurgeArgs {
     /// Device id
     #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Runs the command.
 pub async fn run(args: &C2dArgs) -> Result<(), CommandError> {
     match &args.command {
         C2dCommand::Send(args) => send::run(args).await,

@@ -22,16 +22,13 @@ Accept device certificates that your certificate authority has signed:
 Register such devices with the authentication type certificateAuthority. The common name of the
 certificate must be the device id.";
 
-/// Options of `ca`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct CaArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: CaCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum CaCommand {
     /// Add or replace a certificate authority
@@ -73,7 +70,6 @@ Save the certificate authority of a hub in the same private network:
 The admin listener does not use TLS, so use this command only in a network that you trust.
 Elsewhere, copy DIR/ca.pem from the data directory of a node.";
 
-/// Options of `ca download`.
 #[derive(Clone, Debug, Args)]
 pub struct DownloadArgs {
     /// Admin listener of a node
@@ -81,7 +77,6 @@ pub struct DownloadArgs {
     pub admin: String,
 }
 
-/// Options of `ca add`.
 #[derive(Clone, Debug, Args)]
 pub struct AddArgs {
     /// Name of the certificate authority
@@ -93,18 +88,15 @@ pub struct AddArgs {
     /// Print the certificate authority as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `ca remove`.
 #[derive(Clone, Debug, Args)]
 pub struct RemoveArgs {
     /// Name of the certificate authority
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -115,7 +107,6 @@ const LISTING: Listing = Listing {
     empty_hint: Some("No certificate authorities. Add one: ironhub ca add NAME FILE"),
 };
 
-/// Runs the command.
 pub async fn run(args: &CaArgs) -> Result<(), CommandError> {
     match &args.command {
         CaCommand::Add(args) => add(args).await,

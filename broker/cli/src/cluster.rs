@@ -34,11 +34,9 @@ const NODE_EXAMPLES: &str = "\
 Restart node 2 without a visible pause:
   ironhub node drain 2 --before-stop 600 && systemctl restart ironhub";
 
-/// Options of `cluster`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = CLUSTER_EXAMPLES, arg_required_else_help = true)]
 pub struct ClusterArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: ClusterCommand,
 }
@@ -54,11 +52,9 @@ pub enum ClusterCommand {
     Recover(recover::RecoverArgs),
 }
 
-/// Options of `node`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = NODE_EXAMPLES, arg_required_else_help = true)]
 pub struct NodeArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: NodeCommand,
 }
@@ -74,11 +70,9 @@ pub enum NodeCommand {
     Undrain(NodeIdArgs),
 }
 
-/// Options of `partition`.
 #[derive(Clone, Debug, Args)]
 #[command(arg_required_else_help = true)]
 pub struct PartitionArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: PartitionCommand,
 }
@@ -96,7 +90,6 @@ pub struct SourceArgs {
     /// Admin listener of any node [default: the one in DIR/listeners.json]
     #[arg(long, env = "IRONHUB_ADMIN", value_name = "HOST:PORT")]
     pub admin: Option<String>,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -123,7 +116,6 @@ pub struct NodeIdArgs {
     pub source: SourceArgs,
 }
 
-/// Options of `node drain`.
 #[derive(Clone, Debug, Args)]
 pub struct DrainArgs {
     /// Wait until the node leads no partition
@@ -137,7 +129,6 @@ pub struct DrainArgs {
     pub node: NodeIdArgs,
 }
 
-/// Options of `partition transfer`.
 #[derive(Clone, Debug, Args)]
 pub struct TransferArgs {
     /// Id of the partition
@@ -198,21 +189,19 @@ pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
     let PartitionCommand::Transfer(args) = &args.command;
     args.source.connection.rest()?.transfer_partition(args.partition, args.to).await?;
     // A partition that has lost its majority has no leader.
-    let has_moved = |leader: Option<u64>| leader.is_none_or(|leader| leader == args.to);
-    wait_until(&args.source, |status| leaders(status).all(has_moved)).await
+    wait_until(&args.source, |status| {
+        leaders(status).all(|leader| leader.is_none_or(|leader| leader == args.to))
+    })
+    .await
 }
 
 fn refuse(reasons: Vec<String>) -> Result<(), CommandError> {
-    match reasons.is_empty() {
-        true => Ok(()),
-        false => Err(CommandError::Refused(reasons.join("\n"))),
-    }
+    if reasons.is_empty() { Ok(()) } else { Err(CommandError::Refused(reasons.join("\n"))) }
 }
 
 /// Asks the admin listener, if its address is known, and otherwise the hub.
 async fn status(source: &SourceArgs) -> Result<Value, CommandError> {
-    let local = || admin_address(source.connection.data_dir.as_deref());
-    match source.admin.clone().or_else(local) {
+    match source.admin.clone().or_else(|| admin_address(source.connection.data_dir.as_deref())) {
         Some(address) => Ok(admin_status(&address).await?),
         None => Ok(source.connection.rest()?.cluster().await?),
     }

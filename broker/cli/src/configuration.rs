@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::connection::ConnectionArgs;
+use super::json_argument::parse_json_object;
 use super::output::{print_json, println, text};
 use super::resource::{ListArgs, Listing};
 use super::{CommandError, hint, table};
@@ -18,16 +19,13 @@ Set desired properties on all devices on the third floor, and keep them set:
 Show the progress:
   ironhub configuration metrics chill";
 
-/// Options of `configuration`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct ConfigurationArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: ConfigurationCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ConfigurationCommand {
     /// List configurations with the number of targeted and applied twins
@@ -91,13 +89,11 @@ Print a table or JSON:
   ironhub configuration metrics chill
   ironhub configuration metrics chill --json | jq .appliedCount";
 
-/// Options of `configuration show`.
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
     /// Configuration id
     #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -109,23 +105,22 @@ pub struct ConfigurationOptions {
     #[arg(long = "where", value_name = "CONDITION")]
     pub condition: Option<String>,
     /// Desired properties of the devices, as a JSON object
-    #[arg(long, value_name = "JSON", value_parser = json_object)]
+    #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     pub desired: Option<Value>,
     /// Priority; if two configurations set the same property, the higher priority wins
     #[arg(long, value_name = "NUMBER")]
     pub priority: Option<u32>,
     /// Label; can be repeated
-    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_pair)]
     pub labels: Vec<(String, String)>,
     /// Custom metric: a query whose rows are counted; can be repeated
-    #[arg(long = "metric", value_name = "NAME=QUERY", value_parser = pair)]
+    #[arg(long = "metric", value_name = "NAME=QUERY", value_parser = parse_pair)]
     pub metrics: Vec<(String, String)>,
     /// JSON file with the configuration; other options override its values; - reads standard input
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
 }
 
-/// Options of `configuration create`.
 #[derive(Clone, Debug, Args)]
 pub struct PutArgs {
     /// Configuration id, without capital letters
@@ -137,12 +132,10 @@ pub struct PutArgs {
     /// Print the configuration as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `configuration update`.
 #[derive(Clone, Debug, Args)]
 pub struct UpdateArgs {
     /// Id and new contents of the configuration.
@@ -153,18 +146,15 @@ pub struct UpdateArgs {
     pub if_match: Option<String>,
 }
 
-/// Options of `configuration delete`.
 #[derive(Clone, Debug, Args)]
 pub struct DeleteArgs {
     /// Configuration id
     #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `configuration metrics`.
 #[derive(Clone, Debug, Args)]
 pub struct MetricsArgs {
     /// Configuration id
@@ -173,7 +163,6 @@ pub struct MetricsArgs {
     /// Print a JSON object
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -184,7 +173,6 @@ const LISTING: Listing = Listing {
     empty_hint: None,
 };
 
-/// Runs the command.
 pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
     match &args.command {
         ConfigurationCommand::List(args) => {
@@ -312,17 +300,7 @@ fn print_put(configuration: &Value, json: bool) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn json_object(text: &str) -> Result<Value, String> {
-    match serde_json::from_str(text) {
-        Ok(object @ Value::Object(_)) => Ok(object),
-        Ok(_) => Err("must be a JSON object, such as '{\"interval\":10}'".into()),
-        Err(error) => {
-            Err(format!("invalid JSON ({error}); quote it, for example: '{{\"interval\":10}}'"))
-        }
-    }
-}
-
-fn pair(text: &str) -> Result<(String, String), String> {
+fn parse_pair(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("must be NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

@@ -66,6 +66,12 @@ pub enum ConnectionError {
     Invalid(#[from] ClientError),
 }
 
+impl ConnectionError {
+    pub(crate) fn no_hub_in(dir: &Path) -> Self {
+        Self::NotFound { path: dir.join("hub.env") }
+    }
+}
+
 /// Addresses and credentials for a hub.
 #[derive(Clone, Debug)]
 pub struct HubConnection {
@@ -106,16 +112,15 @@ impl HubConnection {
         event_hub: Option<String>,
         default_dir: &Path,
     ) -> Result<Self, ConnectionError> {
-        let given = args.given();
+        let explicit = args.explicit_string();
         let (dir, files) = files(args, default_dir)?;
-        let not_found = || ConnectionError::NotFound { path: dir.join("hub.env") };
-        let Some(given) = given else {
-            let files = files.ok_or_else(not_found)?;
-            let text = files.service.clone().ok_or_else(not_found)?;
+        let Some(explicit) = explicit else {
+            let files = files.ok_or_else(|| ConnectionError::no_hub_in(dir))?;
+            let text = files.service.clone().ok_or_else(|| ConnectionError::no_hub_in(dir))?;
             let service = ServiceConnectionString::parse(&text)?;
             return Self::assemble(args, service, files.event_hub.clone(), Some(&files));
         };
-        let service = ServiceConnectionString::parse(given)?;
+        let service = ServiceConnectionString::parse(explicit)?;
         let files = files.as_ref().filter(|files| belong_to(files, &service.host));
         let event_hub = event_hub.or_else(|| files.and_then(|files| files.event_hub.clone()));
         Self::assemble(args, service, event_hub, files)
@@ -153,7 +158,7 @@ impl ConnectionArgs {
     }
 
     /// Returns the connection string, unless it is empty.
-    fn given(&self) -> Option<&str> {
+    fn explicit_string(&self) -> Option<&str> {
         self.connection_string.as_deref().filter(|text| !text.trim().is_empty())
     }
 }
@@ -167,7 +172,7 @@ fn files<'a>(
     let dir = named.unwrap_or(default_dir);
     let files = match HubFiles::read(dir) {
         // If there is a connection string, problems with the default directory do not matter.
-        Err(_) if args.given().is_some() && named.is_none() => None,
+        Err(_) if args.explicit_string().is_some() && named.is_none() => None,
         outcome => outcome?,
     };
     Ok((dir, files))

@@ -13,16 +13,13 @@ Let another program read all events independently:
   ironhub consumer-group create audit
   ironhub events --consumer-group audit";
 
-/// Options of `consumer-group`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct ConsumerGroupArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: ConsumerGroupCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ConsumerGroupCommand {
     /// List consumer groups
@@ -33,13 +30,11 @@ pub enum ConsumerGroupCommand {
     Delete(NameArgs),
 }
 
-/// Options of `consumer-group create` and `delete`.
 #[derive(Clone, Debug, Args)]
 pub struct NameArgs {
     /// Name: up to 50 letters, digits and . - _
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }

@@ -57,16 +57,13 @@ In Kubernetes, add the logs of the pods:
 
 Logs can contain the ids and addresses of devices. The bundle itself does not.";
 
-/// Options of `debug`.
 #[derive(Clone, Debug, Args)]
 #[command(arg_required_else_help = true)]
 pub struct DebugArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: DebugCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum DebugCommand {
     /// Print the state of all nodes, without secrets
@@ -74,7 +71,6 @@ pub enum DebugCommand {
     Bundle(BundleArgs),
 }
 
-/// Options of `debug bundle`.
 #[derive(Clone, Debug, Args)]
 pub struct BundleArgs {
     /// Data directory of a node on this machine [default: ./data]
@@ -85,7 +81,6 @@ pub struct BundleArgs {
     pub admin: Option<String>,
 }
 
-/// Runs the command.
 pub async fn run(args: &DebugArgs) -> Result<(), CommandError> {
     let DebugCommand::Bundle(args) = &args.command;
     let dir = args.data_dir.as_deref().filter(|dir| !dir.as_os_str().is_empty());
@@ -130,9 +125,8 @@ async fn nodes(own: &str) -> Vec<String> {
     let port = own.rsplit_once(':').map_or(ADMIN_PORT, |(_, port)| port);
     let hosts = status["nodes"].as_array().into_iter().flatten();
     let hosts = hosts.filter_map(|node| node["address"].as_str()).filter(|host| !host.is_empty());
-    let others = hosts.map(|host| match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
+    let others = hosts.map(|host| {
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     });
     addresses.extend(others.filter(|address| address != own));
     addresses
@@ -151,11 +145,12 @@ impl Bundle {
 /// Lists the hub's variables. Values that can be secret are replaced.
 fn environment(variables: impl Iterator<Item = (String, String)>) -> String {
     let own: BTreeMap<_, _> = variables.filter(|(name, _)| name.starts_with("IRONHUB_")).collect();
-    let shown = |(name, value): (String, String)| match PUBLIC_VARIABLES.contains(&name.as_str()) {
-        true => format!("{name}={value}\n"),
-        false => format!("{name}=(set)\n"),
-    };
-    own.into_iter().map(shown).collect()
+    let mut text = String::new();
+    for (name, value) in &own {
+        let value = if PUBLIC_VARIABLES.contains(&name.as_str()) { value } else { "(set)" };
+        text += &format!("{name}={value}\n");
+    }
+    text
 }
 
 /// The size of each file, and the number of files and their size in each directory. Names below these directories can

@@ -7,7 +7,7 @@ use ironhub_domain::registry::scope::edge_device;
 use serde_json::{Value, json};
 
 use super::connection::{ConnectionArgs, HubConnection};
-use super::output::{escaped, print_json, println, text};
+use super::output::{escape, print_json, println, text};
 use super::resource::{Listing, allow_missing, report_deletion};
 use super::{CommandError, colored_stdout, hint, simulate};
 
@@ -25,16 +25,13 @@ Show one device, and list all devices:
 Simulate the device:
   ironhub device simulate dev1";
 
-/// Options of `device`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct DeviceArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: DeviceCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum DeviceCommand {
     /// Create a device and print its connection string
@@ -88,7 +85,6 @@ Delete a device and close its connection:
 
 The command succeeds if the device does not exist, so scripts can repeat it.";
 
-/// Options of `device create`.
 #[derive(Clone, Debug, Args)]
 pub struct CreateArgs {
     /// Device id: 1 to 128 ASCII letters, digits and - : . + % _ # * ? ! ( ) , = @ $ '
@@ -112,12 +108,10 @@ pub struct CreateArgs {
     /// Print the device as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `device show`.
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
     /// Device id
@@ -126,12 +120,10 @@ pub struct ShowArgs {
     /// Print the device as JSON, with its keys
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `device list`.
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
     /// Maximum number of devices, 1 to 1000
@@ -140,18 +132,15 @@ pub struct ListArgs {
     /// Print a JSON array, with all keys
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `device delete`.
 #[derive(Clone, Debug, Args)]
 pub struct DeleteArgs {
     /// Device id
     #[arg(value_name = "ID")]
     pub id: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -165,7 +154,6 @@ const LISTING: Listing = Listing {
     empty_hint: Some("No devices. Create one: ironhub device create dev1"),
 };
 
-/// Runs the command.
 pub async fn run(args: &DeviceArgs) -> Result<(), CommandError> {
     match &args.command {
         DeviceCommand::Create(args) => create(args).await,
@@ -303,7 +291,7 @@ fn is_edge(device: &Value) -> &'static str {
 /// scope.
 fn parent(device: &Value) -> String {
     let scope = text(&device["parentScopes"][0]);
-    edge_device(&scope).map_or_else(|| escaped(&scope), |parent| parent.to_string())
+    edge_device(&scope).map_or_else(|| escape(&scope), |parent| parent.to_string())
 }
 
 /// Returns a timestamp. The hub uses year 1 for events that have not occurred (service-protocols.md 2.1).

@@ -20,16 +20,13 @@ Create an event log, a webhook and a storage endpoint:
 
 Create a route to an endpoint: ironhub route create --help";
 
-/// Options of `endpoint`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct EndpointArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: EndpointCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum EndpointCommand {
     /// List endpoints and their delivery status
@@ -83,18 +80,15 @@ Use a container in the hub's own storage, or an external container with a SAS UR
 Write an Avro file every minute:
   ironhub endpoint create storage archive --container archive --batch-seconds 60 --encoding avro";
 
-/// Options of `endpoint show` and `endpoint delete`.
 #[derive(Clone, Debug, Args)]
 pub struct NamedArgs {
     /// Endpoint name
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `endpoint create`.
 #[derive(Clone, Debug, Args)]
 pub struct CreateArgs {
     /// Type of the endpoint.
@@ -125,12 +119,10 @@ pub struct EndpointOptions {
     /// Print the endpoint as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `endpoint create webhook`.
 #[derive(Clone, Debug, Args)]
 pub struct WebhookArgs {
     /// Options of all new endpoints.
@@ -159,7 +151,6 @@ pub struct WebhookArgs {
     pub dead_letters: Option<String>,
 }
 
-/// Options of `endpoint create storage`.
 #[derive(Clone, Debug, Args)]
 pub struct StorageArgs {
     /// Options of all new endpoints.
@@ -202,7 +193,6 @@ const LISTING: Listing = Listing {
     ),
 };
 
-/// Runs the command.
 pub async fn run(args: &EndpointArgs) -> Result<(), CommandError> {
     match &args.command {
         EndpointCommand::List(args) => list(args).await,
@@ -210,10 +200,8 @@ pub async fn run(args: &EndpointArgs) -> Result<(), CommandError> {
         EndpointCommand::Create(args) => create(&args.kind).await,
         EndpointCommand::Delete(args) => {
             let rest = args.connection.rest()?;
-            report_deletion(
-                &args.name,
-                rest.delete_routing_part(RoutingList::Endpoints, &args.name).await?,
-            );
+            let existed = rest.delete_routing_part(RoutingList::Endpoints, &args.name).await?;
+            report_deletion(&args.name, existed);
             Ok(())
         }
     }

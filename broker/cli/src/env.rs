@@ -19,7 +19,6 @@ Set the variables in this shell:
 Set the variables in a container:
   docker run --env-file data/hub.env IMAGE";
 
-/// Options of `env`.
 #[derive(Clone, Debug, Args)]
 pub struct EnvArgs {
     /// Data directory of a hub on this machine [default: ./data]
@@ -27,7 +26,6 @@ pub struct EnvArgs {
     pub data_dir: Option<PathBuf>,
 }
 
-/// Runs the command.
 pub fn run(args: &EnvArgs) -> Result<(), CommandError> {
     // Ignore an empty variable.
     let named = args.data_dir.as_deref().filter(|dir| !dir.as_os_str().is_empty());

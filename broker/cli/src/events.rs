@@ -37,7 +37,6 @@ impl NewEvents {
         Ok(self.0.next().await?.json())
     }
 
-    /// Closes the connection.
     pub(crate) async fn close(self) {
         self.0.close().await;
     }
@@ -54,7 +53,6 @@ Show all stored events, or all events since a given time:
 Print the first ten events as JSON for a program:
   ironhub events --json --from earliest --count 10 | jq .body";
 
-/// Options of `ironhub events`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct EventsArgs {
@@ -73,7 +71,6 @@ pub struct EventsArgs {
     /// Stop after this number of events
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }

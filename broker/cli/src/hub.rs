@@ -28,12 +28,10 @@ const CONSUMER_GROUPS: &str = "events.consumer_groups";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct HubArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: HubCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum HubCommand {
     /// Show the settings of the hub
@@ -46,40 +44,33 @@ pub enum HubCommand {
     Apply(ApplyArgs),
 }
 
-/// Options of `hub show`.
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
     /// Print a JSON object with the structure of the configuration file
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `hub set`.
 #[derive(Clone, Debug, Args)]
 pub struct SetArgs {
     /// Settings, such as c2d.max_delivery_count=20. Separate the elements of a list with commas
-    #[arg(value_name = "KEY=VALUE", required = true, value_parser = assignment)]
+    #[arg(value_name = "KEY=VALUE", required = true, value_parser = parse_assignment)]
     pub settings: Vec<(String, String)>,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `hub apply`.
 #[derive(Clone, Debug, Args)]
 pub struct ApplyArgs {
     /// TOML file with settings
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Runs the command.
 pub async fn run(args: &HubArgs) -> Result<(), CommandError> {
     match &args.command {
         HubCommand::Show(args) => show(args).await,
@@ -162,7 +153,7 @@ fn values(settings: &Value) -> Vec<(String, String)> {
     values
 }
 
-fn assignment(text: &str) -> Result<(String, String), String> {
+fn parse_assignment(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.trim().into(), value.trim().into())),
         _ => Err("must be KEY=VALUE".to_owned()),
@@ -200,9 +191,9 @@ mod tests {
 
     #[test]
     fn an_assignment_has_a_key() {
-        assert_eq!(assignment("a.b=c=d"), Ok(("a.b".into(), "c=d".into())));
-        assert_eq!(assignment("a.b="), Ok(("a.b".into(), String::new())));
-        assert!(assignment("a.b").is_err() && assignment("=1").is_err());
+        assert_eq!(parse_assignment("a.b=c=d"), Ok(("a.b".into(), "c=d".into())));
+        assert_eq!(parse_assignment("a.b="), Ok(("a.b".into(), String::new())));
+        assert!(parse_assignment("a.b").is_err() && parse_assignment("=1").is_err());
     }
 
     #[test]

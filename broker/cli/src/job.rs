@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::connection::{ConnectionArgs, HubConnection};
-use super::output::{escaped, print_json, println, text};
+use super::output::{escape, print_json, println, text};
 use super::resource::Listing;
 use super::{CommandError, colored_stdout, hint};
 
@@ -23,16 +23,13 @@ List all jobs, and show the progress of one:
   ironhub job list
   ironhub job show lights";
 
-/// Options of `job`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct JobArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: JobCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum JobCommand {
     /// List jobs, the newest first
@@ -79,7 +76,6 @@ Show a progress bar, and then the finished job:
 The exit code is 1 if the job failed, was cancelled, or failed on any device:
   ironhub job wait lights --json > lights.json || echo 'see lights.json'";
 
-/// Options of `job list`.
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
     /// Only jobs of this type
@@ -91,7 +87,6 @@ pub struct ListArgs {
     /// Print a JSON array
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -105,7 +100,6 @@ pub struct JobIdArgs {
     /// Print the job as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -116,7 +110,6 @@ const LISTING: Listing = Listing {
     empty_hint: None,
 };
 
-/// Runs the command.
 pub async fn run(args: &JobArgs) -> Result<(), CommandError> {
     match &args.command {
         JobCommand::List(args) => list(args).await,
@@ -157,7 +150,7 @@ async fn wait(hub: &HubConnection, id: &str, json: bool) -> Result<(), CommandEr
             Err(CommandError::Refused(format!("the job failed for {failed} targets")))
         }
         status => {
-            let why = escaped(&text(&job["failureReason"]));
+            let why = escape(&text(&job["failureReason"]));
             let why = if why.is_empty() { why } else { format!(": {why}") };
             Err(CommandError::Refused(format!("job {}{why}", status.unwrap_or("lost"))))
         }
@@ -186,10 +179,7 @@ fn row(job: &Value) -> Vec<String> {
 }
 
 fn print(job: &Value, json: bool) -> Result<(), CommandError> {
-    match json {
-        true => print_json(job),
-        false => println(render(job, colored_stdout()).trim_end()),
-    }
+    if json { print_json(job) } else { println(render(job, colored_stdout()).trim_end()) }
 }
 
 /// Formats a job as text. Empty fields are omitted.
@@ -226,7 +216,7 @@ fn render(job: &Value, colored: bool) -> String {
         ("Message", text(&job["statusMessage"])),
     ] {
         if !value.is_empty() {
-            out += &format!("{on}{name:9}{off}{}\n", escaped(&value));
+            out += &format!("{on}{name:9}{off}{}\n", escape(&value));
         }
     }
     out

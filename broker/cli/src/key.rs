@@ -26,12 +26,10 @@ step.";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct KeyArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: KeyCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum KeyCommand {
     /// List all keys of the hub with their ages, and old keys that are still valid
@@ -86,29 +84,24 @@ pub enum SwitchedKey {
     HubCa,
 }
 
-/// Options of `key list` and `key devices`.
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `key renew`.
 #[derive(Clone, Debug, Args)]
 pub struct StepArgs {
     /// Key to renew
     #[arg(value_name = "KEY", value_enum)]
     pub key: Key,
-    /// Output and connection.
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// Options of `key switch`.
 #[derive(Clone, Debug, Args)]
 pub struct SwitchArgs {
     /// Key to switch
@@ -117,12 +110,10 @@ pub struct SwitchArgs {
     /// Let the old hub-ca sign the server certificate again
     #[arg(long)]
     pub back: bool,
-    /// Output and connection.
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// Options of `key end`.
 #[derive(Clone, Debug, Args)]
 pub struct EndArgs {
     /// Key whose old version ends
@@ -131,12 +122,10 @@ pub struct EndArgs {
     /// End it even if a node does not know the new one
     #[arg(long)]
     pub force: bool,
-    /// Output and connection.
     #[command(flatten)]
     pub list: ListArgs,
 }
 
-/// Runs the command.
 pub async fn run(args: &KeyArgs) -> Result<(), CommandError> {
     match &args.command {
         KeyCommand::List(args) => show(&args.connection.rest()?.keys().await?, args.json),

@@ -22,6 +22,7 @@ pub mod gateway;
 pub mod hub;
 mod hub_files;
 pub mod job;
+mod json_argument;
 pub mod key;
 mod lifetime;
 pub mod method;
@@ -57,7 +58,6 @@ pub const STYLES: Styles = Styles::styled()
     .literal(AnsiColor::Cyan.on_default().bold())
     .placeholder(AnsiColor::Cyan.on_default());
 
-/// Subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create, show, list, delete and simulate devices

@@ -7,7 +7,7 @@ const DAYS_MAX: u64 = 3650;
 const DAY: u64 = 24 * 3600;
 
 /// Parses seconds, or a number with the unit `s`, `m`, `h` or `d`. Accepts 1 second to 3650 days.
-pub fn lifetime(text: &str) -> Result<Duration, String> {
+pub fn parse_lifetime(text: &str) -> Result<Duration, String> {
     let (number, unit) = match text.char_indices().last() {
         Some((at, 's')) => (&text[..at], 1),
         Some((at, 'm')) => (&text[..at], 60),
@@ -51,7 +51,7 @@ mod tests {
             ("1\u{e4}", None),
             ("18446744073709551615d", None),
         ] {
-            assert_eq!(lifetime(text).ok(), expected.map(Duration::from_secs), "{text}");
+            assert_eq!(parse_lifetime(text).ok(), expected.map(Duration::from_secs), "{text}");
         }
     }
 }

@@ -10,7 +10,8 @@ use ironhub_client::{ClientError, MethodRequest, Target};
 use serde_json::{Value, json};
 
 use super::connection::ConnectionArgs;
-use super::output::{escaped, print_json};
+use super::json_argument::parse_json_value;
+use super::output::{escape, print_json};
 use super::{CommandError, table};
 
 /// Maximum number of concurrent calls.
@@ -24,16 +25,13 @@ const EXAMPLES: &str = "\
 Call a direct method and print the response:
   ironhub method invoke reboot dev1 --payload '{\"delay\":5}'";
 
-/// Options of `method`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct MethodArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: MethodCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MethodCommand {
     /// Call a direct method on one or more devices
@@ -53,7 +51,6 @@ Print only the payload of the response:
 
 The exit code is 1 if a call failed or a device responded with a status of 400 or higher.";
 
-/// Options of `method invoke`.
 #[derive(Clone, Debug, Args)]
 pub struct InvokeArgs {
     /// Method name
@@ -66,7 +63,7 @@ pub struct InvokeArgs {
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub module: Option<String>,
     /// Payload in JSON [default: none]
-    #[arg(long, value_name = "JSON", value_parser = json_value)]
+    #[arg(long, value_name = "JSON", value_parser = parse_json_value)]
     pub payload: Option<Value>,
     /// Response timeout in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(5..=300))]
@@ -77,7 +74,6 @@ pub struct InvokeArgs {
     /// Print the responses as a JSON array
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -88,7 +84,6 @@ struct MethodCall<'a> {
     response: Result<Value, ClientError>,
 }
 
-/// Runs the command.
 pub async fn run(args: &MethodArgs) -> Result<(), CommandError> {
     let MethodCommand::Invoke(args) = &args.command;
     let rest = args.connection.rest()?;
@@ -109,7 +104,7 @@ pub async fn run(args: &MethodArgs) -> Result<(), CommandError> {
     let calls: Vec<MethodCall<'_>> = stream::iter(pending).buffered(CALLS_MAX).collect().await;
     progress.finish_and_clear();
     print(&calls, args.json)?;
-    match calls.iter().filter(|call| call.failed()).count() {
+    match calls.iter().filter(|call| call.has_failed()).count() {
         0 => Ok(()),
         failed => {
             let all = calls.len();
@@ -119,7 +114,7 @@ pub async fn run(args: &MethodArgs) -> Result<(), CommandError> {
 }
 
 impl MethodCall<'_> {
-    fn failed(&self) -> bool {
+    fn has_failed(&self) -> bool {
         match &self.response {
             Ok(response) => {
                 response["status"].as_i64().is_none_or(|status| status >= STATUS_FAILED)
@@ -142,7 +137,7 @@ impl MethodCall<'_> {
             Ok(response) => (response["status"].to_string(), response["payload"].to_string()),
             Err(error) => ("failed".to_owned(), error.to_string()),
         };
-        vec![self.device.to_owned(), status, escaped(&response)]
+        vec![self.device.to_owned(), status, escape(&response)]
     }
 }
 
@@ -163,11 +158,6 @@ fn progress(calls: usize) -> ProgressBar {
         Ok(style) => bar.with_style(style),
         Err(_) => bar,
     }
-}
-
-fn json_value(text: &str) -> Result<Value, String> {
-    serde_json::from_str(text)
-        .map_err(|error| format!("invalid JSON ({error}); a string needs quotes: '\"text\"'"))
 }
 
 #[cfg(test)]
@@ -207,14 +197,14 @@ mod tests {
         let call = |response| MethodCall { device: "d1", response };
         let good = call(Ok(json!({"status": 200, "payload": {"ok": true}})));
         assert_eq!(good.row(), ["d1", "200", r#"{"ok":true}"#]);
-        assert!(!good.failed());
-        assert!(call(Ok(json!({"status": 404, "payload": null}))).failed());
+        assert!(!good.has_failed());
+        assert!(call(Ok(json!({"status": 404, "payload": null}))).has_failed());
         let refused = call(Err(ClientError::Refused {
             status: 404,
             name: "DeviceNotOnline".into(),
             message: "it is away".into(),
         }));
-        assert!(refused.failed());
+        assert!(refused.has_failed());
         assert_eq!(refused.row(), ["d1", "failed", "it is away (DeviceNotOnline, HTTP 404)"]);
         assert_eq!(refused.json()["error"], "it is away (DeviceNotOnline, HTTP 404)");
     }

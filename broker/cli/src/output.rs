@@ -27,7 +27,7 @@ pub(super) fn paint(colored: bool, code: &str, text: &str) -> String {
 }
 
 /// Escapes control characters, so that data from devices cannot control the terminal.
-pub(super) fn escaped(text: &str) -> String {
+pub(super) fn escape(text: &str) -> String {
     text.chars()
         .flat_map(|c| {
             let control = c.is_control();

@@ -8,7 +8,7 @@ use ironhub_client::sas::{KeyForm, token};
 use serde_json::Value;
 
 use super::connection::{ConnectionArgs, HubConnection};
-use super::lifetime::{expiry, lifetime};
+use super::lifetime::{expiry, parse_lifetime};
 use super::output::{print_json, println, text};
 use super::resource::{Listing, allow_missing, report_deletion};
 use super::{CommandError, hint};
@@ -28,12 +28,10 @@ Create a token that is valid for one day:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct PolicyArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: PolicyCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum PolicyCommand {
     /// List shared access policies
@@ -57,18 +55,15 @@ Replace both keys without downtime. Switch all clients to the secondary key, the
 Switch all clients to the new primary key, then run:
   ironhub policy regenerate backend --key secondary";
 
-/// Options of `policy list`.
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
     /// Print a JSON array, with all keys
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `policy show`.
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
     /// Policy name
@@ -77,12 +72,10 @@ pub struct ShowArgs {
     /// Print the policy as JSON, with its keys
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `policy create`.
 #[derive(Clone, Debug, Args)]
 pub struct CreateArgs {
     /// Policy name: up to 64 letters, digits and - . _
@@ -95,7 +88,6 @@ pub struct CreateArgs {
     /// Print the policy as JSON, with its keys
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -111,7 +103,6 @@ pub enum Key {
     Swap,
 }
 
-/// Options of `policy regenerate`.
 #[derive(Clone, Debug, Args)]
 pub struct RegenerateArgs {
     /// Policy name
@@ -123,30 +114,26 @@ pub struct RegenerateArgs {
     /// Print the policy as JSON, with its keys
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `policy delete`.
 #[derive(Clone, Debug, Args)]
 pub struct DeleteArgs {
     /// Policy name
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `policy sas`.
 #[derive(Clone, Debug, Args)]
 pub struct SasArgs {
     /// Policy name
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
     /// Validity in seconds, or with a unit, such as 15m, 12h or 30d
-    #[arg(long, alias = "seconds", value_name = "TIME", default_value = "1h", value_parser = lifetime)]
+    #[arg(long, alias = "seconds", value_name = "TIME", default_value = "1h", value_parser = parse_lifetime)]
     pub ttl: Duration,
     /// Restrict the token to this path, such as devices/dev1 [default: the whole hub]
     #[arg(long, value_name = "PATH")]
@@ -154,7 +141,6 @@ pub struct SasArgs {
     /// Sign with the secondary key
     #[arg(long)]
     pub secondary: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -165,7 +151,6 @@ const LISTING: Listing = Listing {
     empty_hint: None,
 };
 
-/// Runs the command.
 pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
     match &args.command {
         PolicyCommand::List(args) => {

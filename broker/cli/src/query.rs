@@ -9,7 +9,7 @@ use ironhub_domain::query::{Query, Select};
 use serde_json::Value;
 
 use super::connection::ConnectionArgs;
-use super::output::{escaped, text};
+use super::output::{escape, text};
 use super::{CommandError, colored_stdout, hint, table};
 
 /// Maximum number of rows that the hub returns per page.
@@ -32,7 +32,6 @@ List modules. In a pipe, columns are separated by tabs and there is no heading:
 Print each twin as a JSON object on one line:
   ironhub query \"SELECT * FROM devices\" --page-size 1000 --json | jq -r .deviceId";
 
-/// Options of `query`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct QueryArgs {
@@ -48,12 +47,10 @@ pub struct QueryArgs {
     /// Print each row as a JSON object on one line
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Runs the command.
 pub async fn run(args: &QueryArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     let mut output = Output::new(args);
@@ -127,9 +124,11 @@ impl<'a> Output<'a> {
         if self.columns.is_empty() {
             self.columns = columns(&self.args.text, &page);
         }
-        let cells =
-            |row: &Value| self.columns.iter().map(|column| cell(&row[&column.key])).collect();
-        let rows: Vec<Vec<String>> = page.rows.iter().map(cells).collect();
+        let rows: Vec<Vec<String>> = page
+            .rows
+            .iter()
+            .map(|row| self.columns.iter().map(|column| cell(&row[&column.key])).collect())
+            .collect();
         if self.aligned {
             self.rows.extend(rows);
             return Ok(self.rows.len() < TABLE_ROWS_MAX);
@@ -154,13 +153,6 @@ impl<'a> Output<'a> {
 
 /// Returns the columns that the query selects, or the most important ones for complete twins and job results.
 fn columns(query: &str, page: &ResultPage) -> Vec<Column> {
-    let named = |columns: &[(&str, &str)]| {
-        let column = |(heading, key): &(&str, &str)| Column {
-            heading: (*heading).to_owned(),
-            key: (*key).to_owned(),
-        };
-        columns.iter().map(column).collect()
-    };
     const TWIN: [(&str, &str); 4] = [
         ("DEVICE", "deviceId"),
         ("STATUS", "status"),
@@ -169,10 +161,10 @@ fn columns(query: &str, page: &ResultPage) -> Vec<Column> {
     ];
     match page.item_type.as_str() {
         "Twin" if page.rows.iter().any(|row| row["moduleId"].is_string()) => {
-            named(&[&[TWIN[0], ("MODULE", "moduleId")], &TWIN[1..]].concat())
+            fixed_columns(&[&[TWIN[0], ("MODULE", "moduleId")], &TWIN[1..]].concat())
         }
-        "Twin" => named(&TWIN),
-        "DeviceJob" => named(&[
+        "Twin" => fixed_columns(&TWIN),
+        "DeviceJob" => fixed_columns(&[
             ("DEVICE", "deviceId"),
             ("JOB", "jobId"),
             ("TYPE", "jobType"),
@@ -181,6 +173,13 @@ fn columns(query: &str, page: &ResultPage) -> Vec<Column> {
         ]),
         _ => raw_columns(query, &page.rows),
     }
+}
+
+fn fixed_columns(columns: &[(&str, &str)]) -> Vec<Column> {
+    columns
+        .iter()
+        .map(|&(heading, key)| Column { heading: heading.into(), key: key.into() })
+        .collect()
 }
 
 /// The hub can support newer syntax than this program. In this case, the columns are those of the rows.
@@ -197,16 +196,16 @@ fn raw_columns(query: &str, rows: &[Value]) -> Vec<Column> {
             names
         }
     };
-    names.into_iter().map(|name| Column { heading: escaped(&name), key: name }).collect()
+    names.into_iter().map(|name| Column { heading: escape(&name), key: name }).collect()
 }
 
 /// Formats a value. Strings have no quotes, and null is empty.
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
-        Value::String(_) => escaped(&text(value)),
+        Value::String(_) => escape(&text(value)),
         Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            escaped(&value.to_string())
+            escape(&value.to_string())
         }
     }
 }

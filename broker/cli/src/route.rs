@@ -22,16 +22,13 @@ Send alarms to a separate event log, and all other messages to the built-in endp
 Test which routes a message matches:
   ironhub route test --property level=high";
 
-/// Options of `route`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct RouteArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: RouteCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RouteCommand {
     /// List routes
@@ -105,18 +102,15 @@ const SOURCES: [&str; 5] = [
     "DeviceJobLifecycleEvents",
 ];
 
-/// Options of `route show`.
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
     /// Route name [default: the whole routing document]
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: Option<String>,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `route set`.
 #[derive(Clone, Debug, Args)]
 pub struct SetArgs {
     /// JSON file with a routing document; - reads standard input
@@ -125,12 +119,10 @@ pub struct SetArgs {
     /// Print the new routing document as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `route create`.
 #[derive(Clone, Debug, Args)]
 pub struct CreateArgs {
     /// Route name: letters, digits, - . _
@@ -151,23 +143,19 @@ pub struct CreateArgs {
     /// Print the route as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `route delete`.
 #[derive(Clone, Debug, Args)]
 pub struct DeleteArgs {
     /// Route name
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `route test`.
 #[derive(Clone, Debug, Args)]
 pub struct TestArgs {
     /// Source of the test message
@@ -177,10 +165,10 @@ pub struct TestArgs {
     #[arg(long, value_name = "TEXT")]
     pub body: Option<String>,
     /// Application property; can be repeated
-    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = c2d::property)]
+    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = c2d::parse_property)]
     pub properties: Vec<(String, String)>,
     /// System property (contentType, messageId …); can be repeated
-    #[arg(long = "system", value_name = "NAME=VALUE", value_parser = c2d::property)]
+    #[arg(long = "system", value_name = "NAME=VALUE", value_parser = c2d::parse_property)]
     pub system: Vec<(String, String)>,
     /// Twin of the sender, as a JSON object with tags and properties
     #[arg(long, value_name = "JSON", value_parser = parse_object)]
@@ -191,7 +179,6 @@ pub struct TestArgs {
     /// Print the response as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -202,7 +189,6 @@ const LISTING: Listing = Listing {
     empty_hint: None,
 };
 
-/// Runs the command.
 pub async fn run(args: &RouteArgs) -> Result<(), CommandError> {
     match &args.command {
         RouteCommand::List(args) => list(args).await,
@@ -211,10 +197,8 @@ pub async fn run(args: &RouteArgs) -> Result<(), CommandError> {
         RouteCommand::Create(args) => create(args).await,
         RouteCommand::Delete(args) => {
             let rest = args.connection.rest()?;
-            report_deletion(
-                &args.name,
-                rest.delete_routing_part(RoutingList::Routes, &args.name).await?,
-            );
+            let existed = rest.delete_routing_part(RoutingList::Routes, &args.name).await?;
+            report_deletion(&args.name, existed);
             Ok(())
         }
         RouteCommand::Test(args) => test(args).await,

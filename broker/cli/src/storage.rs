@@ -26,16 +26,13 @@ Create a URL that permits reading from a container for one day:
 For everything else, use a client for Azure Blob Storage with the connection string in
 DIR/hub.env.";
 
-/// Options of `storage`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct StorageArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: StorageCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum StorageCommand {
     /// Create a SAS URL for a container
@@ -59,17 +56,16 @@ hub. The hub does not have to be running.
 
 If the permissions include `c`, the URL can also be used to create the container.";
 
-/// Options of `storage sas`.
 #[derive(Clone, Debug, Args)]
 pub struct SasArgs {
     /// Container name
-    #[arg(long, value_name = "NAME", value_parser = container)]
+    #[arg(long, value_name = "NAME", value_parser = parse_container)]
     pub container: ContainerName,
     /// Permissions: r(ead), c(reate), w(rite), d(elete), l(ist)
-    #[arg(long, value_name = "LETTERS", default_value = ALL, value_parser = permissions)]
+    #[arg(long, value_name = "LETTERS", default_value = ALL, value_parser = parse_permissions)]
     pub permissions: String,
     /// Validity, such as 30m, 24h or 7d
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = validity)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_validity)]
     pub expires: u64,
     /// Print the URL, token and expiry time as JSON
     #[arg(long)]
@@ -79,7 +75,6 @@ pub struct SasArgs {
     pub data_dir: Option<PathBuf>,
 }
 
-/// Runs the command.
 pub async fn run(args: &StorageArgs) -> Result<(), CommandError> {
     match &args.command {
         StorageCommand::Sas(args) => sas(args, now()),
@@ -106,7 +101,7 @@ async fn renew_key(args: &ConnectionArgs) -> Result<(), CommandError> {
 fn sas(args: &SasArgs, now: UnixMs) -> Result<(), CommandError> {
     let dir = data_dir(args.data_dir.as_deref());
     let until = UnixMs(now.0.saturating_add(args.expires));
-    let (url, token) = signed(dir, &args.container, &args.permissions, until)?;
+    let (url, token) = sign_url(dir, &args.container, &args.permissions, until)?;
     if args.json {
         return print_json(&json!({
             "url": url,
@@ -122,7 +117,7 @@ fn sas(args: &SasArgs, now: UnixMs) -> Result<(), CommandError> {
 }
 
 /// Returns the URL and its SAS, signed with the key in the data directory `dir`.
-fn signed(
+fn sign_url(
     dir: &Path,
     container: &ContainerName,
     permissions: &str,
@@ -136,21 +131,19 @@ fn signed(
             path.display()
         ))
     })?;
-    let missing = || ConnectionError::NotFound { path: dir.join("hub.env") };
-    let files = HubFiles::read(dir)?.ok_or_else(missing)?;
-    let string = files.storage.ok_or_else(missing)?;
+    let string = HubFiles::read(dir)?.and_then(|files| files.storage).unwrap_or_default();
     let endpoint = string.split(';').find_map(|part| part.strip_prefix("BlobEndpoint="));
-    let endpoint = endpoint.ok_or_else(missing)?.trim_end_matches('/');
+    let endpoint = endpoint.ok_or_else(|| ConnectionError::no_hub_in(dir))?.trim_end_matches('/');
     let token = key.token(Resource::Container(container), permissions, until);
     Ok((format!("{endpoint}/{container}{token}"), token))
 }
 
-fn container(text: &str) -> Result<ContainerName, String> {
+fn parse_container(text: &str) -> Result<ContainerName, String> {
     ContainerName::new(text).map_err(|error| error.to_string())
 }
 
 /// Returns the letters without duplicates, in the order that tokens require.
-fn permissions(text: &str) -> Result<String, String> {
+fn parse_permissions(text: &str) -> Result<String, String> {
     if text.is_empty() || text.chars().any(|letter| !ALL.contains(letter)) {
         return Err(format!("must contain one or more of the letters {ALL}, and no others"));
     }
@@ -158,16 +151,15 @@ fn permissions(text: &str) -> Result<String, String> {
 }
 
 /// Parses a validity such as `90m`, `1h` or `30d` to milliseconds.
-fn validity(text: &str) -> Result<u64, String> {
+fn parse_validity(text: &str) -> Result<u64, String> {
     const MINUTE: u64 = 60_000;
-    let wrong = || format!("must be a time such as 90m, 1h or 30d, at most {DAYS_MAX}d");
-    let (number, factor) = [('m', MINUTE), ('h', 60 * MINUTE), ('d', 24 * 60 * MINUTE)]
+    [('m', MINUTE), ('h', 60 * MINUTE), ('d', 24 * 60 * MINUTE)]
         .into_iter()
-        .find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, factor)))
-        .ok_or_else(wrong)?;
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let ms = number.checked_mul(factor).ok_or_else(wrong)?;
-    if (MINUTE..=DAYS_MAX * 24 * 60 * MINUTE).contains(&ms) { Ok(ms) } else { Err(wrong()) }
+        .find_map(|(unit, factor)| {
+            text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(factor)
+        })
+        .filter(|ms| (MINUTE..=DAYS_MAX * 24 * 60 * MINUTE).contains(ms))
+        .ok_or_else(|| format!("must be a time such as 90m, 1h or 30d, at most {DAYS_MAX}d"))
 }
 
 #[cfg(test)]
@@ -179,21 +171,21 @@ mod tests {
         for (text, ms) in
             [("1m", 60_000), ("90m", 5_400_000), ("1h", 3_600_000), ("365d", 31_536_000_000)]
         {
-            assert_eq!(validity(text), Ok(ms), "{text}");
+            assert_eq!(parse_validity(text), Ok(ms), "{text}");
         }
         for text in
             ["", "1", "h", "0m", "-1h", "1.5h", "366d", "1hh", "1 h", "99999999999999999999d"]
         {
-            assert!(validity(text).is_err(), "{text}");
+            assert!(parse_validity(text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn permissions_are_sorted_letters() {
-        assert_eq!(permissions("lwr").unwrap(), "rwl");
-        assert_eq!(permissions("rcwdl").unwrap(), "rcwdl");
+        assert_eq!(parse_permissions("lwr").unwrap(), "rwl");
+        assert_eq!(parse_permissions("rcwdl").unwrap(), "rcwdl");
         for text in ["", "x", "r w", "R"] {
-            assert!(permissions(text).is_err(), "{text}");
+            assert!(parse_permissions(text).is_err(), "{text}");
         }
     }
 
@@ -201,7 +193,7 @@ mod tests {
     fn the_error_without_a_key_explains_where_to_run_the_command() {
         let nowhere = Path::new("no such directory");
         let name = ContainerName::new("abc").unwrap();
-        let error = signed(nowhere, &name, "r", UnixMs(0)).unwrap_err().to_string();
+        let error = sign_url(nowhere, &name, "r", UnixMs(0)).unwrap_err().to_string();
         assert!(error.contains("blob.key") && error.contains("--data-dir"), "{error}");
     }
 }

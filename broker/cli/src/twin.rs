@@ -6,7 +6,8 @@ use ironhub_client::Target;
 use serde_json::{Map, Value};
 
 use super::connection::ConnectionArgs;
-use super::output::{escaped, print_json, println, text};
+use super::json_argument::parse_json_object;
+use super::output::{escape, print_json, println, text};
 use super::{CommandError, colored_stdout, hint};
 
 const EXAMPLES: &str = "\
@@ -16,16 +17,13 @@ Show the tags, desired and reported properties of a device:
 Update desired properties; the device receives them immediately, or when it connects:
   ironhub twin update dev1 --desired '{\"interval\":10}'";
 
-/// Options of `twin`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
 pub struct TwinArgs {
-    /// Subcommand.
     #[command(subcommand)]
     pub command: TwinCommand,
 }
 
-/// Subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum TwinCommand {
     /// Show tags, desired and reported properties
@@ -53,7 +51,6 @@ Update only if the twin has not changed in the meantime:
   ETAG=$(ironhub twin show dev1 --json | jq -r .etag)
   ironhub twin update dev1 --tags '{\"floor\":3}' --if-match \"$ETAG\"";
 
-/// Options of `twin show`.
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
     /// Device id
@@ -65,12 +62,10 @@ pub struct ShowArgs {
     /// Print the whole twin as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `twin update`.
 #[derive(Clone, Debug, Args)]
 #[group(id = "sections", required = true, multiple = true, args = ["desired", "tags"])]
 pub struct UpdateArgs {
@@ -81,10 +76,10 @@ pub struct UpdateArgs {
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub module: Option<String>,
     /// Desired properties, as a JSON object
-    #[arg(long, value_name = "JSON", value_parser = json_object)]
+    #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     pub desired: Option<Value>,
     /// Tags, as a JSON object; the device cannot see them
-    #[arg(long, value_name = "JSON", value_parser = json_object)]
+    #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     pub tags: Option<Value>,
     /// Replace the given sections instead of merging them
     #[arg(long)]
@@ -95,12 +90,10 @@ pub struct UpdateArgs {
     /// Print the new twin as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Runs the command.
 pub async fn run(args: &TwinArgs) -> Result<(), CommandError> {
     match &args.command {
         TwinCommand::Show(args) => {
@@ -135,21 +128,8 @@ fn patch(args: &UpdateArgs) -> Value {
     Value::Object(patch)
 }
 
-fn json_object(text: &str) -> Result<Value, String> {
-    match serde_json::from_str(text) {
-        Ok(object @ Value::Object(_)) => Ok(object),
-        Ok(_) => Err("must be a JSON object, such as '{\"interval\":10}'".into()),
-        Err(error) => {
-            Err(format!("invalid JSON ({error}); quote it, for example: '{{\"interval\":10}}'"))
-        }
-    }
-}
-
 fn print(twin: &Value, json: bool) -> Result<(), CommandError> {
-    match json {
-        true => print_json(twin),
-        false => println(render(twin, colored_stdout()).trim_end()),
-    }
+    if json { print_json(twin) } else { println(render(twin, colored_stdout()).trim_end()) }
 }
 
 /// Formats the twin as text. Properties that start with `$` are omitted; `--json` prints them.
@@ -178,7 +158,7 @@ fn render(twin: &Value, colored: bool) -> String {
         out += &format!("{on}{name}{off}{version}\n");
         let members = section.as_object().into_iter().flatten();
         for (name, value) in members.filter(|(name, _)| !name.starts_with('$')) {
-            out += &format!("  {}\n", escaped(&format!("{name}: {value}")));
+            out += &format!("  {}\n", escape(&format!("{name}: {value}")));
         }
     }
     out

@@ -20,28 +20,31 @@ const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Sends a GET request to `address` (`HOST:PORT`). Returns the body of a response with status 200.
 pub async fn get(address: &str, path: &str) -> Result<Bytes, ClientError> {
     let waited = RESPONSE_TIMEOUT;
-    let timed_out = |_| ClientError::Timeout { address: address.to_owned(), waited };
-    timeout(waited, exchange(address, path)).await.map_err(timed_out)?
+    timeout(waited, exchange(address, path))
+        .await
+        .map_err(|_| ClientError::timeout(address, waited))?
 }
 
 async fn exchange(address: &str, path: &str) -> Result<Bytes, ClientError> {
-    let bad_reply = |reason: String| ClientError::BadReply { address: address.to_owned(), reason };
     let stream = TcpStream::connect(address)
         .await
         .map_err(|source| ClientError::Connect { address: address.to_owned(), source })?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
-        .map_err(|error| bad_reply(error.to_string()))?;
+        .map_err(|error| ClientError::bad_reply(address, error))?;
     // This task processes the connection. Its errors are returned by the sender.
     tokio::spawn(connection);
     let request = Request::get(path)
         .header(HOST, address)
         .body(Empty::<Bytes>::new())
-        .map_err(|error| bad_reply(error.to_string()))?;
-    let reply = sender.send_request(request).await.map_err(|error| bad_reply(error.to_string()))?;
+        .map_err(|error| ClientError::bad_reply(address, error))?;
+    let reply = sender
+        .send_request(request)
+        .await
+        .map_err(|error| ClientError::bad_reply(address, error))?;
     let status = reply.status().as_u16();
     let body = Limited::new(reply.into_body(), RESPONSE_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| bad_reply(error.to_string()))?.to_bytes();
+    let body = body.map_err(|error| ClientError::bad_reply(address, error))?.to_bytes();
     match status {
         200 => Ok(body),
         _ => Err(ClientError::Refused {

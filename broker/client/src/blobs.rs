@@ -51,19 +51,13 @@ pub struct StorageAccount {
 impl StorageAccount {
     /// Parses a storage connection string of the hub: `BlobEndpoint=…;SharedAccessSignature=…`.
     pub fn parse(text: &str) -> Result<Self, ClientError> {
-        let wrong = |part: &str| {
-            ClientError::ConnectionString(format!(
-                "not a connection string of a hub's storage: {part} is missing"
-            ))
-        };
-        let part = |name: &str| {
-            text.split(';').find_map(|part| part.trim().strip_prefix(name)?.strip_prefix('='))
-        };
-        let endpoint = part("BlobEndpoint").ok_or_else(|| wrong("BlobEndpoint"))?;
-        let token = part("SharedAccessSignature").ok_or_else(|| wrong("SharedAccessSignature"))?;
+        let endpoint =
+            find_part(text, "BlobEndpoint").ok_or_else(|| missing_part("BlobEndpoint"))?;
+        let token = find_part(text, "SharedAccessSignature")
+            .ok_or_else(|| missing_part("SharedAccessSignature"))?;
         let address = endpoint.strip_prefix("https://").and_then(|rest| rest.split_once('/'));
         if address.is_none() {
-            return Err(wrong("BlobEndpoint with https:// and an account"));
+            return Err(missing_part("BlobEndpoint with https:// and an account"));
         }
         let endpoint = endpoint.trim_end_matches('/');
         let token = token.trim_start_matches('?');
@@ -170,7 +164,7 @@ impl BlobContainer {
             let frame =
                 timeout(RESPONSE_TIMEOUT, body.frame()).await.map_err(|_| self.timed_out())?;
             let Some(frame) = frame else { return Ok(()) };
-            let frame = frame.map_err(|error| self.bad_reply(error.to_string()))?;
+            let frame = frame.map_err(|error| self.bad_reply(error))?;
             if let Ok(data) = frame.into_data() {
                 write(&data)?;
             }
@@ -201,9 +195,7 @@ impl BlobContainer {
             self.sender = open(&self.address, &self.trust).await?;
         }
         let sent = timeout(RESPONSE_TIMEOUT, self.sender.send_request(request)).await;
-        let reply = sent
-            .map_err(|_| self.timed_out())?
-            .map_err(|error| self.bad_reply(error.to_string()))?;
+        let reply = sent.map_err(|_| self.timed_out())?.map_err(|error| self.bad_reply(error))?;
         if reply.status().is_success() {
             return Ok(reply);
         }
@@ -211,21 +203,19 @@ impl BlobContainer {
     }
 
     fn timed_out(&self) -> ClientError {
-        ClientError::Timeout { address: self.address.connect_to.clone(), waited: RESPONSE_TIMEOUT }
+        ClientError::timeout(&self.address.connect_to, RESPONSE_TIMEOUT)
     }
 
-    fn bad_reply(&self, reason: String) -> ClientError {
-        ClientError::BadReply { address: self.address.connect_to.clone(), reason }
+    fn bad_reply(&self, reason: impl ToString) -> ClientError {
+        ClientError::bad_reply(&self.address.connect_to, reason)
     }
 }
 
 async fn open(address: &Address, trust: &Trust) -> Result<SendRequest<Full<Bytes>>, ClientError> {
     let stream = tls::connect(address, trust, &[b"http/1.1"]).await?;
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (sender, connection) = handshake.map_err(|error| ClientError::BadReply {
-        address: address.connect_to.clone(),
-        reason: error.to_string(),
-    })?;
+    let (sender, connection) =
+        handshake.map_err(|error| ClientError::bad_reply(&address.connect_to, error))?;
     // This task processes the connection. Its errors are returned by the sender.
     tokio::spawn(connection);
     Ok(sender)
@@ -242,11 +232,11 @@ async fn refusal(reply: Response<Incoming>) -> ClientError {
         text.extend_from_slice(&data);
     }
     let code = head.headers.get("x-ms-error-code").and_then(|value| value.to_str().ok());
-    refused(head.status, code.unwrap_or_default(), &String::from_utf8_lossy(&text))
+    parse_refusal(head.status, code.unwrap_or_default(), &String::from_utf8_lossy(&text))
 }
 
 /// Creates the error for a response of the storage, which is in XML.
-fn refused(status: StatusCode, code: &str, xml: &str) -> ClientError {
+fn parse_refusal(status: StatusCode, code: &str, xml: &str) -> ClientError {
     let message = xml.split("<Message>").nth(1).and_then(|rest| rest.split("</Message>").next());
     // The first line is the error message. The following lines contain request ids.
     let message =
@@ -256,6 +246,16 @@ fn refused(status: StatusCode, code: &str, xml: &str) -> ClientError {
         name: code.to_owned(),
         message: message.to_owned(),
     }
+}
+
+fn missing_part(part: &str) -> ClientError {
+    ClientError::ConnectionString(format!(
+        "not a connection string of a hub's storage: {part} is missing"
+    ))
+}
+
+fn find_part<'t>(text: &'t str, name: &str) -> Option<&'t str> {
+    text.split(';').find_map(|part| part.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
 #[cfg(test)]
@@ -282,8 +282,8 @@ mod tests {
     #[test]
     fn errors_contain_the_message_of_the_storage() {
         let xml = "<Error><Code>X</Code><Message>It is full.\nRequestId:1</Message></Error>";
-        let error = refused(StatusCode::INSUFFICIENT_STORAGE, "Full", xml).to_string();
+        let error = parse_refusal(StatusCode::INSUFFICIENT_STORAGE, "Full", xml).to_string();
         assert_eq!(error, "It is full. (Full, HTTP 507)");
-        assert!(refused(StatusCode::NOT_FOUND, "", "?").to_string().contains("HTTP 404"));
+        assert!(parse_refusal(StatusCode::NOT_FOUND, "", "?").to_string().contains("HTTP 404"));
     }
 }

@@ -14,10 +14,7 @@ const VERIFY_TIME: Duration = Duration::from_secs(3600);
 /// Gets `GET /cluster` from the admin listener at `address` (`HOST:PORT`).
 pub async fn admin_status(address: &str) -> Result<Value, ClientError> {
     let body = admin::get(address, "/cluster").await?;
-    serde_json::from_slice(&body).map_err(|error| ClientError::BadReply {
-        address: address.to_owned(),
-        reason: error.to_string(),
-    })
+    serde_json::from_slice(&body).map_err(|error| ClientError::bad_reply(address, error))
 }
 
 impl RestClient {

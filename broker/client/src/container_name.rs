@@ -20,9 +20,8 @@ pub struct ContainerName(String);
 impl ContainerName {
     /// Validates a name.
     pub fn new(name: &str) -> Result<Self, InvalidContainerName> {
-        let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
         let good = NAME_CHARS.contains(&name.len())
-            && name.bytes().all(plain)
+            && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
             && name.split('-').all(|part| !part.is_empty());
         if good { Ok(Self(name.to_owned())) } else { Err(InvalidContainerName) }
     }

@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
 use super::percent::encode;
-use super::rest::{API_VERSION, RESPONSE_TIMEOUT, refusal};
+use super::rest::{API_VERSION, RESPONSE_TIMEOUT, header_text, refusal};
 use super::tls::{self, Address, Trust};
 use super::{ClientError, DeviceConnectionString};
 
@@ -52,10 +52,8 @@ impl DeviceHttp {
         let stream = tls::connect(address, trust, &[b"http/1.1"]).await?;
         let address = address.connect_to.clone();
         let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = handshake.map_err(|error| ClientError::BadReply {
-            address: address.clone(),
-            reason: error.to_string(),
-        })?;
+        let (sender, connection) =
+            handshake.map_err(|error| ClientError::bad_reply(&address, error))?;
         // This task processes the connection. Its errors are returned by the sender.
         tokio::spawn(connection);
         Ok(Self { sender, account: account.clone(), address })
@@ -89,17 +87,27 @@ impl DeviceHttp {
         if head.status == StatusCode::NO_CONTENT {
             return Ok(None);
         }
-        let text = |name: &str| Some(head.headers.get(name)?.to_str().ok()?.to_owned());
-        let lock = text(ETAG.as_str()).unwrap_or_default().trim_matches('"').to_owned();
+        let lock = header_text(&head.headers, ETAG.as_str())
+            .unwrap_or_default()
+            .trim_matches('"')
+            .to_owned();
         if lock.is_empty() {
             return Err(self.bad_reply("ETag of the message is missing"));
         }
-        let property = |(name, value): (&HeaderName, &HeaderValue)| {
-            let name = name.as_str().strip_prefix(PROPERTY_PREFIX)?;
-            Some((name.to_owned(), value.to_str().ok()?.to_owned()))
-        };
-        let properties = head.headers.iter().filter_map(property).collect();
-        Ok(Some(LockedMessage { lock, id: text("iothub-messageid"), properties, body }))
+        let properties = head
+            .headers
+            .iter()
+            .filter_map(|(name, value)| {
+                let name = name.as_str().strip_prefix(PROPERTY_PREFIX)?;
+                Some((name.to_owned(), value.to_str().ok()?.to_owned()))
+            })
+            .collect();
+        Ok(Some(LockedMessage {
+            lock,
+            id: header_text(&head.headers, "iothub-messageid"),
+            properties,
+            body,
+        }))
     }
 
     /// Completes a message, which deletes it from the queue.
@@ -128,12 +136,10 @@ impl DeviceHttp {
         &mut self,
         request: Request<Full<Bytes>>,
     ) -> Result<(Parts, Bytes), ClientError> {
-        let timed_out =
-            ClientError::Timeout { address: self.address.clone(), waited: RESPONSE_TIMEOUT };
+        let timed_out = ClientError::timeout(&self.address, RESPONSE_TIMEOUT);
         let exchange = async {
             let reply = self.sender.send_request(request).await;
-            let (head, body) =
-                reply.map_err(|error| self.bad_reply(&error.to_string()))?.into_parts();
+            let (head, body) = reply.map_err(|error| self.bad_reply(error))?.into_parts();
             let body = self.read(body).await?;
             if head.status.is_success() {
                 return Ok((head, body));
@@ -147,11 +153,11 @@ impl DeviceHttp {
     async fn read(&self, mut body: Incoming) -> Result<Bytes, ClientError> {
         let mut read = BytesMut::new();
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| self.bad_reply(&error.to_string()))?;
+            let frame = frame.map_err(|error| self.bad_reply(error))?;
             let Ok(data) = frame.into_data() else { continue };
             if read.len() + data.len() > RESPONSE_BYTES_MAX {
                 return Err(
-                    self.bad_reply(&format!("response longer than {RESPONSE_BYTES_MAX} bytes"))
+                    self.bad_reply(format!("response longer than {RESPONSE_BYTES_MAX} bytes"))
                 );
             }
             read.extend_from_slice(&data);
@@ -159,8 +165,8 @@ impl DeviceHttp {
         Ok(read.freeze())
     }
 
-    fn bad_reply(&self, reason: &str) -> ClientError {
-        ClientError::BadReply { address: self.address.clone(), reason: reason.to_owned() }
+    fn bad_reply(&self, reason: impl ToString) -> ClientError {
+        ClientError::bad_reply(&self.address, reason)
     }
 }
 
@@ -170,8 +176,10 @@ pub fn property_header(name: &str, value: &str) -> Result<(HeaderName, HeaderVal
 }
 
 fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), ClientError> {
-    let cannot = |part| ClientError::Header { name: name.to_owned(), part };
-    let named = HeaderName::try_from(name).map_err(|_| cannot("name"))?;
-    let valued = HeaderValue::try_from(value).ok().filter(|value| value.to_str().is_ok());
-    Ok((named, valued.ok_or_else(|| cannot("value"))?))
+    let part = match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+        (Ok(name), Ok(value)) if value.to_str().is_ok() => return Ok((name, value)),
+        (Ok(_), _) => "value",
+        (Err(_), _) => "name",
+    };
+    Err(ClientError::Header { name: name.to_owned(), part })
 }

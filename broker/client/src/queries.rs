@@ -3,7 +3,7 @@
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::rest::Call;
+use super::rest::{Call, header_text};
 use super::{ClientError, RestClient};
 
 /// A page of query results.
@@ -32,11 +32,8 @@ impl RestClient {
             call = call.header("x-ms-continuation", token);
         }
         let response = self.call(call).await?;
-        let header = |name| {
-            response.headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
-        };
-        let item_type = header("x-ms-item-type");
-        let continuation = header("x-ms-continuation");
+        let item_type = header_text(&response.headers, "x-ms-item-type");
+        let continuation = header_text(&response.headers, "x-ms-continuation");
         match response.json {
             Value::Array(rows) => {
                 Ok(ResultPage { item_type: item_type.unwrap_or_default(), rows, continuation })

@@ -125,10 +125,9 @@ impl RestClient {
         let request = self.request(call)?;
         let stream = tls::connect(&self.address, &self.trust, &[b"http/1.1"]).await?;
         let exchange = self.exchange(TokioIo::new(stream), request);
-        timeout(waited, exchange).await.map_err(|_| ClientError::Timeout {
-            address: self.address.connect_to.clone(),
-            waited,
-        })?
+        timeout(waited, exchange)
+            .await
+            .map_err(|_| ClientError::timeout(&self.address.connect_to, waited))?
     }
 
     fn request(&self, call: Call) -> Result<Request<Full<Bytes>>, ClientError> {
@@ -142,13 +141,13 @@ impl RestClient {
             .header(HOST, host)
             .header(AUTHORIZATION, token);
         for (name, value) in call.headers {
-            let named = HeaderName::try_from(&name)
+            let header_name = HeaderName::try_from(&name)
                 .map_err(|_| ClientError::Header { name: name.clone(), part: "name" })?;
             let value = HeaderValue::try_from(value)
                 .ok()
                 .filter(|value| value.to_str().is_ok())
                 .ok_or(ClientError::Header { name, part: "value" })?;
-            request = request.header(named, value);
+            request = request.header(header_name, value);
         }
         request
             .body(Full::new(call.body))
@@ -163,12 +162,12 @@ impl RestClient {
     where
         IO: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
-        let broken = |error: hyper::Error| self.bad_reply(error.to_string());
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(io).await.map_err(broken)?;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(io)
+            .await
+            .map_err(|error| self.bad_reply(error))?;
         // This task processes the connection. Its errors are returned by the sender.
         tokio::spawn(connection);
-        let reply = sender.send_request(request).await.map_err(broken)?;
+        let reply = sender.send_request(request).await.map_err(|error| self.bad_reply(error))?;
         self.read(reply).await
     }
 
@@ -176,7 +175,7 @@ impl RestClient {
         let (head, mut body) = reply.into_parts();
         let mut text = BytesMut::new();
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| self.bad_reply(error.to_string()))?;
+            let frame = frame.map_err(|error| self.bad_reply(error))?;
             let Ok(data) = frame.into_data() else { continue };
             if text.len() + data.len() > RESPONSE_BYTES_MAX {
                 return Err(
@@ -191,17 +190,16 @@ impl RestClient {
         }
         let etag = head.headers.get(ETAG).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let etag = etag.trim_matches('"').to_owned();
-        let json = match text.is_empty() {
-            true => Value::Null,
-            false => {
-                serde_json::from_slice(&text).map_err(|error| self.bad_reply(error.to_string()))?
-            }
+        let json = if text.is_empty() {
+            Value::Null
+        } else {
+            serde_json::from_slice(&text).map_err(|error| self.bad_reply(error))?
         };
         Ok(ApiResponse { etag, headers: head.headers, json })
     }
 
-    pub(super) fn bad_reply(&self, reason: String) -> ClientError {
-        ClientError::BadReply { address: self.address.connect_to.clone(), reason }
+    pub(super) fn bad_reply(&self, reason: impl ToString) -> ClientError {
+        ClientError::bad_reply(&self.address.connect_to, reason)
     }
 }
 
@@ -227,6 +225,10 @@ pub(super) fn refusal(status: u16, name: &str, body: &[u8]) -> ClientError {
 fn plain_text(text: &str) -> String {
     let json: Option<Value> = serde_json::from_str(text).ok();
     json.as_ref().and_then(|json| json["message"].as_str()).unwrap_or(text).to_owned()
+}
+
+pub(super) fn header_text(headers: &HeaderMap, name: &str) -> Option<String> {
+    Some(headers.get(name)?.to_str().ok()?.to_owned())
 }
 
 #[cfg(test)]

@@ -95,8 +95,11 @@ impl StorageKey {
     /// Reads the key file of an existing hub.
     pub fn read(path: &Path) -> io::Result<Self> {
         let bytes = fs::read(path)?;
-        let invalid = || io::Error::new(io::ErrorKind::InvalidData, "invalid key file");
-        bytes.as_slice().try_into().map(Self).map_err(|_| invalid())
+        bytes
+            .as_slice()
+            .try_into()
+            .map(Self)
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "invalid key file"))
     }
 
     /// Returns a token for `resource` as a URL query with `?`. The same arguments always result in the same token.

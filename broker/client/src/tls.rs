@@ -53,11 +53,9 @@ pub async fn connect(
     trust: &Trust,
     alpn: &[&[u8]],
 ) -> Result<TlsStream<TcpStream>, ClientError> {
-    let timed_out =
-        |_| ClientError::Timeout { address: address.connect_to.clone(), waited: CONNECT_TIME_MAX };
     let tcp = timeout(CONNECT_TIME_MAX, TcpStream::connect(&address.connect_to))
         .await
-        .map_err(timed_out)?
+        .map_err(|_| ClientError::timeout(&address.connect_to, CONNECT_TIME_MAX))?
         .map_err(|source| ClientError::Connect { address: address.connect_to.clone(), source })?;
     // Requests are small and wait for a response, so Nagle's algorithm would only delay them.
     let _ = tcp.set_nodelay(true);
@@ -74,11 +72,10 @@ pub async fn handshake(
     let config = client_config(trust, alpn)?;
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| ClientError::ConnectionString(format!("{host:?} is not a host name")))?;
-    let address = || tcp.peer_addr().map_or_else(|_| host.to_owned(), |peer| peer.to_string());
-    let address = address();
+    let address = tcp.peer_addr().map_or_else(|_| host.to_owned(), |peer| peer.to_string());
     timeout(CONNECT_TIME_MAX, TlsConnector::from(Arc::new(config)).connect(name, tcp))
         .await
-        .map_err(|_| ClientError::Timeout { address: address.clone(), waited: CONNECT_TIME_MAX })?
+        .map_err(|_| ClientError::timeout(&address, CONNECT_TIME_MAX))?
         .map_err(|error| ClientError::Tls {
             host: host.to_owned(),
             address,
@@ -97,8 +94,9 @@ fn client_config(trust: &Trust, alpn: &[&[u8]]) -> Result<ClientConfig, ClientEr
         }
     }
     let custom = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
-    let default = || SYSTEM_BUNDLES.iter().map(PathBuf::from).find(|path| path.exists());
-    if let Some(bundle) = custom.or_else(default) {
+    if let Some(bundle) =
+        custom.or_else(|| SYSTEM_BUNDLES.iter().map(PathBuf::from).find(|path| path.exists()))
+    {
         // Ignore errors, because the certificate authority of the hub may be sufficient.
         let _ = add_pem(&mut roots, &bundle);
     }

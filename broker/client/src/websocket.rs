@@ -41,7 +41,7 @@ pub async fn connect(
     let waited = RESPONSE_TIMEOUT;
     let websocket = timeout(waited, open(stream, address, subprotocol))
         .await
-        .map_err(|_| ClientError::Timeout { address: address.connect_to.clone(), waited })??;
+        .map_err(|_| ClientError::timeout(&address.connect_to, waited))??;
     let (ours, local) = duplex(BUFFER_BYTES);
     tokio::spawn(forward(websocket, local));
     Ok(ours)
@@ -52,9 +52,7 @@ async fn open(
     address: &Address,
     subprotocol: &'static str,
 ) -> Result<TokioIo<Upgraded>, ClientError> {
-    let bad =
-        |reason: String| ClientError::BadReply { address: address.connect_to.clone(), reason };
-    let broken = |error: hyper::Error| bad(error.to_string());
+    let peer = &address.connect_to;
     let key = BASE64_STANDARD.encode(rand::random::<[u8; 16]>());
     let request = Request::get(ENDPOINT)
         .header(HOST, &address.host)
@@ -65,19 +63,25 @@ async fn open(
         .header(SEC_WEBSOCKET_PROTOCOL, subprotocol)
         .body(Empty::<&[u8]>::new())
         .map_err(|error| ClientError::ConnectionString(error.to_string()))?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+        .await
+        .map_err(|error| ClientError::bad_reply(peer, error))?;
     // This task processes the connection until the upgrade. Its errors are returned by the sender.
     tokio::spawn(connection.with_upgrades());
-    let reply = sender.send_request(request).await.map_err(broken)?;
+    let reply =
+        sender.send_request(request).await.map_err(|error| ClientError::bad_reply(peer, error))?;
     if reply.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Err(bad(format!("WebSocket upgrade rejected (HTTP {})", reply.status())));
+        return Err(ClientError::bad_reply(
+            peer,
+            format!("WebSocket upgrade rejected (HTTP {})", reply.status()),
+        ));
     }
     if reply.headers().get(SEC_WEBSOCKET_ACCEPT).is_none_or(|accept| *accept != accept_value(&key))
     {
-        return Err(bad("invalid Sec-WebSocket-Accept header".to_owned()));
+        return Err(ClientError::bad_reply(peer, "invalid Sec-WebSocket-Accept header"));
     }
-    let upgraded = hyper::upgrade::on(reply).await.map_err(broken)?;
+    let upgraded =
+        hyper::upgrade::on(reply).await.map_err(|error| ClientError::bad_reply(peer, error))?;
     Ok(TokioIo::new(upgraded))
 }
 

@@ -127,7 +127,7 @@ fn formats_the_json_report() {
 #[test]
 fn formats_numbers_and_sizes() {
     for (number, expected) in [(0, "0"), (999, "999"), (1_000, "1,000"), (1_234_567, "1,234,567")] {
-        assert_eq!(grouped(number), expected);
+        assert_eq!(group_digits(number), expected);
     }
     for (size, expected) in
         [(5, "5 B"), (1_536, "1.5 KiB"), (3 << 20, "3.0 MiB"), (5 << 29, "2.50 GiB")]

@@ -23,7 +23,7 @@ use tokio::time::{sleep, sleep_until};
 use super::{ProcessMonitor, SAMPLE_INTERVAL, bar, check_files, time_bar};
 use crate::process::Usage;
 use crate::registry;
-use crate::report::{ConnectReport, Errors, Latencies, grouped};
+use crate::report::{ConnectReport, Errors, Latencies, group_digits};
 use crate::scenario::d2c::rate;
 use crate::target::TargetArgs;
 
@@ -125,20 +125,16 @@ pub async fn run(args: ConnectArgs) -> anyhow::Result<bool> {
         let tls = args.target.tls_target(&fleet)?;
         let bar = bar(args.connections.into(), "registering");
         let done = registry::create(fleet.clone(), count, address, tls, bar).await?;
-        let created = grouped(done.created);
-        let existing = grouped(done.existing);
+        let created = group_digits(done.created);
+        let existing = group_digits(done.existing);
         eprintln!("registered {created} devices, {existing} existed");
     }
     let mut clients = Clients::start(args.processes)?;
-    let opened = clients.open(&args, &mut monitor).await?;
+    let mut opened = clients.open(&args, &mut monitor).await?;
     let held = clients.hold(&args, &mut monitor).await;
     let closed = clients.close().await?;
-    let mut errors = opened.errors;
+    let mut errors = std::mem::take(&mut opened.errors);
     errors.merge(closed.errors);
-    let per_connection = |usage: Option<Usage>| {
-        let grown = usage?.rss_bytes as f64 - opened.before?.rss_bytes as f64;
-        (opened.connected > 0).then(|| grown / opened.connected as f64)
-    };
     let processes = opened.before.zip(opened.after).map(|(before, after)| {
         let after = Usage { rss_bytes: held.end.unwrap_or(after).rss_bytes, ..after };
         monitor.report(before, after, 0)
@@ -155,8 +151,8 @@ pub async fn run(args: ConnectArgs) -> anyhow::Result<bool> {
         lost: closed.lost,
         pings: closed.pings,
         errors,
-        bytes_per_connection: per_connection(held.stable),
-        bytes_per_connection_at_end: per_connection(held.end),
+        bytes_per_connection: opened.bytes_per_connection(held.stable),
+        bytes_per_connection_at_end: opened.bytes_per_connection(held.end),
         processes,
     };
     if args.json {
@@ -195,6 +191,13 @@ struct OpenResult {
     errors: Errors,
     before: Option<Usage>,
     after: Option<Usage>,
+}
+
+impl OpenResult {
+    fn bytes_per_connection(&self, usage: Option<Usage>) -> Option<f64> {
+        let growth = usage?.rss_bytes as f64 - self.before?.rss_bytes as f64;
+        (self.connected > 0).then(|| growth / self.connected as f64)
+    }
 }
 
 struct HoldResult {

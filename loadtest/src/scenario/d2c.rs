@@ -16,7 +16,7 @@ use super::{ProcessMonitor, bar, check_files};
 use crate::gateway_api::GatewayLogin;
 use crate::mqtt::Qos;
 use crate::registry;
-use crate::report::{D2cReport, grouped};
+use crate::report::{D2cReport, group_digits};
 use crate::target::{Fleet, TargetArgs};
 
 mod adapter;
@@ -209,7 +209,7 @@ pub async fn measure(
     }
     let pool = WorkerPool { workers, control };
     let measured = pool.run(args, &mut monitor).await?;
-    let connected = pool.connected();
+    let connected = pool.connected_count();
     let (latencies, errors, unsent, last_ack) = pool.join().await?;
     let seconds = match (args.messages, measured.interrupted) {
         // With --messages, the run ended at the last acknowledgement, which the main thread noticed later.
@@ -248,7 +248,11 @@ async fn create(
     let tls = args.target.tls_target(fleet)?;
     let bar = bar(args.devices.into(), "registering");
     let done = registry::create(fleet.clone(), args.devices as usize, address, tls, bar).await?;
-    eprintln!("registered {} devices, {} existed", grouped(done.created), grouped(done.existing));
+    eprintln!(
+        "registered {} devices, {} existed",
+        group_digits(done.created),
+        group_digits(done.existing)
+    );
     Ok(())
 }
 

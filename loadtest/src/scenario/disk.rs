@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use serde::Serialize;
 
 use super::bar;
-use crate::report::{Latencies, LatencySummary, grouped, row};
+use crate::report::{Latencies, LatencySummary, group_digits, row};
 
 /// Bytes per write of the latency test.
 const APPEND_BYTES: usize = 4 * 1024;
@@ -142,7 +142,7 @@ impl DiskReport {
         for group in &self.records_256 {
             let text = format!(
                 "{} records of 256 bytes per second",
-                grouped(group.records_per_second.round() as u64)
+                group_digits(group.records_per_second.round() as u64)
             );
             row(&mut out, &format!("sync per {}", group.records_per_sync), &text);
         }

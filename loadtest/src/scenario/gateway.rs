@@ -7,7 +7,7 @@ use anyhow::ensure;
 
 use super::d2c::{self, D2cArgs};
 use crate::gateway_api::GatewayLogin;
-use crate::report::{D2cReport, grouped, row};
+use crate::report::{D2cReport, group_digits, row};
 use crate::sas;
 use crate::target::{self, TargetError};
 
@@ -46,15 +46,7 @@ pub async fn run(args: GatewayArgs) -> anyhow::Result<bool> {
     ensure!(!d2c.target.no_auth, "--no-auth cannot be used with the gateway API");
     d2c.target.tls = true;
     d2c.window = Some(d2c.window().min(WINDOW_MAX));
-    let login = || -> Result<GatewayLogin, TargetError> {
-        let address = target::resolve(&args.gateway, 7443)?;
-        let tls = d2c.target.tls_target(&d2c.target.fleet(d2c.devices as usize)?)?;
-        let place = "--gateway-connection-string";
-        let text = &args.gateway_connection_string;
-        let token = target::policy_token(place, text, sas::expiry_from_now())?;
-        Ok(GatewayLogin { address, tls, token })
-    };
-    let login = Arc::new(login()?);
+    let login = Arc::new(gateway_login(&d2c, &args.gateway, &args.gateway_connection_string)?);
     let mut mqtt = Vec::new();
     let mut gateway = Vec::new();
     for _ in 0..args.rounds {
@@ -68,6 +60,18 @@ pub async fn run(args: GatewayArgs) -> anyhow::Result<bool> {
         print!("{}", comparison(&mqtt, &gateway));
     }
     Ok(mqtt.iter().chain(&gateway).all(|report| report.errors.total() == 0))
+}
+
+fn gateway_login(
+    d2c: &D2cArgs,
+    host: &str,
+    connection_string: &str,
+) -> Result<GatewayLogin, TargetError> {
+    let address = target::resolve(host, 7443)?;
+    let tls = d2c.target.tls_target(&d2c.target.fleet(d2c.devices as usize)?)?;
+    let place = "--gateway-connection-string";
+    let token = target::policy_token(place, connection_string, sas::expiry_from_now())?;
+    Ok(GatewayLogin { address, tls, token })
 }
 
 /// Formats the medians of all rounds, and their ratios.
@@ -89,16 +93,12 @@ fn comparison(mqtt: &[D2cReport], gateway: &[D2cReport]) -> String {
         let (Some(native), Some(adapter)) = (median(mqtt, value), median(gateway, value)) else {
             continue;
         };
-        let show = |value: f64| match value >= 1000.0 {
-            true => grouped(value as u64),
-            false => format!("{value:.2}"),
-        };
         let ratio = adapter / native;
-        let text = format!("{:>12}{:>12}{ratio:>10.2}", show(native), show(adapter));
+        let text =
+            format!("{:>12}{:>12}{ratio:>10.2}", format_value(native), format_value(adapter));
         row(&mut out, label, &text);
     }
-    let errors = |reports: &[D2cReport]| reports.iter().map(|it| it.errors.total()).sum::<u64>();
-    row(&mut out, "errors", &format!("{:>12}{:>12}", errors(mqtt), errors(gateway)));
+    row(&mut out, "errors", &format!("{:>12}{:>12}", count_errors(mqtt), count_errors(gateway)));
     for report in mqtt.iter().chain(gateway).filter(|report| report.errors.total() > 0) {
         out.push_str(&report.text());
     }
@@ -109,6 +109,14 @@ fn median(reports: &[D2cReport], value: fn(&D2cReport) -> Option<f64>) -> Option
     let mut values = reports.iter().map(value).collect::<Option<Vec<_>>>()?;
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied()
+}
+
+fn format_value(value: f64) -> String {
+    if value >= 1000.0 { group_digits(value as u64) } else { format!("{value:.2}") }
+}
+
+fn count_errors(reports: &[D2cReport]) -> u64 {
+    reports.iter().map(|it| it.errors.total()).sum()
 }
 
 #[cfg(test)]

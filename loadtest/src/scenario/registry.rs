@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{ProcessMonitor, bar};
-use crate::report::{bytes, grouped, row};
+use crate::report::{bytes, group_digits, row};
 use crate::sas;
 use crate::service::Service;
 use crate::target::TargetArgs;
@@ -242,8 +242,8 @@ async fn wait(service: &mut Service, path: &str, devices: u64) -> anyhow::Result
     while start.elapsed() < JOB_TIMEOUT {
         let job = service.request("GET", path, "").await?;
         let statistics = &job["deviceJobStatistics"];
-        let done = |name: &str| statistics[name].as_u64().unwrap_or_default();
-        progress.set_position(done("succeededCount") + done("failedCount"));
+        let counts = ["succeededCount", "failedCount"].map(|name| statistics[name].as_u64());
+        progress.set_position(counts.into_iter().flatten().sum());
         if matches!(job["status"].as_str(), Some("completed" | "failed" | "cancelled")) {
             progress.finish_and_clear();
             return Ok(job);
@@ -281,14 +281,13 @@ impl Steps {
 impl Step {
     fn text(&self) -> String {
         let mut text = String::new();
-        let size = |size: Option<u64>| size.map_or_else(|| "?".to_owned(), bytes);
         let figures = format!(
             "{:>12} in {:>9.3} s, {:>10}/s, memory {}, disk {}",
-            grouped(self.count),
+            group_digits(self.count),
             self.seconds,
-            grouped((self.count as f64 / self.seconds.max(1e-9)) as u64),
-            size(self.rss_bytes),
-            size(self.disk_bytes)
+            group_digits((self.count as f64 / self.seconds.max(1e-9)) as u64),
+            self.rss_bytes.map_or("?".to_owned(), bytes),
+            self.disk_bytes.map_or("?".to_owned(), bytes)
         );
         row(&mut text, self.what, &figures);
         text

@@ -22,7 +22,6 @@ Show feedback as it arrives, until Ctrl-C; the hub collects it for up to 15 s:
 Print JSON for a program; stop after the first record:
   ironhub c2d feedback --follow --json --count 1 | jq -r .statusCode";
 
-/// Options of `c2d feedback`.
 #[derive(Clone, Debug, Args)]
 pub struct FeedbackArgs {
     /// Wait for further feedback until Ctrl-C
@@ -34,7 +33,6 @@ pub struct FeedbackArgs {
     /// Print each record as a JSON object on one line
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }

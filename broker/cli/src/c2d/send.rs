@@ -30,7 +30,6 @@ Send a file and show the feedback:
 
 Properties can contain only ASCII characters, and their names are converted to lower case.";
 
-/// Options of `c2d send`.
 #[derive(Clone, Debug, Args)]
 pub struct SendArgs {
     /// Device id
@@ -40,7 +39,7 @@ pub struct SendArgs {
     #[arg(value_name = "BODY")]
     pub body: Option<String>,
     /// Application property; can be repeated
-    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = property)]
+    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = parse_property)]
     pub properties: Vec<(String, String)>,
     /// Message id, which is included in the feedback [default: random]
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
@@ -57,7 +56,6 @@ pub struct SendArgs {
     /// Time to live in seconds [default: setting c2d.default_ttl_seconds of the hub]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=172_800))]
     pub expiry: Option<u64>,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -131,7 +129,7 @@ fn read_input(input: &mut impl Read) -> Result<Bytes, CommandError> {
     Ok(body.into())
 }
 
-pub(crate) fn property(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_property(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         Some(_) | None => Err("must be NAME=VALUE".into()),

@@ -29,7 +29,6 @@ third node, and start it again afterwards. The other nodes continue meanwhile:
 Writes that only the lost copies had are lost. While two of three nodes can still start with their
 data, start them instead: then nothing is lost.";
 
-/// Options of `cluster recover`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct RecoverArgs {
@@ -85,12 +84,13 @@ fn explanation(outcome: &Value) -> String {
             lost.join(" and node ")
         ),
     };
-    let next = match is_done {
-        true => format!("Node {node} continues with this copy. Start it now."),
-        false => format!(
+    let next = if is_done {
+        format!("Node {node} continues with this copy. Start it now.")
+    } else {
+        format!(
             "Nothing has been changed. With --yes, node {node} continues with this copy. If several copies are left, use the \
              one with the highest term, and among equals the one with the highest index."
-        ),
+        )
     };
     format!("{missing}\n{others}\n{next}")
 }

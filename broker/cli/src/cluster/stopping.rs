@@ -93,16 +93,19 @@ fn reason_to_wait(status: &Value, node: u64, needs_drain: bool) -> Option<String
 
 /// The nodes that run and do not stop before `node`.
 fn nodes_that_stay(status: &Value, node: u64) -> BTreeSet<u64> {
-    let turn = |it: &Value| it["stop_turn"].as_u64();
-    let own = list(&status["nodes"]).find(|it| it["id"] == node).and_then(turn);
-    let stays = |it: &&Value| match (text(&it["state"]).as_str(), own) {
+    let own = list(&status["nodes"]).find(|it| it["id"] == node).and_then(stop_turn);
+    let staying = list(&status["nodes"]).filter(|it| match (text(&it["state"]).as_str(), own) {
         ("down", _) => false,
         // A node that was only drained keeps running.
-        ("draining", Some(own)) => turn(it).is_none_or(|turn| turn > own),
+        ("draining", Some(own)) => stop_turn(it).is_none_or(|turn| turn > own),
         ("draining", None) => false,
         _ => true,
-    };
-    list(&status["nodes"]).filter(stays).filter_map(|node| node["id"].as_u64()).collect()
+    });
+    staying.filter_map(|node| node["id"].as_u64()).collect()
+}
+
+fn stop_turn(node: &Value) -> Option<u64> {
+    node["stop_turn"].as_u64()
 }
 
 /// Why the hub would stop with this node.

@@ -52,7 +52,8 @@ impl DeviceConnection {
         args: &ConnectionArgs,
         default_dir: &Path,
     ) -> Result<Option<Self>, ConnectionError> {
-        let Some(text) = args.given().filter(|text| DeviceConnectionString::is_device_string(text))
+        let Some(text) =
+            args.explicit_string().filter(|text| DeviceConnectionString::is_device_string(text))
         else {
             return Ok(None);
         };

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::CommandError;
 use crate::connection::{ConnectionArgs, HubConnection};
-use crate::lifetime::{expiry, lifetime};
+use crate::lifetime::{expiry, parse_lifetime};
 use crate::output::{println, text};
 
 pub(super) const EXAMPLES: &str = "\
@@ -21,7 +21,6 @@ Sign a token with the secondary key of a module, or with the key of a policy wit
 
 A token is no longer valid when the key that signed it is replaced.";
 
-/// Options of `device sas`.
 #[derive(Clone, Debug, Args)]
 pub struct SasArgs {
     /// Device id
@@ -31,7 +30,7 @@ pub struct SasArgs {
     #[arg(long, value_name = "NAME")]
     pub module: Option<String>,
     /// Validity in seconds, or with a unit, such as 15m, 12h or 30d
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = lifetime)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_lifetime)]
     pub ttl: Duration,
     /// Sign with the key of this shared access policy instead of the device key
     #[arg(long, value_name = "NAME")]
@@ -39,12 +38,10 @@ pub struct SasArgs {
     /// Sign with the secondary key
     #[arg(long)]
     pub secondary: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Runs the command.
 pub(super) async fn sas(args: &SasArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
     let rest = hub.rest();

@@ -43,12 +43,11 @@ impl FromStr for StartAt {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let number = |value: &str| value.parse().map_err(|_| format!("{value:?} is not a number"));
         match text.split_once(':') {
             None if text == "earliest" => Ok(Self::Earliest),
             None if text == "latest" => Ok(Self::Latest),
-            Some(("offset", value)) => number(value).map(Self::Offset),
-            Some(("sequence", value)) => number(value).map(Self::Sequence),
+            Some(("offset", value)) => parse_number(value).map(Self::Offset),
+            Some(("sequence", value)) => parse_number(value).map(Self::Sequence),
             Some(("time", value)) => {
                 let time = OffsetDateTime::parse(value, &Rfc3339).map_err(|_| {
                     format!("{value:?} is not a valid time such as 2026-01-31T08:00:00Z")
@@ -61,6 +60,10 @@ impl FromStr for StartAt {
             }
         }
     }
+}
+
+fn parse_number<T: FromStr>(value: &str) -> Result<T, String> {
+    value.parse().map_err(|_| format!("{value:?} is not a number"))
 }
 
 #[cfg(test)]

@@ -3,12 +3,12 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use ironhub_wire::amqp::{DecodeError, Map, Message, MessageId, Properties, Text, Value};
+use ironhub_wire::amqp::{DecodeError, Map, Message, Properties, Value};
 use serde_json::{Map as Json, Value as JsonValue, json};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-use crate::output::escaped;
+use crate::output::{escape, paint};
 
 /// Maximum number of bytes that are shown of a binary body.
 const BINARY_BYTES_SHOWN: usize = 32;
@@ -37,17 +37,13 @@ impl ReceivedEvent {
 
     /// Formats the event as text: time, partition and sequence number, device, body, properties.
     pub(super) fn line(&self, colored: bool) -> String {
-        let paint = |code: &str, text: &str| match colored {
-            true => format!("\x1b[{code}m{text}\x1b[0m"),
-            false => text.to_owned(),
-        };
-        let time = self.enqueued().unwrap_or_default();
+        let time = self.enqueued_time().unwrap_or_default();
         let place = format!("{}/{}", self.partition, self.sequence().unwrap_or_default());
-        let mut line = format!("{}  {}  ", paint("2", &time), paint("2", &place));
-        line += &paint("1;36", &escaped(&self.device()));
+        let mut line = format!("{}  {}  ", paint(colored, "2", &time), paint(colored, "2", &place));
+        line += &paint(colored, "1;36", &escape(&self.device()));
         line += "  ";
         line += &match std::str::from_utf8(&self.body) {
-            Ok(text) => escaped(text),
+            Ok(text) => escape(text),
             Err(_) => binary(&self.body),
         };
         for (key, value) in &self.application.0 {
@@ -55,7 +51,7 @@ impl ReceivedEvent {
             let value = value.as_text();
             let pair = value.map_or_else(|| key.to_owned(), |value| format!("{key}={value}"));
             line += "  ";
-            line += &paint("33", &escaped(&pair));
+            line += &paint(colored, "33", &escape(&pair));
         }
         line
     }
@@ -63,25 +59,22 @@ impl ReceivedEvent {
     /// Formats the event as JSON. The body is a JSON value if the content type says so and it is valid, otherwise a
     /// string. Binary bodies are in `bodyBase64`.
     pub(super) fn json(&self) -> JsonValue {
-        let mut event = Json::new();
-        let mut put = |key: &str, value: JsonValue| {
-            if !value.is_null() {
-                event.insert(key.to_owned(), value);
-            }
+        let body = match std::str::from_utf8(&self.body) {
+            Ok(text) => ("body", self.json_body(text).unwrap_or_else(|| json!(text))),
+            Err(_) => ("bodyBase64", json!(BASE64_STANDARD.encode(&self.body))),
         };
-        put("partition", json!(self.partition));
-        put("sequenceNumber", json!(self.sequence()));
-        put("offset", json!(self.annotations.text("x-opt-offset")));
-        put("enqueuedTime", json!(self.enqueued()));
-        put("deviceId", json!(self.device()));
-        put("moduleId", json!(self.annotations.text("iothub-connection-module-id")));
-        put("systemProperties", JsonValue::Object(self.system()));
-        put("properties", object(&self.application));
-        match std::str::from_utf8(&self.body) {
-            Ok(text) => put("body", self.json_body(text).unwrap_or_else(|| json!(text))),
-            Err(_) => put("bodyBase64", json!(BASE64_STANDARD.encode(&self.body))),
-        }
-        JsonValue::Object(event)
+        let members = [
+            ("partition", json!(self.partition)),
+            ("sequenceNumber", json!(self.sequence())),
+            ("offset", json!(self.annotations.text("x-opt-offset"))),
+            ("enqueuedTime", json!(self.enqueued_time())),
+            ("deviceId", json!(self.device())),
+            ("moduleId", json!(self.annotations.text("iothub-connection-module-id"))),
+            ("systemProperties", JsonValue::Object(self.system())),
+            ("properties", object(&self.application)),
+            body,
+        ];
+        members.into_iter().filter(|(_, value)| !value.is_null()).collect()
     }
 
     fn json_body(&self, text: &str) -> Option<JsonValue> {
@@ -95,18 +88,15 @@ impl ReceivedEvent {
     /// Returns the AMQP properties by name, and all annotations that have no member of their own.
     fn system(&self) -> Json<String, JsonValue> {
         let p = &self.properties;
-        let id = |id: &Option<MessageId>| id.as_ref().map(|id| scalar(&id.to_value()));
-        let time = |ms: Option<i64>| ms.and_then(moment).map(JsonValue::from);
-        let symbol = |text: Option<&str>| text.map(JsonValue::from);
         let mut system = Json::new();
         for (name, value) in [
-            ("message-id", id(&p.message_id)),
-            ("correlation-id", id(&p.correlation_id)),
+            ("message-id", p.message_id.as_ref().map(|id| scalar(&id.to_value()))),
+            ("correlation-id", p.correlation_id.as_ref().map(|id| scalar(&id.to_value()))),
             ("user-id", p.user_id.as_ref().map(|id| json!(String::from_utf8_lossy(id)))),
-            ("to", symbol(p.to.as_ref().map(Text::as_str))),
-            ("content-type", symbol(p.content_type.as_ref().map(|s| s.as_str()))),
-            ("content-encoding", symbol(p.content_encoding.as_ref().map(|s| s.as_str()))),
-            ("absolute-expiry-time", time(p.absolute_expiry_time)),
+            ("to", p.to.as_ref().map(|to| to.as_str().into())),
+            ("content-type", p.content_type.as_ref().map(|name| name.as_str().into())),
+            ("content-encoding", p.content_encoding.as_ref().map(|name| name.as_str().into())),
+            ("absolute-expiry-time", p.absolute_expiry_time.and_then(moment).map(JsonValue::from)),
         ] {
             if let Some(value) = value {
                 system.insert(name.to_owned(), value);
@@ -129,7 +119,7 @@ impl ReceivedEvent {
         self.annotations.get("x-opt-sequence-number").and_then(Value::as_integer)
     }
 
-    fn enqueued(&self) -> Option<String> {
+    fn enqueued_time(&self) -> Option<String> {
         self.annotations.get("x-opt-enqueued-time").and_then(Value::as_integer).and_then(moment)
     }
 }
@@ -143,10 +133,7 @@ fn moment(ms: i64) -> Option<String> {
 }
 
 fn object(map: &Map) -> JsonValue {
-    let entry = |(key, value): &(Value, Value)| {
-        (key.as_text().unwrap_or_default().to_owned(), scalar(value))
-    };
-    JsonValue::Object(map.0.iter().map(entry).collect())
+    map.0.iter().map(|(key, value)| (key.as_text().unwrap_or_default(), scalar(value))).collect()
 }
 
 fn scalar(value: &Value) -> JsonValue {
@@ -173,6 +160,7 @@ fn binary(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ironhub_wire::amqp::MessageId;
     use ironhub_wire::amqp::Symbol;
     use ironhub_wire::amqp::message::MessageBuilder;
 

@@ -18,7 +18,6 @@ Check the line adapter, which needs no device program because it speaks the same
 Check the CoAP adapter:
   ironhub gateway check -- python3 deploy/gateway/coap_device.py coap://localhost";
 
-/// Options of `ironhub gateway`.
 #[derive(Clone, Debug, Args)]
 pub struct GatewayArgs {
     /// The subcommand.
@@ -34,7 +33,6 @@ pub enum GatewayCommand {
     Check(CheckArgs),
 }
 
-/// Options of `gateway check`.
 #[derive(Clone, Debug, Args)]
 pub struct CheckArgs {
     /// Id of an existing device to use [default: create one, and delete it afterwards]
@@ -46,12 +44,10 @@ pub struct CheckArgs {
     /// Program of a device, which reads commands from standard input and writes responses and events to standard output
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     pub program: Vec<String>,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Runs the command.
 pub async fn run(args: &GatewayArgs) -> Result<(), CommandError> {
     let GatewayCommand::Check(args) = &args.command;
     let hub = HubConnection::find(&args.connection)?;

@@ -172,9 +172,10 @@ impl<'a> Check<'a> {
             Ok(_) => {
                 let twin = self.rest.twin(target).await?;
                 let reported = &twin["properties"]["reported"];
-                let effect = match reported["version"].is_null() {
-                    true => contains(reported, &json!({ "network": { "up": true } })),
-                    false => Err("a property with the value null was not removed".into()),
+                let effect = if reported["version"].is_null() {
+                    contains(reported, &json!({ "network": { "up": true } }))
+                } else {
+                    Err("a property with the value null was not removed".into())
                 };
                 self.note("reported properties", effect);
             }
@@ -263,11 +264,12 @@ impl<'a> Check<'a> {
     async fn settle(&mut self, command: &str) -> Result<Result<(), String>, String> {
         let event = self.program.event("message").await?;
         let (number, text) = event.split_once(' ').unwrap_or((&event, ""));
-        let effect =
-            match text.starts_with('?') && text.contains("level=7") && text.ends_with(command) {
-                true => Ok(()),
-                false => Err(format!("received {text:?}")),
-            };
+        let effect = if text.starts_with('?') && text.contains("level=7") && text.ends_with(command)
+        {
+            Ok(())
+        } else {
+            Err(format!("received {text:?}"))
+        };
         self.program.ask(&format!("{command} {number}")).await?;
         if command == "abandon" {
             let again = self.program.event("message").await?;

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::{print, wait};
 use crate::connection::{ConnectionArgs, HubConnection};
+use crate::json_argument::{parse_json_object, parse_json_value};
 use crate::{CommandError, hint};
 
 pub(super) const EXAMPLES: &str = "\
@@ -63,12 +64,10 @@ pub struct JobOptions {
     /// Print the job as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Options of `job create twin`.
 #[derive(Clone, Debug, Args)]
 #[group(id = "job_sections", required = true, multiple = true, args = ["desired", "tags"])]
 pub struct TwinArgs {
@@ -76,17 +75,16 @@ pub struct TwinArgs {
     #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: String,
     /// Desired properties, as a JSON object
-    #[arg(long, value_name = "JSON", value_parser = json_object)]
+    #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     pub desired: Option<Value>,
     /// Tags, as a JSON object
-    #[arg(long, value_name = "JSON", value_parser = json_object)]
+    #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     pub tags: Option<Value>,
     /// Options of all jobs.
     #[command(flatten)]
     pub options: JobOptions,
 }
 
-/// Options of `job create method`.
 #[derive(Clone, Debug, Args)]
 pub struct MethodArgs {
     /// Method name
@@ -96,7 +94,7 @@ pub struct MethodArgs {
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: Option<String>,
     /// Payload in JSON [default: none]
-    #[arg(long, value_name = "JSON", value_parser = json_value)]
+    #[arg(long, value_name = "JSON", value_parser = parse_json_value)]
     pub payload: Option<Value>,
     /// Response timeout in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(5..=300))]
@@ -169,21 +167,6 @@ fn job(kind: &str, name: &str, action: Value, options: &JobOptions) -> Value {
         job["startTime"] = start.as_str().into();
     }
     job
-}
-
-fn json_object(text: &str) -> Result<Value, String> {
-    match serde_json::from_str(text) {
-        Ok(object @ Value::Object(_)) => Ok(object),
-        Ok(_) => Err("must be a JSON object, such as '{\"interval\":10}'".into()),
-        Err(error) => {
-            Err(format!("invalid JSON ({error}); quote it, for example: '{{\"interval\":10}}'"))
-        }
-    }
-}
-
-fn json_value(text: &str) -> Result<Value, String> {
-    serde_json::from_str(text)
-        .map_err(|error| format!("invalid JSON ({error}); a string needs quotes: '\"text\"'"))
 }
 
 #[cfg(test)]

@@ -62,7 +62,7 @@ impl Device {
     }
 
     /// Number of pending requests and unacknowledged messages.
-    pub fn unanswered(&self) -> usize {
+    pub fn pending_count(&self) -> usize {
         self.waiting.len() + self.twin_requests
     }
 
@@ -72,7 +72,7 @@ impl Device {
     }
 
     /// Returns the actions after a connect or reconnect: read the twin, and send all unacknowledged messages again.
-    pub fn connected(&mut self, has_twin: bool) -> Vec<Action> {
+    pub fn on_connect(&mut self, has_twin: bool) -> Vec<Action> {
         let retries = self.waiting.iter().map(|(number, (body, _))| Action::Send {
             number: *number,
             is_retry: true,
@@ -111,9 +111,8 @@ impl Device {
             }
             HubEvent::Twin(twin) => {
                 self.twin_requests = self.twin_requests.saturating_sub(1);
-                let version = |part: &str| twin[part]["$version"].as_u64().unwrap_or_default();
-                let desired = version("desired");
-                let reported = version("reported");
+                let desired = twin["desired"]["$version"].as_u64().unwrap_or_default();
+                let reported = twin["reported"]["$version"].as_u64().unwrap_or_default();
                 (Some(Event::Twin { desired, reported }), self.apply(desired, &twin["desired"]))
             }
             HubEvent::Desired { version, patch } => {
@@ -199,7 +198,7 @@ mod tests {
     fn unacknowledged_messages_are_sent_again_after_a_reconnect() {
         let mut device = Device::new("mqtt", None);
         let now = Instant::now();
-        assert_eq!(device.connected(true), [Action::ReadTwin]);
+        assert_eq!(device.on_connect(true), [Action::ReadTwin]);
         for _ in 0..3 {
             send(&mut device, now);
         }
@@ -209,7 +208,7 @@ mod tests {
             is_retry: true,
             body: Bytes::from(format!("m{number}")),
         };
-        assert_eq!(device.connected(false), [retry(1), retry(3)]);
+        assert_eq!(device.on_connect(false), [retry(1), retry(3)]);
     }
 
     #[test]
@@ -251,9 +250,9 @@ mod tests {
         assert_eq!(event, Some(Event::Twin { desired: 3, reported: 7 }));
         let about = |version: u64| json!({"protocol": "amqp", "desiredVersion": version});
         assert_eq!(action, Some(Action::Report(json!({"simulated": about(3), "a": 1}))));
-        assert_eq!(device.unanswered(), 1);
+        assert_eq!(device.pending_count(), 1);
         device.handle(HubEvent::Reported { version: 8 }, now);
-        assert_eq!(device.unanswered(), 0);
+        assert_eq!(device.pending_count(), 0);
         // After a reconnect, the twin has not changed.
         assert_eq!(device.handle(HubEvent::Twin(twin), now).1, None);
         let desired = |version, patch| HubEvent::Desired { version, patch };

@@ -51,7 +51,7 @@ impl Fleet {
             }
             return Ok(Self { devices: vec![identity(account)], addresses, trust });
         }
-        let ids = ids(args)?;
+        let ids = select_ids(args).map_err(CommandError::Usage)?;
         let hub = HubConnection::find(&args.connection)?;
         let rest = hub.rest();
         let accounts = ids.iter().map(|id| account(&rest, id, args.create));
@@ -62,29 +62,28 @@ impl Fleet {
 }
 
 /// Returns the device ids. Duplicates are errors.
-fn ids(args: &SimulateArgs) -> Result<Vec<String>, CommandError> {
-    let usage = |text: String| Err(CommandError::Usage(text));
+fn select_ids(args: &SimulateArgs) -> Result<Vec<String>, String> {
     let ids: Vec<String> = match (args.count, &args.prefix) {
         (Some(count), prefix) => {
             let prefix = prefix.as_deref().unwrap_or("sim-");
             (1..=count).map(|number| format!("{prefix}{number}")).collect()
         }
-        (None, Some(_)) => return usage("--prefix requires --count".into()),
+        (None, Some(_)) => return Err("--prefix requires --count".into()),
         (None, None) => args.ids.clone(),
     };
     if ids.is_empty() {
-        return usage(
+        return Err(
             "no devices selected: set device ids, --count N, or the --connection-string of a device"
                 .into(),
         );
     }
     if ids.len() > DEVICES_MAX {
-        return usage(format!("too many devices, the maximum is {DEVICES_MAX}"));
+        return Err(format!("too many devices, the maximum is {DEVICES_MAX}"));
     }
     let mut seen = HashSet::new();
     match ids.iter().find(|id| !seen.insert(id.as_str())) {
         // Each device has only one live connection, so two connections would replace each other again and again.
-        Some(id) => usage(format!("duplicate device id {id}")),
+        Some(id) => Err(format!("duplicate device id {id}")),
         None => Ok(ids),
     }
 }
@@ -140,7 +139,7 @@ mod tests {
 
     fn check(line: &str, expected: &str) {
         let args = Line::try_parse_from(line.split_whitespace()).unwrap().simulate;
-        let found = match ids(&args) {
+        let found = match select_ids(&args) {
             Ok(ids) => ids.join(" "),
             Err(error) => error.to_string(),
         };

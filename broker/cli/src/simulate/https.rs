@@ -62,7 +62,7 @@ impl Https {
         let (requests, request_receiver) = mpsc::channel(REQUESTS_MAX);
         let (response_sender, responses) = mpsc::channel(REQUESTS_MAX);
         let worker = tokio::spawn(work(http, identity.clone(), request_receiver, response_sender));
-        let ready = first.map(received).into_iter().collect();
+        let ready = first.map(to_event).into_iter().collect();
         Ok(Self { requests, responses, arrived: None, ready, worker, poll })
     }
 
@@ -74,7 +74,7 @@ impl Https {
         while let Some(response) = self.responses.recv().await {
             response?;
         }
-        Err(ended())
+        Err(connection_lost())
     }
 
     /// Polls for a message, unless the request queue is full.
@@ -91,7 +91,7 @@ impl Transport for Https {
         if self.ready.is_empty() && self.arrived.is_none() {
             let due = self.poll;
             tokio::select! {
-                response = self.responses.recv() => self.arrived = Some(response.ok_or_else(ended)?),
+                response = self.responses.recv() => self.arrived = Some(response.ok_or_else(connection_lost)?),
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             }
         }
@@ -174,7 +174,7 @@ async fn execute(
         }
         Request::Receive => {
             let message = http.receive().await?;
-            Ok(message.map_or(Response::Empty, |message| Response::Event(received(message))))
+            Ok(message.map_or(Response::Empty, |message| Response::Event(to_event(message))))
         }
         Request::Complete { lock, id } => match http.complete(&lock).await {
             Ok(()) => Ok(Response::Event(HubEvent::Completed { id })),
@@ -190,12 +190,12 @@ fn is_message_error(error: &ClientError) -> bool {
     matches!(error, ClientError::Refused { status: 400 | 413 | 429, .. })
 }
 
-fn received(message: LockedMessage) -> HubEvent {
+fn to_event(message: LockedMessage) -> HubEvent {
     let LockedMessage { lock, id, properties, body } = message;
     let properties = properties.into_iter().map(|(name, value)| (name, Some(value))).collect();
     HubEvent::Received(C2dMessage { ticket: Ticket(lock.into()), id, properties, body })
 }
 
-fn ended() -> Failure {
+fn connection_lost() -> Failure {
     Failure::Lost("connection lost".into())
 }

@@ -84,7 +84,6 @@ impl Protocol {
     }
 }
 
-/// Options of `device simulate`.
 #[derive(Clone, Debug, Args)]
 pub struct SimulateArgs {
     /// Device ids
@@ -103,13 +102,13 @@ pub struct SimulateArgs {
     #[arg(long, value_name = "PROTOCOL", default_value = "mqtt")]
     pub protocol: Protocol,
     /// Interval between two messages of a device, such as 500ms, 10s or 2m
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = interval)]
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_interval)]
     pub interval: Duration,
     /// Number of messages per device; 0 only receives [default: until Ctrl-C]
     #[arg(long, value_name = "N")]
     pub messages: Option<u64>,
     /// Duration, such as 30s, 10m or 2h; devices that have sent all their messages continue to receive
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub duration: Option<Duration>,
     /// Message body; {device}, {number}, {time} and {random} are replaced [default: sample JSON]
     #[arg(long, alias = "template", value_name = "TEXT")]
@@ -118,7 +117,7 @@ pub struct SimulateArgs {
     #[arg(long, value_name = "BYTES", conflicts_with = "body", value_parser = clap::value_parser!(u32).range(0..=telemetry::BODY_BYTES_MAX as i64))]
     pub size: Option<u32>,
     /// Application property of every message; can be repeated
-    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = super::c2d::property)]
+    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = super::c2d::parse_property)]
     pub properties: Vec<(String, String)>,
     /// Print only the summary, with a progress bar on a terminal
     #[arg(long)]
@@ -126,30 +125,28 @@ pub struct SimulateArgs {
     /// Print each event as a JSON object on one line
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-fn interval(text: &str) -> Result<Duration, String> {
-    time(text).and_then(|interval| match interval < INTERVAL_MIN {
-        true => Err("must be at least 1ms".into()),
-        false => Ok(interval),
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    parse_time(text).and_then(|interval| {
+        if interval < INTERVAL_MIN { Err("must be at least 1ms".into()) } else { Ok(interval) }
     })
 }
 
 /// Parses an integer with a unit.
-fn time(text: &str) -> Result<Duration, String> {
+fn parse_time(text: &str) -> Result<Duration, String> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);
-    let wrong = || "must be an integer with the unit ms, s, m or h, such as 500ms".to_owned();
-    let number: u64 = number.parse().map_err(|_| wrong())?;
+    const INVALID: &str = "must be an integer with the unit ms, s, m or h, such as 500ms";
+    let number: u64 = number.parse().map_err(|_| INVALID)?;
     let milliseconds = match unit {
         "ms" => 1,
         "s" => 1000,
         "m" => 60_000,
         "h" => 3_600_000,
-        _ => return Err(wrong()),
+        _ => return Err(INVALID.into()),
     };
     // The limit keeps additions to the current time from overflowing.
     const YEAR: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -211,7 +208,7 @@ mod tests {
             ("9000h", Err("longer than a year")),
             ("99999999999999999h", Err("longer than a year")),
         ] {
-            let found = time(text);
+            let found = parse_time(text);
             match expected {
                 Ok(expected) => assert_eq!(found, Ok(expected), "{text}"),
                 Err(part) => {
@@ -219,6 +216,6 @@ mod tests {
                 }
             }
         }
-        assert!(interval("0s").is_err() && interval("1ms").is_ok());
+        assert!(parse_interval("0s").is_err() && parse_interval("1ms").is_ok());
     }
 }

@@ -289,10 +289,6 @@ fn hub_event(
     delivery: Delivery,
     payload: Bytes,
 ) -> Result<Option<HubEvent>, Failure> {
-    let json = |payload: &Bytes| {
-        serde_json::from_slice(payload)
-            .map_err(|error| protocol_error(&format!("invalid JSON: {error}")))
-    };
     Ok(Some(match topic {
         Topic::Message { id, properties } => {
             let ticket = match delivery {
@@ -304,13 +300,13 @@ fn hub_event(
             let ticket = Ticket(ticket);
             HubEvent::Received(C2dMessage { ticket, id, properties, body: payload })
         }
-        Topic::Twin => HubEvent::Twin(json(&payload)?),
+        Topic::Twin => HubEvent::Twin(parse_json(&payload)?),
         Topic::Reported { version } => HubEvent::Reported { version },
         Topic::TwinRejected { status } => {
             let reason = String::from_utf8_lossy(&payload).into_owned();
             HubEvent::TwinRejected { status, reason }
         }
-        Topic::Desired { version } => HubEvent::Desired { version, patch: json(&payload)? },
+        Topic::Desired { version } => HubEvent::Desired { version, patch: parse_json(&payload)? },
         Topic::Call { name, rid } => {
             let ticket = Ticket(Bytes::copy_from_slice(rid.as_bytes()));
             HubEvent::Called { ticket, name, payload }
@@ -335,6 +331,11 @@ fn protocol_error(details: &str) -> Failure {
 
 fn connection_lost(error: &std::io::Error) -> Failure {
     Failure::Lost(format!("connection lost: {error}"))
+}
+
+fn parse_json(payload: &[u8]) -> Result<serde_json::Value, Failure> {
+    serde_json::from_slice(payload)
+        .map_err(|error| protocol_error(&format!("invalid JSON: {error}")))
 }
 
 #[cfg(test)]

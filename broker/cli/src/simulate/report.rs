@@ -13,7 +13,7 @@ use super::device::METHOD_STATUS;
 use super::event::{C2dMessage, Event};
 use super::telemetry::iso8601;
 use crate::colored_stdout;
-use crate::output::escaped;
+use crate::output::{escape, paint};
 
 /// Maximum number of characters of a body that are printed.
 const TEXT_CHARS_SHOWN: usize = 200;
@@ -92,9 +92,10 @@ impl Report {
             return Ok(());
         }
         let now = SystemTime::now();
-        let line = match self.options.json {
-            true => object(device, event, now).to_string(),
-            false => line(device, event, now, self.colored),
+        let line = if self.options.json {
+            object(device, event, now).to_string()
+        } else {
+            line(device, event, now, self.colored)
         };
         writeln!(std::io::stdout(), "{line}")
     }
@@ -113,9 +114,10 @@ impl Report {
     pub fn end(&self, devices: usize, protocol: &str, time: Duration) -> std::io::Result<()> {
         self.progress.finish_and_clear();
         let counts = self.counts();
-        let text = match self.options.json {
-            true => counts.object(devices, protocol, time).to_string(),
-            false => counts.text(devices, protocol, time),
+        let text = if self.options.json {
+            counts.object(devices, protocol, time).to_string()
+        } else {
+            counts.text(devices, protocol, time)
         };
         writeln!(std::io::stdout(), "{text}")
     }
@@ -192,10 +194,6 @@ impl Counts {
 
 /// Formats an event as text: time, device and description.
 pub fn line(device: &str, event: &Event, now: SystemTime, colored: bool) -> String {
-    let paint = |code: &str, text: &str| match colored {
-        true => format!("\x1b[{code}m{text}\x1b[0m"),
-        false => text.to_owned(),
-    };
     let is_error = matches!(
         event,
         Event::Rejected { .. }
@@ -204,14 +202,16 @@ pub fn line(device: &str, event: &Event, now: SystemTime, colored: bool) -> Stri
             | Event::GaveUp { .. }
     );
     // Escape control characters, because the text can contain data from services.
-    let text = escaped(&describe(event));
-    let text = if is_error { paint("31", &text) } else { text };
-    format!("{}  {}  {text}", paint("2", &iso8601(now)), paint("1;36", &escaped(device)))
+    let text = escape(&describe(event));
+    let text = if is_error { paint(colored, "31", &text) } else { text };
+    format!(
+        "{}  {}  {text}",
+        paint(colored, "2", &iso8601(now)),
+        paint(colored, "1;36", &escape(device))
+    )
 }
 
 fn describe(event: &Event) -> String {
-    let message =
-        |id: &Option<String>| id.as_ref().map_or("message".into(), |id| format!("message {id}"));
     match event {
         Event::Connected => "connected".to_owned(),
         Event::Stored { number, latency } => {
@@ -219,7 +219,8 @@ fn describe(event: &Event) -> String {
         }
         Event::Rejected { number, reason } => format!("telemetry {number} rejected: {reason}"),
         Event::Received(C2dMessage { id, properties, body, .. }) => {
-            let mut text = format!("{} received: {}", message(id), shown(body));
+            let mut text =
+                format!("{} received: {}", describe_message(id.as_deref()), format_body(body));
             for (name, value) in properties {
                 text += "  ";
                 text += name;
@@ -227,15 +228,18 @@ fn describe(event: &Event) -> String {
             }
             text
         }
-        Event::Completed { id } => format!("{} completed", message(id)),
+        Event::Completed { id } => format!("{} completed", describe_message(id.as_deref())),
         Event::Called { name, payload } => {
-            format!("method {name} called: {}, responded with {METHOD_STATUS}", shown(payload))
+            format!(
+                "method {name} called: {}, responded with {METHOD_STATUS}",
+                format_body(payload)
+            )
         }
         Event::Twin { desired, reported } => {
             format!("twin read: desired version {desired}, reported version {reported}")
         }
         Event::Desired { version, patch } => {
-            format!("desired version {version}: {}", shown(patch.to_string().as_bytes()))
+            format!("desired version {version}: {}", format_body(patch.to_string().as_bytes()))
         }
         Event::Reported { version } => format!("reported version {version}"),
         Event::TwinRejected { status, reason } => {
@@ -249,7 +253,7 @@ fn describe(event: &Event) -> String {
 }
 
 /// Formats a body as text. Long bodies are truncated.
-fn shown(bytes: &[u8]) -> String {
+fn format_body(bytes: &[u8]) -> String {
     let Ok(text) = std::str::from_utf8(bytes) else { return format!("<{} bytes>", bytes.len()) };
     match text.char_indices().nth(TEXT_CHARS_SHOWN) {
         Some((end, _)) => format!("{} …", &text[..end]),
@@ -329,3 +333,7 @@ fn progress(messages: Option<u64>) -> ProgressBar {
 #[cfg(test)]
 #[path = "report_tests.rs"]
 mod tests;
+
+fn describe_message(id: Option<&str>) -> String {
+    id.map_or("message".into(), |id| format!("message {id}"))
+}

@@ -91,10 +91,10 @@ fn events_are_formatted_as_text_and_json() {
 
 #[test]
 fn control_characters_are_escaped() {
-    let told = |event: &Event| line("dev1", event, SystemTime::UNIX_EPOCH, false);
-    assert!(told(&received(b"a\x1b[2Jb\n")).contains(r"received: a\u{1b}[2Jb\n  room"));
-    assert!(told(&received(b"\xff\xfe")).contains("received: <2 bytes>"));
-    let long = told(&received(&[b'x'; 300]));
+    let format_line = |event: &Event| line("dev1", event, SystemTime::UNIX_EPOCH, false);
+    assert!(format_line(&received(b"a\x1b[2Jb\n")).contains(r"received: a\u{1b}[2Jb\n  room"));
+    assert!(format_line(&received(b"\xff\xfe")).contains("received: <2 bytes>"));
+    let long = format_line(&received(&[b'x'; 300]));
     assert!(long.contains(&format!("{} …", "x".repeat(200))) && !long.contains(&"x".repeat(201)));
     let epoch = SystemTime::UNIX_EPOCH;
     assert_eq!(object("d", &received(b"\xff\xfe"), epoch)["bodyBase64"], "//4=");

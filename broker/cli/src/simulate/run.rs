@@ -37,7 +37,6 @@ const SPREAD_MAX: Duration = Duration::from_secs(1);
 /// Time limit for pending acknowledgements at the end.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Runs the command.
 pub async fn run(args: &SimulateArgs) -> Result<(), CommandError> {
     let telemetry = Telemetry::of(args)?;
     let fleet = Fleet::select(args, &telemetry).await?;
@@ -96,17 +95,17 @@ fn check_counts(
     devices: usize,
     messages: Option<u64>,
 ) -> Result<(), CommandError> {
-    let refused = |text: String| Err(CommandError::Refused(text));
     let successes = if messages == Some(0) { counts.connected } else { counts.stored };
-    match (counts.gave_up, successes) {
-        (0, 0) if messages == Some(0) => refused("no device could connect".into()),
-        (0, 0) => refused("no message was sent".into()),
-        (0, _) => Ok(()),
+    let reason = match (counts.gave_up, successes) {
+        (0, 0) if messages == Some(0) => "no device could connect".into(),
+        (0, 0) => "no message was sent".into(),
+        (0, _) => return Ok(()),
         (gave_up, _) => {
             let reason = counts.last_error.as_deref().unwrap_or_default();
-            refused(format!("{gave_up} of {devices} devices stopped: {reason}"))
+            format!("{gave_up} of {devices} devices stopped: {reason}")
         }
-    }
+    };
+    Err(CommandError::Refused(reason))
 }
 
 /// State that all devices share.
@@ -195,7 +194,7 @@ impl Simulation<'_> {
             self.report.print(id, &Event::Lost { reason, retry_in })?;
             tokio::select! {
                 () = sleep(retry_in) => {}
-                () = self.stopped() => break,
+                () = self.wait_for_stop() => break,
             }
         }
         self.report.add_unanswered(client.device.waiting());
@@ -203,7 +202,7 @@ impl Simulation<'_> {
     }
 
     /// Waits until all devices must stop.
-    async fn stopped(&self) {
+    async fn wait_for_stop(&self) {
         // The sender exists as long as `self`.
         let _ = self.stopped.clone().wait_for(|stopped| *stopped).await;
     }
@@ -262,7 +261,7 @@ impl Simulation<'_> {
         };
         let mut transport = tokio::select! {
             opened = opened => opened?,
-            () = self.stopped() => return Ok(()),
+            () = self.wait_for_stop() => return Ok(()),
         };
         client.was_connected = true;
         self.report.print(&client.identity.account.device, &Event::Connected)?;
@@ -284,10 +283,10 @@ impl Simulation<'_> {
         transport: &mut T,
         client: &mut Client<'_>,
     ) -> Result<(), ConnectionEnd> {
-        for action in client.device.connected(T::HAS_TWIN) {
+        for action in client.device.on_connect(T::HAS_TWIN) {
             transport.perform(action).await?;
         }
-        let mut stopped = std::pin::pin!(self.stopped());
+        let mut stopped = std::pin::pin!(self.wait_for_stop());
         while !self.is_finished(&client.device) {
             tokio::select! {
                 () = &mut stopped => break,
@@ -316,7 +315,7 @@ impl Simulation<'_> {
         client: &mut Client<'_>,
     ) -> Result<(), ConnectionEnd> {
         let latest = Instant::now() + DRAIN_TIME_MAX;
-        while client.device.unanswered() > 0 {
+        while client.device.pending_count() > 0 {
             match timeout_at(latest, transport.wait()).await {
                 Ok(waited) => waited?,
                 Err(_) => break,

@@ -32,13 +32,9 @@ pub enum Telemetry {
 impl Telemetry {
     /// Creates the message bodies that the options describe.
     pub fn of(args: &SimulateArgs) -> Result<Self, CommandError> {
-        let too_large = |name: &str, max: usize| {
-            let text = format!("{name} too large, the maximum is {max} bytes");
-            Err(CommandError::Usage(text))
-        };
         let properties = args.properties.iter().map(|(name, value)| name.len() + value.len());
         if properties.sum::<usize>() > PROPERTY_BYTES_MAX {
-            return too_large("properties", PROPERTY_BYTES_MAX);
+            return Err(too_large("properties", PROPERTY_BYTES_MAX));
         }
         if let Some(size) = args.size {
             return Ok(Self::Filler(vec![b'x'; size as usize].into()));
@@ -47,9 +43,10 @@ impl Telemetry {
         let this = Self::Template(template);
         let longest =
             this.render(&"x".repeat(DEVICE_ID_BYTES_MAX), u64::MAX, SystemTime::now(), 1.0);
-        match longest.len() > BODY_BYTES_MAX {
-            true => too_large("message body", BODY_BYTES_MAX),
-            false => Ok(this),
+        if longest.len() > BODY_BYTES_MAX {
+            Err(too_large("message body", BODY_BYTES_MAX))
+        } else {
+            Ok(this)
         }
     }
 
@@ -81,6 +78,10 @@ impl Telemetry {
 pub(super) fn iso8601(at: SystemTime) -> String {
     let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX)).iso8601()
+}
+
+fn too_large(name: &str, max: usize) -> CommandError {
+    CommandError::Usage(format!("{name} too large, the maximum is {max} bytes"))
 }
 
 #[cfg(test)]

@@ -35,7 +35,6 @@ pub trait Transport {
     /// Performs an action. The transport reports its result as an event.
     fn perform(&mut self, action: Action) -> impl Future<Output = Result<(), Failure>>;
 
-    /// Closes the connection.
     fn close(self) -> impl Future<Output = ()>;
 }
 

@@ -26,7 +26,6 @@ List all devices without keys:
 Export to a container in Azure Blob Storage:
   ironhub export --container-uri 'https://account.blob.core.windows.net/registry?sv=…&sig=…'";
 
-/// Options of `export`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ExportArgs {
@@ -44,7 +43,6 @@ pub struct ExportArgs {
     pub transfer: TransferArgs,
 }
 
-/// Runs the command.
 pub async fn export(args: &ExportArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.transfer.connection)?;
     if let Some(uri) = &args.transfer.container_uri {
@@ -95,16 +93,18 @@ async fn fetch(container: &mut BlobContainer, file: &Path) -> Result<(), Command
     }
     let mut temporary = file.as_os_str().to_owned();
     temporary.push(".part");
-    let cannot =
-        |error: io::Error| CommandError::Usage(format!("cannot write {}: {error}", file.display()));
-    let mut part = private(Path::new(&temporary)).map_err(cannot)?;
+    let mut part = private(Path::new(&temporary)).map_err(|error| unwritable(file, &error))?;
     container.download(DEVICES_BLOB, &mut |piece| part.write_all(piece)).await?;
-    part.sync_all().map_err(cannot)?;
-    std::fs::rename(&temporary, file).map_err(cannot)
+    part.sync_all().map_err(|error| unwritable(file, &error))?;
+    std::fs::rename(&temporary, file).map_err(|error| unwritable(file, &error))
 }
 
 /// Creates a file that only its owner can read, because it will contain keys.
 fn private(path: &Path) -> io::Result<File> {
     let _ = std::fs::remove_file(path);
     OpenOptions::new().create_new(true).write(true).mode(0o600).open(path)
+}
+
+fn unwritable(file: &Path, error: &io::Error) -> CommandError {
+    CommandError::Usage(format!("cannot write {}: {error}", file.display()))
 }

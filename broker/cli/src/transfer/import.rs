@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::watch::{bar, run_job};
 use super::{DASH, TransferArgs};
 use crate::connection::HubConnection;
-use crate::output::{escaped, print_json, text};
+use crate::output::{escape, print_json, text};
 use crate::{CommandError, hint};
 
 const EXAMPLES: &str = "\
@@ -26,7 +26,6 @@ Each line contains a device or module. Its importMode selects the operation: cre
 createOrUpdate (default), delete, updateTwin and others. The command prints errors with their line
 numbers, continues with the other lines, and then exits with code 1.";
 
-/// Options of `import`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ImportArgs {
@@ -41,7 +40,6 @@ pub struct ImportArgs {
     pub transfer: TransferArgs,
 }
 
-/// Runs the command.
 pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.transfer.connection)?;
     let Some(file) = &args.file else {
@@ -51,9 +49,10 @@ pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
         if args.transfer.json {
             print_json(&job)?;
         }
-        let logs = match args.include_configurations {
-            true => format!("{ERRORS_BLOB} and {CONFIGURATION_ERRORS_BLOB}"),
-            false => ERRORS_BLOB.to_owned(),
+        let logs = if args.include_configurations {
+            format!("{ERRORS_BLOB} and {CONFIGURATION_ERRORS_BLOB}")
+        } else {
+            ERRORS_BLOB.to_owned()
         };
         return conclude(&job, &format!(", see {logs} in the container"));
     };
@@ -95,9 +94,8 @@ fn open(file: &Path) -> Result<(Box<dyn Read + Send>, u64), CommandError> {
     if file == Path::new(DASH) {
         return Ok((Box::new(io::stdin()), 0));
     }
-    let cannot = |error: io::Error| unreadable(file, &error);
-    let opened = File::open(file).map_err(cannot)?;
-    let length = opened.metadata().map_err(cannot)?.len();
+    let opened = File::open(file).map_err(|error| unreadable(file, &error))?;
+    let length = opened.metadata().map_err(|error| unreadable(file, &error))?.len();
     Ok((Box::new(opened), length))
 }
 
@@ -113,14 +111,16 @@ async fn report(
 ) -> Result<Value, CommandError> {
     let mut lines = LogLines::default();
     let mut errors = Vec::new();
-    let mut take = |error: Value| match args.transfer.json {
-        true => errors.push(error),
-        false => eprintln!("{}", shown(&error)),
-    };
     if job["failedCount"].as_u64() != Some(0) {
         container
             .download(ERRORS_BLOB, &mut |piece| {
-                lines.read(piece, &mut take);
+                lines.read(piece, &mut |error| {
+                    if args.transfer.json {
+                        errors.push(error);
+                    } else {
+                        eprintln!("{}", format_error(&error));
+                    }
+                });
                 Ok(())
             })
             .await?;
@@ -150,20 +150,19 @@ impl LogLines {
     }
 }
 
-fn shown(error: &Value) -> String {
+fn format_error(error: &Value) -> String {
     let identity = match (error["deviceId"].as_str(), error["moduleId"].as_str()) {
         (Some(device), Some(module)) => format!(" {device}/{module}:"),
         (Some(device), None) => format!(" {device}:"),
         (None, _) => String::new(),
     };
     let details = format!("{identity} {} ({})", text(&error["errorStatus"]), error["errorCode"]);
-    format!("line {}:{}", error["line"], escaped(&details))
+    format!("line {}:{}", error["line"], escape(&details))
 }
 
 fn conclude(job: &Value, where_to_look: &str) -> Result<(), CommandError> {
-    let count = |name: &str| job[name].as_u64().unwrap_or_default();
-    let lines = count("processedCount");
-    let failed = count("failedCount");
+    let lines = job["processedCount"].as_u64().unwrap_or_default();
+    let failed = job["failedCount"].as_u64().unwrap_or_default();
     if failed > 0 {
         let why = format!("{failed} of {lines} lines failed{where_to_look}");
         return Err(CommandError::Refused(why));
@@ -179,9 +178,9 @@ mod tests {
     #[test]
     fn an_error_is_shown_with_its_line() {
         let error = json!({"line": 7, "deviceId": "d", "moduleId": null, "errorCode": 409_001, "errorStatus": "it\nis"});
-        assert_eq!(shown(&error), "line 7: d: it\\nis (409001)");
+        assert_eq!(format_error(&error), "line 7: d: it\\nis (409001)");
         let unread = json!({"line": 1, "errorCode": 400_012, "errorStatus": "?"});
-        assert_eq!(shown(&unread), "line 1: ? (400012)");
+        assert_eq!(format_error(&unread), "line 1: ? (400012)");
     }
 
     #[test]

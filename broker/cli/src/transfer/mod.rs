@@ -35,7 +35,6 @@ pub struct TransferArgs {
     /// Print the job as JSON
     #[arg(long)]
     pub json: bool,
-    /// Connection to the hub.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }

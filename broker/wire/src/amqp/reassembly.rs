@@ -29,8 +29,9 @@ impl ReassemblyPool {
     }
 
     fn take(&self, bytes: usize) -> bool {
-        let take = |available: usize| available.checked_sub(bytes);
-        self.available.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+        self.available
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes))
+            .is_ok()
     }
 
     fn give_back(&self, bytes: usize) {

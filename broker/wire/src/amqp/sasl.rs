@@ -87,7 +87,7 @@ impl SaslFrame {
                 }
                 OUTCOME => Self::Outcome {
                     code: SaslCode::from_byte(
-                        fields.unsigned()?.ok_or(DecodeError::Missing("code"))?,
+                        fields.unsigned_integer()?.ok_or(DecodeError::Missing("code"))?,
                     )?,
                     additional_data: fields.binary()?,
                 },

@@ -134,9 +134,10 @@ fn header(bytes: &[u8]) -> Result<Option<(usize, usize)>, HubPacketError> {
         length |= usize::from(byte & 0x7f) << (7 * at);
         if byte & 0x80 == 0 {
             let header = 2 + at;
-            return match header + length <= PACKET_BYTES_MAX {
-                true => Ok(Some((header, length))),
-                false => Err(HubPacketError::TooLarge(header + length)),
+            return if header + length <= PACKET_BYTES_MAX {
+                Ok(Some((header, length)))
+            } else {
+                Err(HubPacketError::TooLarge(header + length))
             };
         }
     }

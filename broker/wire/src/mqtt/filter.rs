@@ -28,29 +28,28 @@ use Level::{Exact, Prefix, Variable};
 
 impl TopicSet {
     /// Returns the kinds of topics for this device or module that `filter` matches.
-    pub fn matching(filter: &str, device: &str, module: Option<&str>) -> Self {
-        let hub = |rest: &[Level<'_>]| may_match(filter, &[&[Exact("$iothub")][..], rest].concat());
-        let own = |rest: &[Level<'_>]| match module {
-            None => may_match(filter, &[&[Exact("devices"), Exact(device)][..], rest].concat()),
-            Some(module) => {
-                let start = [Exact("devices"), Exact(device), Exact("modules"), Exact(module)];
-                may_match(filter, &[&start[..], rest].concat())
-            }
-        };
+    pub fn from_filter(filter: &str, device: &str, module: Option<&str>) -> Self {
+        let hub = [Exact("$iothub")];
+        let identity =
+            [Exact("devices"), Exact(device), Exact("modules"), Exact(module.unwrap_or(""))];
+        let own = if module.is_some() { &identity[..] } else { &identity[..2] };
         let text = Prefix("");
         let query = Prefix("?$");
         Self {
-            c2d: own(&[Exact("messages"), Exact("devicebound"), Variable]),
-            inputs: module.is_some() && own(&[Exact("inputs"), text, Variable]),
-            twin_responses: hub(&[Exact("twin"), Exact("res"), text, query]),
-            desired: hub(&[
-                Exact("twin"),
-                Exact("PATCH"),
-                Exact("properties"),
-                Exact("desired"),
-                query,
-            ]),
-            methods: hub(&[Exact("methods"), Exact("POST"), text, query]),
+            c2d: may_match_below(filter, own, &[Exact("messages"), Exact("devicebound"), Variable]),
+            inputs: module.is_some()
+                && may_match_below(filter, own, &[Exact("inputs"), text, Variable]),
+            twin_responses: may_match_below(
+                filter,
+                &hub,
+                &[Exact("twin"), Exact("res"), text, query],
+            ),
+            desired: may_match_below(
+                filter,
+                &hub,
+                &[Exact("twin"), Exact("PATCH"), Exact("properties"), Exact("desired"), query],
+            ),
+            methods: may_match_below(filter, &hub, &[Exact("methods"), Exact("POST"), text, query]),
         }
     }
 }
@@ -58,6 +57,10 @@ impl TopicSet {
 pub fn matches(filter: &str, topic: &str) -> bool {
     let levels: Vec<Level<'_>> = topic.split('/').map(Exact).collect();
     may_match(filter, &levels)
+}
+
+fn may_match_below(filter: &str, start: &[Level<'_>], rest: &[Level<'_>]) -> bool {
+    may_match(filter, &[start, rest].concat())
 }
 
 fn may_match(filter: &str, levels: &[Level<'_>]) -> bool {
@@ -112,7 +115,7 @@ mod tests {
     /// Returns the initial letter of each matched kind of topic.
     fn covered(filter: &str, module: Option<&str>) -> String {
         let TopicSet { c2d, inputs, twin_responses, desired, methods } =
-            TopicSet::matching(filter, "d", module);
+            TopicSet::from_filter(filter, "d", module);
         let all =
             [(c2d, 'c'), (inputs, 'i'), (twin_responses, 't'), (desired, 'd'), (methods, 'm')];
         all.iter().filter(|(is, _)| *is).map(|(_, initial)| initial).collect()

@@ -120,7 +120,7 @@ impl Subscription {
 /// this identity. Such a subscription must be refused with 0x80.
 pub fn parse_filter(filter: &str, device: &str, module: Option<&str>) -> Option<Subscription> {
     parse_sdk_filter(filter, device, module).or_else(|| {
-        let topics = TopicSet::matching(filter, device, module);
+        let topics = TopicSet::from_filter(filter, device, module);
         (topics != TopicSet::default())
             .then(|| Subscription::Other { filter: filter.into(), topics })
     })

@@ -11,7 +11,7 @@ impl CloseCode {
     pub const UNSUPPORTED: Self = Self(1003);
 
     /// Returns `None` if the code must not occur in a close frame (RFC 6455 7.4.1 and 7.4.2).
-    pub fn received(code: u16) -> Option<Self> {
+    pub fn from_wire(code: u16) -> Option<Self> {
         let known = matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999);
         known.then_some(Self(code))
     }

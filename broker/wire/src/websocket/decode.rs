@@ -194,7 +194,7 @@ fn close_code(payload: &[u8]) -> Result<Option<CloseCode>, Violation> {
     match payload {
         [] => Ok(None),
         [high, low, ..] => {
-            let code = CloseCode::received(u16::from_be_bytes([*high, *low]));
+            let code = CloseCode::from_wire(u16::from_be_bytes([*high, *low]));
             code.map(Some).ok_or(Violation::CloseCode)
         }
         [_] => Err(Violation::CloseCode),

@@ -73,7 +73,7 @@ fn returns_only_the_last_ping() {
 
 #[test]
 fn close_frame_ends_the_stream() {
-    let closed = |code| Some(StreamEnd::Closed(CloseCode::received(code)));
+    let closed = |code| Some(StreamEnd::Closed(CloseCode::from_wire(code)));
     check(&[(0x82, b"a"), (0x88, b"\x03\xe8"), (0x82, b"b")], b"a", None, closed(1000));
     check(&[(0x88, b"\x0f\xa0going")], b"", None, closed(4000));
     for bad in [&b"\x03"[..], b"\x00\x00", b"\x03\xed", b"\x03\xf7", b"\x13\x88"] {

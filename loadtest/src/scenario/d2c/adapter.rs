@@ -82,15 +82,19 @@ impl Adapter {
         let (requests, batches) = unbounded_channel();
         let mut events = login.open(batches).await?;
         for (part, indices) in config.devices.chunks(ATTACH_BATCH).enumerate() {
-            let attach = |(position, index): (usize, &usize)| {
+            let mut batch = AdapterBatch::default();
+            for (position, index) in indices.iter().enumerate() {
                 let identity = config.fleet.identity(*index, sas::expiry_from_now());
                 let token = identity.login.map(|(_, token)| credentials::Kind::Token(token));
                 let credentials = Some(Credentials { kind: token });
                 let operation = Operation::Attach(Attach { credentials, model_id: String::new() });
                 let id = (part * ATTACH_BATCH + position) as u64 + 1;
-                Request { id, device: identity.client_id, operation: Some(operation) }
-            };
-            let batch = AdapterBatch { requests: indices.iter().enumerate().map(attach).collect() };
+                batch.requests.push(Request {
+                    id,
+                    device: identity.client_id,
+                    operation: Some(operation),
+                });
+            }
             // If the stream has ended, the next event is an error.
             let _ = requests.send(batch);
         }
@@ -143,12 +147,13 @@ impl Adapter {
     }
 
     fn is_done(&self) -> bool {
-        let has_ended = |Device { state, in_flight, .. }: &Device| {
-            let allowed = self.controller.allowed_messages(state.slot, state.taken);
-            let stopped = self.controller.is_stopping() && allowed == 0;
-            (stopped || state.quota == 0) && in_flight.count() == 0
-        };
-        self.controller.is_abandoned() || self.devices.iter().all(has_ended)
+        self.controller.is_abandoned() || self.devices.iter().all(|device| self.has_ended(device))
+    }
+
+    fn has_ended(&self, Device { state, in_flight, .. }: &Device) -> bool {
+        let allowed = self.controller.allowed_messages(state.slot, state.taken);
+        let stopped = self.controller.is_stopping() && allowed == 0;
+        (stopped || state.quota == 0) && in_flight.count() == 0
     }
 
     /// Sends all messages that are due and fit into the windows of their devices.

@@ -14,7 +14,7 @@ use super::D2cArgs;
 use super::controller::{self, Counters, Schedule};
 use super::worker::Phase;
 use crate::process::Usage;
-use crate::report::{Errors, Latencies, grouped};
+use crate::report::{Errors, Latencies, group_digits};
 use crate::scenario::{
     ProcessMonitor, SAMPLE_INTERVAL, bar, own_cpu_seconds, second_interrupt, time_bar,
 };
@@ -55,15 +55,15 @@ struct Snapshot {
 
 impl WorkerPool {
     /// Number of devices that have connected.
-    pub fn connected(&self) -> usize {
+    pub fn connected_count(&self) -> usize {
         self.workers.iter().map(|worker| worker.counters.connected.load(Ordering::Relaxed)).sum()
     }
 
-    fn tried(&self) -> usize {
+    fn tried_count(&self) -> usize {
         self.workers.iter().map(|worker| worker.counters.tried.load(Ordering::Relaxed)).sum()
     }
 
-    fn acked(&self) -> u64 {
+    fn acked_count(&self) -> u64 {
         self.workers.iter().map(|worker| worker.counters.acked.load(Ordering::Relaxed)).sum()
     }
 
@@ -73,7 +73,7 @@ impl WorkerPool {
 
     fn snapshot(&self, monitor: &mut ProcessMonitor) -> Snapshot {
         let usage = monitor.sample();
-        Snapshot { at: Instant::now(), acked: self.acked(), usage, own: own_cpu_seconds() }
+        Snapshot { at: Instant::now(), acked: self.acked_count(), usage, own: own_cpu_seconds() }
     }
 
     /// Waits until the devices are connected, runs the warm-up and the measurement, and then tells the workers to stop.
@@ -86,17 +86,17 @@ impl WorkerPool {
         let connecting = bar(args.devices.into(), "connecting");
         let mut ticks = interval(SAMPLE_INTERVAL / 5);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while self.tried() < devices && !self.all_ended() {
+        while self.tried_count() < devices && !self.all_ended() {
             tokio::select! {
-                _ = ticks.tick() => connecting.set_position(self.tried() as u64),
+                _ = ticks.tick() => connecting.set_position(self.tried_count() as u64),
                 _ = tokio::signal::ctrl_c() => {
                     self.control.send_replace(Phase::Stop);
-                    bail!("interrupted while connecting: {} of {devices}", self.connected());
+                    bail!("interrupted while connecting: {} of {devices}", self.connected_count());
                 }
             }
         }
         connecting.finish_and_clear();
-        if self.connected() == 0 {
+        if self.connected_count() == 0 {
             self.control.send_replace(Phase::Stop);
             return Ok(Measurement::default());
         }
@@ -116,7 +116,7 @@ impl WorkerPool {
         self.control.send_replace(Phase::Run(Schedule { epoch, from, until }));
         let mut ticks = interval(SAMPLE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut shown = (epoch, self.acked());
+        let mut shown = (epoch, self.acked_count());
         let interrupted = loop {
             let next = if start.is_none() { warmup } else { warmup + length };
             tokio::select! {
@@ -156,9 +156,9 @@ impl WorkerPool {
         bar.set_position(u64::try_from(epoch.elapsed().as_millis()).unwrap_or(u64::MAX));
         let seconds = shown.0.elapsed().as_secs_f64();
         if seconds >= 0.5 {
-            let acked = self.acked();
+            let acked = self.acked_count();
             let rate = (acked - shown.1) as f64 / seconds;
-            bar.set_message(format!("{} messages/s", grouped(rate as u64)));
+            bar.set_message(format!("{} messages/s", group_digits(rate as u64)));
             *shown = (Instant::now(), acked);
         }
     }

@@ -66,14 +66,14 @@ pub(super) fn twin_request(request: &Request<'_>, number: u64) -> Bytes {
                 keys.symbol("resource").text(resource);
             }
         })
-        .properties(&correlated(MessageId::String(Text::from(format!("{kind}{number}")))))
+        .properties(&reply_properties(MessageId::String(Text::from(format!("{kind}{number}")))))
         .data(body.as_bytes())
         .finish()
 }
 
 pub(super) fn method_response(correlation: MessageId, status: i32, payload: &[u8]) -> Bytes {
     MessageBuilder::default()
-        .properties(&correlated(correlation))
+        .properties(&reply_properties(correlation))
         .application_properties(|keys| {
             keys.text("IoThub-status").value(&Value::Int(status));
         })
@@ -81,7 +81,7 @@ pub(super) fn method_response(correlation: MessageId, status: i32, payload: &[u8
         .finish()
 }
 
-fn correlated(id: MessageId) -> Properties {
+fn reply_properties(id: MessageId) -> Properties {
     Properties { correlation_id: Some(id), ..Properties::default() }
 }
 
@@ -121,31 +121,34 @@ pub(super) fn call(message: &Message) -> Result<([u8; 16], String, Bytes), Decod
 /// Decodes a response to a twin request, or a change of desired properties.
 pub(super) fn twin(message: &Message) -> Result<Twin, DecodeError> {
     let keys = message.message_annotations()?;
-    let number = |name: &str| keys.get(name).and_then(Value::as_integer);
-    let version = || {
-        let version = number("version").and_then(|version| u64::try_from(version).ok());
-        version.ok_or(DecodeError::Missing("version"))
-    };
+    let version = read_number(&keys, "version");
     let body = message.body().bytes()?;
-    let json = || serde_json::from_slice(&body).map_err(|_| DecodeError::Expected("JSON"));
     let correlation = match message.properties()?.correlation_id {
         Some(MessageId::String(text)) => text,
         Some(_) => return Err(DecodeError::Expected("the request's own correlation-id")),
         None => {
-            let hub_event = HubEvent::Desired { version: version()?, patch: json()? };
+            let hub_event = HubEvent::Desired { version: version?, patch: parse_json(&body)? };
             return Ok(Twin::HubEvent(hub_event));
         }
     };
-    let status = number("status").and_then(|status| u16::try_from(status).ok());
     let kind = correlation.as_str();
-    Ok(Twin::HubEvent(match status.ok_or(DecodeError::Missing("status"))? {
+    Ok(Twin::HubEvent(match read_number::<u16>(&keys, "status")? {
         200..=299 if kind.starts_with(SUBSCRIBE) => return Ok(Twin::Subscribed),
-        200..=299 if kind.starts_with(GET) => HubEvent::Twin(json()?),
-        200..=299 => HubEvent::Reported { version: version()? },
+        200..=299 if kind.starts_with(GET) => HubEvent::Twin(parse_json(&body)?),
+        200..=299 => HubEvent::Reported { version: version? },
         status => {
             HubEvent::TwinRejected { status, reason: String::from_utf8_lossy(&body).into_owned() }
         }
     }))
+}
+
+fn read_number<T: TryFrom<i64>>(keys: &Map, name: &'static str) -> Result<T, DecodeError> {
+    let number = keys.get(name).and_then(Value::as_integer);
+    number.and_then(|number| number.try_into().ok()).ok_or(DecodeError::Missing(name))
+}
+
+fn parse_json(body: &[u8]) -> Result<Json, DecodeError> {
+    serde_json::from_slice(body).map_err(|_| DecodeError::Expected("JSON"))
 }
 
 #[cfg(test)]
@@ -188,7 +191,7 @@ mod tests {
     #[test]
     fn a_method_response_has_the_correlation_id_of_the_call() {
         let bytes = MessageBuilder::default()
-            .properties(&correlated(MessageId::Uuid([7; 16])))
+            .properties(&reply_properties(MessageId::Uuid([7; 16])))
             .application_properties(|keys| {
                 keys.text("IoThub-methodname").text("reboot");
             })

@@ -44,7 +44,7 @@ impl<'d, 'a> Fields<'d, 'a> {
     }
 
     /// Accepts unsigned integers of any width if their value fits into `T`.
-    pub fn unsigned<T: TryFrom<u64>>(&mut self) -> Result<Option<T>, DecodeError> {
+    pub fn unsigned_integer<T: TryFrom<u64>>(&mut self) -> Result<Option<T>, DecodeError> {
         self.field(|decoder| {
             let wide = match decoder.value()? {
                 Value::Ubyte(n) => n.into(),

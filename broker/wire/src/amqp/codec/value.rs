@@ -107,8 +107,10 @@ impl Map {
 
     /// Memory that the entries use.
     pub fn heap_bytes(&self) -> usize {
-        let entry = |(key, value): &(Value, Value)| key.heap_bytes() + value.heap_bytes();
-        self.0.iter().map(|pair| size_of::<(Value, Value)>() + entry(pair)).sum()
+        self.0
+            .iter()
+            .map(|(key, value)| size_of::<(Value, Value)>() + key.heap_bytes() + value.heap_bytes())
+            .sum()
     }
 
     /// Adds an entry with a symbol key.

@@ -77,28 +77,27 @@ impl Properties {
                 absolute_expiry_time: fields.timestamp()?,
                 creation_time: fields.timestamp()?,
                 group_id: fields.text()?,
-                group_sequence: fields.unsigned()?,
+                group_sequence: fields.unsigned_integer()?,
                 reply_to_group_id: fields.text()?,
             })
         })
     }
 
     pub(super) fn encode(&self, out: &mut BytesMut) {
-        let text = |text: &Option<Text>| text.clone().map(Value::String);
         put_composite(out, PROPERTIES as u8, |list| {
             list.value_or_null(self.message_id.as_ref().map(MessageId::to_value).as_ref())
                 .value_or_null(self.user_id.clone().map(Value::Binary).as_ref())
-                .value_or_null(text(&self.to).as_ref())
-                .value_or_null(text(&self.subject).as_ref())
-                .value_or_null(text(&self.reply_to).as_ref())
+                .text_or_null(self.to.as_ref().map(Text::as_str))
+                .text_or_null(self.subject.as_ref().map(Text::as_str))
+                .text_or_null(self.reply_to.as_ref().map(Text::as_str))
                 .value_or_null(self.correlation_id.as_ref().map(MessageId::to_value).as_ref())
                 .symbol_or_null(self.content_type.as_ref())
                 .symbol_or_null(self.content_encoding.as_ref())
                 .value_or_null(self.absolute_expiry_time.map(Value::Timestamp).as_ref())
                 .value_or_null(self.creation_time.map(Value::Timestamp).as_ref())
-                .value_or_null(text(&self.group_id).as_ref())
+                .text_or_null(self.group_id.as_ref().map(Text::as_str))
                 .uint_or_null(self.group_sequence)
-                .value_or_null(text(&self.reply_to_group_id).as_ref());
+                .text_or_null(self.reply_to_group_id.as_ref().map(Text::as_str));
         });
     }
 }

@@ -83,16 +83,16 @@ impl Attach {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         decoder.list(|fields| {
             let name = fields.text()?.ok_or(DecodeError::Missing("name"))?;
-            let handle = fields.unsigned()?.ok_or(DecodeError::Missing("handle"))?;
+            let handle = fields.unsigned_integer()?.ok_or(DecodeError::Missing("handle"))?;
             let role = Role::from_flag(fields.boolean()?.ok_or(DecodeError::Missing("role"))?);
-            let snd_settle_mode = match fields.unsigned::<u8>()? {
+            let snd_settle_mode = match fields.unsigned_integer::<u8>()? {
                 None => None,
                 Some(0) => Some(SenderSettleMode::Unsettled),
                 Some(1) => Some(SenderSettleMode::Settled),
                 Some(2) => Some(SenderSettleMode::Mixed),
                 Some(_) => return Err(DecodeError::Expected("a sender settle mode")),
             };
-            let rcv_settle_mode = match fields.unsigned::<u8>()? {
+            let rcv_settle_mode = match fields.unsigned_integer::<u8>()? {
                 None => None,
                 Some(0) => Some(ReceiverSettleMode::First),
                 Some(1) => Some(ReceiverSettleMode::Second),
@@ -111,8 +111,8 @@ impl Attach {
                 target: target.flatten(),
                 unsettled: fields.map()?,
                 incomplete_unsettled: fields.boolean()?.unwrap_or(false),
-                initial_delivery_count: fields.unsigned()?,
-                max_message_size: fields.unsigned()?,
+                initial_delivery_count: fields.unsigned_integer()?,
+                max_message_size: fields.unsigned_integer()?,
                 offered_capabilities: fields.symbols()?,
                 desired_capabilities: fields.symbols()?,
                 properties: fields.map()?,

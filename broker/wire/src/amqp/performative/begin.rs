@@ -23,17 +23,17 @@ impl Begin {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         decoder.list(|fields| {
             Ok(Self {
-                remote_channel: fields.unsigned()?,
+                remote_channel: fields.unsigned_integer()?,
                 next_outgoing_id: fields
-                    .unsigned()?
+                    .unsigned_integer()?
                     .ok_or(DecodeError::Missing("next-outgoing-id"))?,
                 incoming_window: fields
-                    .unsigned()?
+                    .unsigned_integer()?
                     .ok_or(DecodeError::Missing("incoming-window"))?,
                 outgoing_window: fields
-                    .unsigned()?
+                    .unsigned_integer()?
                     .ok_or(DecodeError::Missing("outgoing-window"))?,
-                handle_max: fields.unsigned()?,
+                handle_max: fields.unsigned_integer()?,
                 offered_capabilities: fields.symbols()?,
                 desired_capabilities: fields.symbols()?,
                 properties: fields.map()?,

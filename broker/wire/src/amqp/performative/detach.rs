@@ -19,7 +19,7 @@ impl Detach {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         decoder.list(|fields| {
             Ok(Self {
-                handle: fields.unsigned()?.ok_or(DecodeError::Missing("handle"))?,
+                handle: fields.unsigned_integer()?.ok_or(DecodeError::Missing("handle"))?,
                 closed: fields.boolean()?.unwrap_or(false),
                 error: fields.field(Error::decode)?.map(Box::new),
             })

@@ -25,8 +25,8 @@ impl Disposition {
         decoder.list(|fields| {
             Ok(Self {
                 role: Role::from_flag(fields.boolean()?.ok_or(DecodeError::Missing("role"))?),
-                first: fields.unsigned()?.ok_or(DecodeError::Missing("first"))?,
-                last: fields.unsigned()?,
+                first: fields.unsigned_integer()?.ok_or(DecodeError::Missing("first"))?,
+                last: fields.unsigned_integer()?,
                 settled: fields.boolean()?.unwrap_or(false),
                 state: fields.field(DeliveryState::decode)?,
                 batchable: fields.boolean()?.unwrap_or(false),

@@ -30,8 +30,7 @@ impl Error {
     }
 
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let by_name = |name: &str| (name == "amqp:error:list").then_some(u64::from(CODE));
-        if decoder.descriptor(by_name)? != u64::from(CODE) {
+        if decoder.descriptor(code_of_name)? != u64::from(CODE) {
             return Err(DecodeError::UnknownDescriptor);
         }
         decoder.list(|fields| {
@@ -71,4 +70,8 @@ impl std::fmt::Display for Error {
             None => Ok(()),
         }
     }
+}
+
+fn code_of_name(name: &str) -> Option<u64> {
+    (name == "amqp:error:list").then_some(u64::from(CODE))
 }

@@ -28,20 +28,20 @@ impl Flow {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         decoder.list(|fields| {
             Ok(Self {
-                next_incoming_id: fields.unsigned()?,
+                next_incoming_id: fields.unsigned_integer()?,
                 incoming_window: fields
-                    .unsigned()?
+                    .unsigned_integer()?
                     .ok_or(DecodeError::Missing("incoming-window"))?,
                 next_outgoing_id: fields
-                    .unsigned()?
+                    .unsigned_integer()?
                     .ok_or(DecodeError::Missing("next-outgoing-id"))?,
                 outgoing_window: fields
-                    .unsigned()?
+                    .unsigned_integer()?
                     .ok_or(DecodeError::Missing("outgoing-window"))?,
-                handle: fields.unsigned()?,
-                delivery_count: fields.unsigned()?,
-                link_credit: fields.unsigned()?,
-                available: fields.unsigned()?,
+                handle: fields.unsigned_integer()?,
+                delivery_count: fields.unsigned_integer()?,
+                link_credit: fields.unsigned_integer()?,
+                available: fields.unsigned_integer()?,
                 drain: fields.boolean()?.unwrap_or(false),
                 echo: fields.boolean()?.unwrap_or(false),
                 properties: fields.map()?,

@@ -30,9 +30,9 @@ impl Open {
             Ok(Self {
                 container_id: fields.text()?.ok_or(DecodeError::Missing("container-id"))?,
                 hostname: fields.text()?,
-                max_frame_size: fields.unsigned()?,
-                channel_max: fields.unsigned()?,
-                idle_time_out: fields.unsigned()?,
+                max_frame_size: fields.unsigned_integer()?,
+                channel_max: fields.unsigned_integer()?,
+                idle_time_out: fields.unsigned_integer()?,
                 outgoing_locales: fields.symbols()?,
                 incoming_locales: fields.symbols()?,
                 offered_capabilities: fields.symbols()?,

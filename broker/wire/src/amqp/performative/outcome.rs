@@ -69,8 +69,8 @@ impl DeliveryState {
         Ok(match u8::try_from(code) {
             Ok(RECEIVED) => decoder.list(|fields| {
                 Ok(Self::Received {
-                    section_number: fields.unsigned()?.unwrap_or(0),
-                    section_offset: fields.unsigned()?.unwrap_or(0),
+                    section_number: fields.unsigned_integer()?.unwrap_or(0),
+                    section_offset: fields.unsigned_integer()?.unwrap_or(0),
                 })
             })?,
             Ok(ACCEPTED) => decoder.list(|_| Ok(Self::Accepted))?,

@@ -56,9 +56,9 @@ impl Source {
             code if code == SOURCE.into() => decoder.list(|fields| {
                 Ok(Self {
                     address: address(fields)?,
-                    durable: fields.unsigned()?,
+                    durable: fields.unsigned_integer()?,
                     expiry_policy: fields.symbol()?,
-                    timeout: fields.unsigned()?,
+                    timeout: fields.unsigned_integer()?,
                     dynamic: fields.boolean()?,
                     dynamic_node_properties: fields.map()?,
                     distribution_mode: fields.symbol()?,
@@ -107,9 +107,9 @@ impl Target {
             code if code == TARGET.into() => decoder.list(|fields| {
                 Ok(Some(Self {
                     address: address(fields)?,
-                    durable: fields.unsigned()?,
+                    durable: fields.unsigned_integer()?,
                     expiry_policy: fields.symbol()?,
-                    timeout: fields.unsigned()?,
+                    timeout: fields.unsigned_integer()?,
                     dynamic: fields.boolean()?,
                     dynamic_node_properties: fields.map()?,
                     capabilities: fields.symbols()?,

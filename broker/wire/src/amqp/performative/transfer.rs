@@ -29,13 +29,13 @@ impl Transfer {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         decoder.list(|fields| {
             let transfer = Self {
-                handle: fields.unsigned()?.ok_or(DecodeError::Missing("handle"))?,
-                delivery_id: fields.unsigned()?,
+                handle: fields.unsigned_integer()?.ok_or(DecodeError::Missing("handle"))?,
+                delivery_id: fields.unsigned_integer()?,
                 delivery_tag: fields.binary()?,
-                message_format: fields.unsigned()?,
+                message_format: fields.unsigned_integer()?,
                 settled: fields.boolean()?,
                 more: fields.boolean()?.unwrap_or(false),
-                rcv_settle_mode: fields.unsigned()?,
+                rcv_settle_mode: fields.unsigned_integer()?,
                 state: fields.field(DeliveryState::decode)?,
                 resume: fields.boolean()?.unwrap_or(false),
                 aborted: fields.boolean()?.unwrap_or(false),

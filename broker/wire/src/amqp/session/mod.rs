@@ -182,16 +182,16 @@ impl Session {
         let role = link.role;
         let granted = link.credit;
         let drain = link.drain;
-        let source = || reply.source.or_else(|| attach.source.clone()).unwrap_or_default();
-        let target = || reply.target.or_else(|| attach.target.clone()).unwrap_or_default();
         let response = Attach {
             name: attach.name.clone(),
             handle: id.handle.into(),
             role,
             snd_settle_mode: reply.snd_settle_mode.or(attach.snd_settle_mode),
             rcv_settle_mode: reply.rcv_settle_mode.or(attach.rcv_settle_mode),
-            source: (!reply.refused).then(source),
-            target: (!reply.refused).then(target),
+            source: (!reply.refused)
+                .then(|| reply.source.or_else(|| attach.source.clone()).unwrap_or_default()),
+            target: (!reply.refused)
+                .then(|| reply.target.or_else(|| attach.target.clone()).unwrap_or_default()),
             initial_delivery_count: (role == Role::Sender).then_some(0),
             max_message_size: Some(reply.max_message_size),
             offered_capabilities: reply.offered_capabilities,

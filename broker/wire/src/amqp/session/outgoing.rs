@@ -90,18 +90,17 @@ impl Session {
         let last = last.unwrap_or(first);
         let state = state.and_then(DeliveryState::without_details);
         let channel = self.channel;
-        let event = |unsettled: &UnsettledDelivery| Event::Disposition {
-            link: LinkId { channel, handle: unsettled.handle, serial: unsettled.serial },
-            delivery: unsettled.delivery,
-            settled,
-            state: state.clone(),
-        };
         // Deliveries that are not in the list are already settled. Some clients send each disposition twice.
         self.unsettled.retain(|unsettled| {
             if !in_range(unsettled.delivery, first, last) {
                 return true;
             }
-            shared.events.push_back(event(unsettled));
+            shared.events.push_back(Event::Disposition {
+                link: LinkId { channel, handle: unsettled.handle, serial: unsettled.serial },
+                delivery: unsettled.delivery,
+                settled,
+                state: state.clone(),
+            });
             !settled
         });
     }
