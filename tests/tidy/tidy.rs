@@ -67,8 +67,13 @@ const ADAPTERS: &str = "crate::frontends::adapters";
 /// The layers of `broker/src`, from the top. A layer must not import one above it.
 const LAYERS: &[&str] = &["node", "hub", "frontends", "tasks", "router", "leader", "partition"];
 
-const BEHIND_ROUTER: &[&str] =
-    &["crate::leader::actor", "crate::partition", "ironhub_cluster::storage", "ironhub_proto"];
+const BEHIND_ROUTER: &[&str] = &[
+    "crate::leader::actor",
+    "crate::leader::context",
+    "crate::partition",
+    "ironhub_cluster::storage",
+    "ironhub_proto",
+];
 
 /// The state of partitions. Only code that runs on their leader may read it.
 const STORE: &[&str] = &["crate::partition", "ironhub_cluster", "ironhub_proto"];

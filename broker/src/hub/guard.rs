@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::config::Config;
 use crate::hub::disk_levels::{DiskLevels, Refusal};
-use crate::leader::actor::NodeCondition;
+use crate::leader::context::NodeCondition;
 use crate::metrics;
 
 pub use crate::blob::disk_space::{Space, space};

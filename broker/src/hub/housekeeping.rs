@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use ironhub_cluster::storage::StorageError;
 
 use super::{Environment, Figures};
-use crate::leader::actor::{
-    Directory, NodeFacts, PartitionContext, reset_stale_connections, sweep,
-};
+use crate::leader::actor::Directory;
+use crate::leader::context::{NodeFacts, PartitionContext};
+use crate::leader::sweep::{reset_stale_connections, sweep};
 use crate::leader::trimming::trim;
 use crate::metrics;
 use crate::net::admission::Gate;

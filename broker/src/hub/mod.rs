@@ -35,7 +35,7 @@ use tokio::sync::{oneshot, watch};
 use crate::config::Config;
 use crate::frontends::http::ClusterControl;
 use crate::frontends::{Entry, Listeners};
-use crate::leader::actor::NodeCondition;
+use crate::leader::context::NodeCondition;
 use crate::net::GradualClose;
 use crate::partition::{Partition, Watermarks};
 

@@ -26,8 +26,9 @@ use tokio::sync::Notify;
 
 use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::config::LiveSettings;
+use crate::leader::actor::Directory;
 use crate::leader::actor::{ConnectRequest, SessionSink};
-use crate::leader::actor::{Directory, NodeCondition, NodeFacts, PartitionContext};
+use crate::leader::context::{NodeCondition, NodeFacts, PartitionContext};
 use crate::leader::{HubState, Leader};
 use crate::partition::{LedStore, Partition, PartitionMachine, Watermarks};
 use crate::router::DeviceSession;

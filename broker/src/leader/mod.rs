@@ -8,6 +8,7 @@ pub(crate) mod actor;
 pub mod answers;
 mod bulk;
 mod configurations;
+pub(crate) mod context;
 pub mod delivery;
 mod device;
 mod edge;
@@ -26,6 +27,7 @@ mod service;
 mod session;
 mod settings;
 pub(crate) mod stored_settings;
+pub(crate) mod sweep;
 mod transfers;
 pub(crate) mod trimming;
 
@@ -42,9 +44,8 @@ use ironhub_domain::registry::{DeviceRequest, IfMatch, PutDevice, PutMode};
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::leader::actor::{
-    ConnectRequest, DeviceHandle, Directory, GatewayLogin, NodeFacts, SessionHandle,
-};
+use crate::leader::actor::{ConnectRequest, DeviceHandle, Directory, GatewayLogin, SessionHandle};
+use crate::leader::context::NodeFacts;
 use crate::leader::query::Queries;
 use crate::metrics::device as meters;
 

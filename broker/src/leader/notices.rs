@@ -19,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::notice_queue::{Item, Queue};
 use crate::clock;
 use crate::config::LiveSettings;
-use crate::leader::actor::PartitionContext;
+use crate::leader::context::PartitionContext;
 use crate::partition::records;
 
 /// Maximum number of notices that are read from a partition in advance.

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::Leader;
 use super::hub_state::HubState;
-use crate::leader::actor::Routes;
+use crate::leader::context::Routes;
 use crate::partition::{reader::hub_error, records};
 
 /// The id of the only document of this kind.

@@ -8,7 +8,7 @@ use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::partition::{Command, Retention, Stream};
 
 use crate::clock;
-use crate::leader::actor::NodeFacts;
+use crate::leader::context::NodeFacts;
 use crate::partition::{EventReader, Partition, Watermarks};
 
 /// Interval between two checks of the retention time.

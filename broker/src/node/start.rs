@@ -29,7 +29,7 @@ use crate::config::{ClusterConfig, Config, Leaders, ListenAddr, connection_files
 use crate::frontends::Listeners;
 use crate::hub::Environment;
 use crate::hub::guard;
-use crate::leader::actor::NodeCondition;
+use crate::leader::context::NodeCondition;
 use crate::metrics;
 use crate::net::admission::Gate;
 use crate::net::{ClientMemory, GradualClose, accept};

@@ -19,7 +19,7 @@ use super::c2d_attempts::{HeldMessage, renew};
 use super::c2d_time::{count_locks, has_lapsed};
 use super::call::Reply;
 use super::device::{Ctx, DeviceActor};
-use super::partition_context::unexpected;
+use crate::leader::context::unexpected_outcome;
 use crate::metrics::device as meters;
 use crate::partition::records;
 use ironhub_api::session::{CloseReason, Push};
@@ -161,7 +161,7 @@ impl DeviceActor {
         flow.pending_command = None;
         let (mut deliveries, failed) = match outcome {
             Ok(Outcome::Locked(deliveries)) => (deliveries, None),
-            Ok(other) => (Vec::new(), Some(unexpected(&other))),
+            Ok(other) => (Vec::new(), Some(unexpected_outcome(&other))),
             Err(error) => (Vec::new(), Some(error)),
         };
         let outcomes = match awaits_puback {
@@ -354,7 +354,7 @@ impl DeviceActor {
         self.propose(&lock, ctx, move |actor, outcome, _| {
             let delivery = outcome.and_then(|outcome| match outcome {
                 Outcome::Locked(mut deliveries) => Ok(deliveries.pop()),
-                other => Err(unexpected(&other)),
+                other => Err(unexpected_outcome(&other)),
             });
             if let Ok(Some(delivery)) = &delivery {
                 actor.delivered_c2d.add(module.as_ref(), delivery);

@@ -20,8 +20,8 @@ use ironhub_domain::time::UnixMs;
 use super::c2d_time::expiry_in;
 use super::call::Reply;
 use super::device::{Ctx, DeviceActor};
-use super::partition_context::unexpected;
 use crate::clock::now;
+use crate::leader::context::unexpected_outcome;
 use crate::metrics::device as meters;
 use crate::partition::records;
 
@@ -158,7 +158,7 @@ impl DeviceActor {
         self.propose(&Command::EnqueueC2d(Box::new(enqueue)), ctx, move |actor, outcome, ctx| {
             let sequence = outcome.and_then(|outcome| match outcome {
                 Outcome::Enqueued(sequence) => Ok(sequence),
-                other => Err(unexpected(&other)),
+                other => Err(unexpected_outcome(&other)),
             });
             if sequence.is_ok() {
                 meters::c2d_enqueued();
@@ -179,7 +179,7 @@ impl DeviceActor {
         self.context.propose(&Command::PurgeC2d { identity, now: now() }, move |outcome| {
             let count = outcome.and_then(|outcome| match outcome {
                 Outcome::Affected(count) => Ok(count),
-                other => Err(unexpected(&other)),
+                other => Err(unexpected_outcome(&other)),
             });
             let _ = reply.send(count);
         });

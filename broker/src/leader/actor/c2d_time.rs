@@ -8,8 +8,8 @@ use ironhub_domain::time::UnixMs;
 
 use super::call::Reply;
 use super::device::{Ctx, DeviceActor};
-use super::partition_context::PartitionContext;
 use crate::clock;
+use crate::leader::context::PartitionContext;
 use crate::partition::records;
 
 impl PartitionContext {
@@ -68,7 +68,7 @@ pub(super) fn has_lapsed(queue: &Queue, now: UnixMs) -> bool {
 
 impl DeviceActor {
     /// Releases expired locks and removes expired messages.
-    pub(super) fn sweep_c2d(&mut self, module: Option<ModuleId>, reply: Reply<()>, ctx: &mut Ctx) {
+    pub(crate) fn sweep_c2d(&mut self, module: Option<ModuleId>, reply: Reply<()>, ctx: &mut Ctx) {
         let identity = self.identity_id(module.as_ref());
         let now = self.context.queue_time(&identity).now;
         let queue = self.context.read(|store, group| records::c2d_queue(store, group, &identity));

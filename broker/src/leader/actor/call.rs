@@ -17,8 +17,8 @@ use super::control::Backlog;
 use super::device::{Ctx, DeviceActor};
 use super::edge_gateway::GatewayLogin;
 use super::handle::DeviceHandle;
-use super::in_flight::Admission;
 use super::session_handle::SessionHandle;
+use crate::leader::context::Admission;
 
 /// One session of an identity. A newer session fences the older one.
 #[derive(Clone, Debug, PartialEq, Eq)]

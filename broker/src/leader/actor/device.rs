@@ -14,11 +14,11 @@ use ironhub_domain::partition::{Command, Outcome};
 use super::c2d_attempts::CountedAttempts;
 use super::c2d_send::DeliveredMessages;
 use super::call::{Call, SessionCall, SessionKey};
-use super::events::EventContext;
-use super::partition_context::PartitionContext;
 use super::presence::Presence;
 use super::session::ActiveSession;
 use super::takeover::Successor;
+use crate::leader::context::EventContext;
+use crate::leader::context::PartitionContext;
 use crate::metrics::device as meters;
 use crate::partition::{commands, records};
 

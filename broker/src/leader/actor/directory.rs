@@ -11,9 +11,9 @@ use ironhub_domain::ids::DeviceId;
 use parking_lot::Mutex;
 
 use super::device::DeviceActor;
-use super::disk_share::WrittenBytes;
 use super::handle::{DeviceHandle, Slot};
-use super::partition_context::PartitionContext;
+use crate::leader::context::PartitionContext;
+use crate::leader::context::WrittenBytes;
 use ironhub_api::session::CloseReason;
 
 /// Maximum number of active devices of a partition; the next one gets "busy". Connections and requests of a node need

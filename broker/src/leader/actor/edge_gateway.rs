@@ -2,18 +2,15 @@
 //! all devices in between, whose records are in other partitions. `leader/edge` checks these records when the session
 //! is opened, and again after each [`GatewayChange`].
 
-use std::collections::HashSet;
-
 use ironhub_domain::auth::{CredentialMark, KeyMark, SymmetricKeys};
 use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::edge::is_edge_hub;
 use ironhub_domain::ids::{DeviceId, ModuleId};
 use ironhub_domain::time::UnixMs;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::device::{Ctx, DeviceActor};
 use super::proof::Proof;
+use crate::leader::context::GatewayChange;
 use ironhub_api::session::CloseReason;
 
 /// Fingerprints of the gateway and of the credential with which it opened a session.
@@ -92,39 +89,6 @@ pub(crate) struct GatewayLogin {
     pub(crate) key: GatewayKey,
     /// When the token of the gateway expires.
     pub(crate) expires: Option<UnixMs>,
-}
-
-/// A change of a device that may end sessions of the device or of devices below it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct GatewayChange {
-    pub(crate) device: DeviceId,
-    /// The scope to which the children of the device refer, if it was an edge device.
-    pub(crate) scope: Option<String>,
-}
-
-/// Changes that the router has not processed yet: usually at most one for each device.
-#[derive(Default)]
-pub(crate) struct GatewayChanges {
-    pending: Mutex<HashSet<GatewayChange>>,
-    more: Notify,
-}
-
-impl GatewayChanges {
-    fn note(&self, change: GatewayChange) {
-        self.pending.lock().insert(change);
-        self.more.notify_one();
-    }
-
-    /// Waits for changes and returns those since the last call. Only one task may call this.
-    pub(crate) async fn next(&self) -> HashSet<GatewayChange> {
-        loop {
-            let changes = std::mem::take(&mut *self.pending.lock());
-            if !changes.is_empty() {
-                return changes;
-            }
-            self.more.notified().await;
-        }
-    }
 }
 
 impl DeviceActor {

@@ -1,30 +1,17 @@
 //! Events that the hub creates about a device (service-protocols.md 4.10). An event and its change are stored by one
 //! command. Events that no route selects are not created.
 
-use ironhub_domain::HubError;
-use ironhub_domain::event::{
-    AuthMethod, AuthScope, AuthType, D2cMessage, HubEvent, MessageSource, Origin,
-};
-use ironhub_domain::ids::{IdentityId, ModuleId};
-use ironhub_domain::job::Job;
+use ironhub_domain::event::{D2cMessage, HubEvent, MessageSource};
+use ironhub_domain::ids::ModuleId;
 use ironhub_domain::partition::{Command, IdentityPut, PutWithTwin};
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::{Object, Twin, TwinUpdate};
 
 use super::device::DeviceActor;
-use super::partition_context::PartitionContext;
 use crate::clock::now;
+use crate::leader::context::EventContext;
 use ironhub_api::session::CloseReason;
-
-/// An event about a device or module, before it is stored.
-pub(super) struct EventContext {
-    pub(super) origin: Origin,
-    pub(super) message: D2cMessage,
-    pub(super) now: UnixMs,
-    /// The twin after the change, for routes and enrichments. `None` if the change does not affect the twin.
-    pub(super) after: Option<Twin>,
-}
 
 /// The reason for a connect or disconnect, as events show it.
 pub(super) fn reason(close: Option<CloseReason>) -> &'static str {
@@ -36,40 +23,6 @@ pub(super) fn reason(close: Option<CloseReason>) -> &'static str {
         Some(CloseReason::Rekeyed) => "rekeyed",
         Some(CloseReason::Slow) => "slow",
         Some(CloseReason::ShuttingDown) => "nodeStopping",
-    }
-}
-
-/// Hub-generated events carry no device credentials.
-fn origin(identity: &IdentityId, source: MessageSource) -> Origin {
-    Origin {
-        device: identity.device.clone(),
-        module: identity.module.clone(),
-        generation: String::new(),
-        auth: AuthMethod { scope: AuthScope::Hub, kind: AuthType::Sas },
-        model_id: None,
-        source,
-    }
-}
-
-impl PartitionContext {
-    /// Whether a route selects job events.
-    pub(crate) fn routes_job_events(&self) -> bool {
-        self.facts().routes.load().table().is_routed(MessageSource::JobLifecycle)
-    }
-
-    /// Stores the event about the status of a job in all logs to which it is routed. Returns when the event is durable.
-    pub(crate) async fn store_job_event(
-        &self,
-        identity: &IdentityId,
-        job: &Job,
-        correlation_id: &str,
-    ) -> Result<(), HubError> {
-        let hub = self.facts().hub_name();
-        let hub_event = HubEvent { hub, identity, now: now(), correlation_id };
-        let (reply, stored) = tokio::sync::oneshot::channel();
-        let origin = origin(identity, MessageSource::JobLifecycle);
-        self.append(&origin, &[hub_event.job(job)], None, reply);
-        stored.await.map_err(|_| HubError::ShuttingDown)?
     }
 }
 
@@ -99,8 +52,7 @@ impl DeviceActor {
             correlation_id: &correlation_id,
         };
         let (message, after) = make(&hub_event)?;
-        let origin = origin(&identity, source);
-        Some(EventContext { origin, message, now, after })
+        Some(EventContext::new(&identity, source, message, now, after))
     }
 
     /// Creates the event for a connect or disconnect.
@@ -122,9 +74,9 @@ impl DeviceActor {
         let sequence = self.presence_mut(module).next_sequence(now);
         let reason = reason(Some(CloseReason::Deleted));
         let event = self.connection_event(module, (false, sequence), reason, now);
-        if let Some(EventContext { origin, message, .. }) = event {
+        if let Some(event) = event {
             let (ignored, _) = tokio::sync::oneshot::channel();
-            self.context.append(&origin, &[message], None, ignored);
+            self.context.append_event(event, ignored);
         }
     }
 
@@ -206,10 +158,6 @@ impl DeviceActor {
         command: &Command,
         event: Option<EventContext>,
     ) -> bytes::Bytes {
-        let change = crate::partition::commands::encode(command);
-        match event {
-            Some(event) => self.context.bundle(change, event),
-            None => change,
-        }
+        self.context.encode(command, event)
     }
 }

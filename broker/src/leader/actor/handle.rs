@@ -14,9 +14,9 @@ use tokio::sync::oneshot;
 use super::call::{Call, OpenedSession, Reply, Run, SessionKey};
 use super::connect::{ConnectRequest, D2cReply};
 use super::device::{Ctx, DeviceActor};
-use super::disk_share::{CHANGE_BYTES, DiskShares, WrittenBytes};
 use super::edge_gateway::GatewayLogin;
-use super::in_flight::{Admission, Budget, counted_bytes};
+use crate::leader::context::{Admission, Budget, counted_bytes};
+use crate::leader::context::{CHANGE_BYTES, DiskShares, WrittenBytes};
 use ironhub_api::session::CloseReason;
 use ironhub_api::views::{Connected, Credentials, DeviceView};
 

@@ -2,7 +2,7 @@
 //!
 //! The actor always has the current state. The record in the partition is updated at every connect and disconnect, and
 //! after messages: within [`FLUSH_CONNECTED`] for a connected identity and within [`FLUSH_ALONE`] otherwise. Until
-//! then, queries take the last activity from [`RecentActivity`](super::recent_activity::RecentActivity).
+//! then, queries take the last activity from [`RecentActivity`](crate::leader::context::RecentActivity).
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use ironhub_domain::time::UnixMs;
 use tokio::sync::oneshot;
 
 use super::device::{Ctx, DeviceActor};
-use super::events::EventContext;
 use super::method::Waiters;
-use super::recent_activity::UnsavedActivity;
 use crate::clock::now;
+use crate::leader::context::EventContext;
+use crate::leader::context::UnsavedActivity;
 
 /// Maximum age of the last activity in the record of a connected identity.
 const FLUSH_CONNECTED: Duration = Duration::from_secs(60);
@@ -103,7 +103,7 @@ impl DeviceActor {
     }
 
     /// Loads the presence of a module after a restart of the node, unless it is already loaded.
-    pub(super) fn restore_module_presence(&mut self, module: &ModuleId, ctx: &mut Ctx) {
+    pub(crate) fn restore_module_presence(&mut self, module: &ModuleId, ctx: &mut Ctx) {
         if !self.modules.contains_key(module) {
             let (restored, stored) = self.restore(Some(module));
             self.modules.insert(module.clone(), restored);

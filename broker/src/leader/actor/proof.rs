@@ -14,8 +14,8 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
 
 use super::edge_gateway::{GatewayKey, GatewayLogin};
-use super::facts::NodeFacts;
-use super::partition_context::PartitionContext;
+use crate::leader::context::NodeFacts;
+use crate::leader::context::PartitionContext;
 use crate::partition::records;
 use ironhub_api::views::{Connected, Credentials};
 

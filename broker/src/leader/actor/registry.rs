@@ -9,9 +9,9 @@ use ironhub_domain::twin::TwinChange;
 
 use super::call::Reply;
 use super::device::{Ctx, DeviceActor};
-use super::partition_context::unexpected;
 use super::proof::{Proof, RegisteredCredentials, is_still_valid};
 use crate::clock::now;
+use crate::leader::context::unexpected_outcome;
 use crate::partition::records;
 use ironhub_api::session::CloseReason;
 use ironhub_api::views::{DeviceView, ModuleView};
@@ -59,7 +59,7 @@ impl DeviceActor {
                     actor.update_configured_twins(None, None, ctx);
                     actor.device_view()
                 }
-                other => Err(unexpected(&other)),
+                other => Err(unexpected_outcome(&other)),
             });
             let _ = reply.send(view);
         });
@@ -81,7 +81,7 @@ impl DeviceActor {
                         actor.adopt_module(&identity, ctx);
                         (Some(identity.id), change)
                     }
-                    other => return Err(unexpected(&other)),
+                    other => return Err(unexpected_outcome(&other)),
                 };
                 let TwinChange { twin, notice } = *change;
                 if let Some(notice) = notice {
@@ -176,7 +176,7 @@ impl DeviceActor {
                     actor.update_configured_twins(Some(&identity.id), None, ctx);
                     actor.module_view(*identity)
                 }
-                other => Err(unexpected(&other)),
+                other => Err(unexpected_outcome(&other)),
             });
             let _ = reply.send(view);
         });

@@ -13,8 +13,8 @@ use ironhub_domain::twin::{DesiredNotice, Twin, TwinChange, TwinUpdate};
 
 use super::call::Reply;
 use super::device::{Ctx, DeviceActor};
-use super::partition_context::unexpected;
 use crate::clock::now;
+use crate::leader::context::unexpected_outcome;
 use crate::partition::records;
 use ironhub_api::session::{CloseReason, DeviceTwin, Push};
 use ironhub_api::views::TwinView;
@@ -138,7 +138,7 @@ impl DeviceActor {
                 }
                 // The update was refused and the record contains the error, or the record was already complete.
                 Ok(Outcome::Done) | Err(HubError::JobFinished(_)) => Ok(()),
-                Ok(other) => Err(unexpected(&other)),
+                Ok(other) => Err(unexpected_outcome(&other)),
                 Err(error) => Err(error),
             };
             let _ = reply.send(done);
@@ -238,6 +238,6 @@ impl DeviceActor {
 pub(super) fn changed(outcome: Result<Outcome, HubError>) -> Result<TwinChange, HubError> {
     match outcome? {
         Outcome::Twin(change) => Ok(*change),
-        other => Err(unexpected(&other)),
+        other => Err(unexpected_outcome(&other)),
     }
 }

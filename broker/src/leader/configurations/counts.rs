@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::{Leader, has_modules};
-use crate::leader::actor::configuration_target;
+use crate::leader::context::configuration_target;
 
 /// Results are reused for this time.
 const REUSE_TIME: Duration = Duration::from_secs(1);

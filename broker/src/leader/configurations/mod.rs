@@ -22,7 +22,7 @@ use ironhub_domain::time::UnixMs;
 use super::Leader;
 use super::hub_state::HubState;
 use crate::clock;
-use crate::leader::actor::{Configurations, configuration_target};
+use crate::leader::context::{Configurations, configuration_target};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 use stored::StoredConfiguration;

@@ -17,7 +17,7 @@ use ironhub_domain::query::{Condition, Dialect, Source, Target};
 use ironhub_domain::registry::IfMatch;
 
 use super::{ConfigurationDocument, Leader};
-use crate::leader::actor::configuration_target;
+use crate::leader::context::configuration_target;
 use crate::metrics::configurations as meters;
 
 /// Number of twins that are read at a time.

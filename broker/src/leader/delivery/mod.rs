@@ -27,7 +27,7 @@ use ironhub_domain::routing::{Endpoint, EndpointKind};
 use tokio::task::JoinHandle;
 
 use crate::blob::Storage;
-use crate::leader::actor::{NodeFacts, Routes};
+use crate::leader::context::{NodeFacts, Routes};
 use crate::outbound::Outbound;
 use crate::partition::{EventReader, Partition, Watermarks};
 use endpoint_log::EndpointLog;

@@ -12,7 +12,8 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use super::Leader;
-use crate::leader::actor::{Ctx, DeviceActor, GatewayChange};
+use crate::leader::actor::{Ctx, DeviceActor};
+use crate::leader::context::GatewayChange;
 
 /// Number of children that are read at a time.
 const CHILDREN_AT_ONCE: usize = 256;

@@ -14,7 +14,7 @@ use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 
 use super::EventSource;
-use crate::leader::actor::NodeFacts;
+use crate::leader::context::NodeFacts;
 use crate::partition::reader::hub_error;
 use crate::partition::{EventReader, Watermarks, records};
 

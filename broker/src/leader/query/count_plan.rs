@@ -13,7 +13,7 @@ use ironhub_domain::query::{
 use serde_json::Value;
 
 use super::selection::Selection;
-use crate::leader::actor::PartitionContext;
+use crate::leader::context::PartitionContext;
 use crate::partition::{index, records};
 
 /// A number of devices with the same value at the path that the query uses.

@@ -7,7 +7,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::query::{Source, TwinRow};
 use ironhub_domain::twin::Twin;
 
-use crate::leader::actor::PartitionContext;
+use crate::leader::context::PartitionContext;
 use crate::partition::records;
 use ironhub_api::views::{DeviceView, TwinView};
 

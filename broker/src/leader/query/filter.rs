@@ -13,7 +13,7 @@ use super::access_path::Candidate;
 use super::device_row::{DeviceRow, Parts};
 use super::scan::{RowSink, SinkStatus};
 use super::selection::Selection;
-use crate::leader::actor::PartitionContext;
+use crate::leader::context::PartitionContext;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 

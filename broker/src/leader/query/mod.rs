@@ -31,7 +31,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::query::{Query, Target};
 use tokio::sync::Semaphore;
 
-use crate::leader::actor::PartitionContext;
+use crate::leader::context::PartitionContext;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 use continuation::{Continuation, TokenKey};

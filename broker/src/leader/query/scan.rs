@@ -15,7 +15,7 @@ use super::device_row::Parts;
 use super::filter::Filter;
 use super::selection::Selection;
 use super::steps::CountSink;
-use crate::leader::actor::PartitionContext;
+use crate::leader::context::PartitionContext;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 

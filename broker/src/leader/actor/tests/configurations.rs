@@ -11,7 +11,7 @@ use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
-use crate::leader::actor::reset_stale_connections;
+use crate::leader::sweep::reset_stale_connections;
 
 fn id(name: &str) -> ConfigurationId {
     ConfigurationId::new(name).unwrap()

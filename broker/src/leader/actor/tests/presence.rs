@@ -6,7 +6,7 @@ use ironhub_domain::event::D2cMessage;
 use ironhub_domain::registry::IfMatch;
 
 use crate::hub::test_hub::*;
-use crate::leader::actor::reset_stale_connections;
+use crate::leader::sweep::reset_stale_connections;
 use crate::partition::records;
 
 /// Waits until the record has this connection state and at least this sequence number. The actor has the state

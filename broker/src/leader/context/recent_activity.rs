@@ -19,7 +19,7 @@ pub(crate) struct RecentActivity(Mutex<HashMap<IdentityId, Arc<AtomicU64>>>);
 
 impl RecentActivity {
     /// Adds an identity. Queries use its time until the returned guard is dropped.
-    pub(super) fn insert(self: &Arc<Self>, identity: IdentityId, at: UnixMs) -> UnsavedActivity {
+    pub(crate) fn insert(self: &Arc<Self>, identity: IdentityId, at: UnixMs) -> UnsavedActivity {
         let last = Arc::new(AtomicU64::new(at.0));
         self.0.lock().insert(identity.clone(), last.clone());
         UnsavedActivity { recent_activity: self.clone(), identity, last }
@@ -33,14 +33,14 @@ impl RecentActivity {
 }
 
 /// The entry of an identity whose record is outdated.
-pub(super) struct UnsavedActivity {
+pub(crate) struct UnsavedActivity {
     recent_activity: Arc<RecentActivity>,
     identity: IdentityId,
     last: Arc<AtomicU64>,
 }
 
 impl UnsavedActivity {
-    pub(super) fn set(&self, at: UnixMs) {
+    pub(crate) fn set(&self, at: UnixMs) {
         self.last.store(at.0, Ordering::Relaxed);
     }
 }

@@ -10,7 +10,7 @@ use ironhub_domain::time::UnixMs;
 
 use super::configurations::Configurations;
 use super::disk_share::DiskShares;
-use super::edge_gateway::GatewayChanges;
+use super::gateway_changes::GatewayChanges;
 use super::routes::Routes;
 use crate::config::LiveSettings;
 use crate::net::ClientMemory;
@@ -27,13 +27,11 @@ pub(crate) struct NodeCondition {
     pub(crate) disk: Arc<DiskShares>,
 }
 
-/// Facts about the hub and this node that all device actors need.
 pub(crate) struct NodeFacts {
     /// The fully qualified host name of the hub.
     pub(crate) hub_host: String,
     /// The number of device partitions.
     pub(crate) partitions: u32,
-    /// The settings of the hub.
     pub(crate) settings: LiveSettings,
     /// The shared access policies. Replaced at each change.
     pub(crate) policies: ArcSwap<PolicySet>,
@@ -47,7 +45,6 @@ pub(crate) struct NodeFacts {
     pub(crate) gateways: GatewayChanges,
     /// Verifies client certificates against the certificate authorities.
     pub(crate) verify_chain: ChainVerifier,
-    /// Free memory and disk space.
     pub(crate) condition: NodeCondition,
     /// The hub is stopping on this node.
     pub(crate) stopping: AtomicBool,
@@ -98,12 +95,12 @@ impl NodeFacts {
     }
 
     /// The monotonic clock, in whole seconds.
-    pub(super) fn clock_seconds(&self) -> u64 {
+    pub(crate) fn clock_seconds(&self) -> u64 {
         self.started.elapsed().as_secs()
     }
 
     /// A session number that is unique in this process.
-    pub(super) fn next_session(&self) -> u64 {
+    pub(crate) fn next_session(&self) -> u64 {
         self.sessions.fetch_add(1, Ordering::Relaxed)
     }
 }

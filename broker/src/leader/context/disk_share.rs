@@ -14,7 +14,7 @@ const BURST_BYTES: u64 = 64 * 1024;
 /// reconnect, and services should know when it is gone; but it must not get around its limit by reconnecting all the time.
 const SESSION_BURST_BYTES: u64 = 1024 * 1024;
 /// Bytes counted for a change in addition to its own: an estimate of the record and the event that follow from it.
-pub(super) const CHANGE_BYTES: usize = 512;
+pub(crate) const CHANGE_BYTES: usize = 512;
 /// The allowance while there is enough space.
 const UNLIMITED: u64 = u64::MAX;
 
@@ -54,47 +54,42 @@ impl DiskShares {
     }
 
     /// `StorageFull` while telemetry is refused.
-    pub(super) fn check_telemetry(&self) -> Result<(), HubError> {
-        match self.telemetry_refused.load(Ordering::Relaxed) {
-            true => Err(HubError::StorageFull),
-            false => Ok(()),
+    pub(crate) fn check_telemetry(&self) -> Result<(), HubError> {
+        if self.telemetry_refused.load(Ordering::Relaxed) {
+            return Err(HubError::StorageFull);
         }
+        Ok(())
     }
 }
 
 /// Bytes written by one device. Counted only while the allowance is limited.
 #[derive(Debug, Default)]
-pub(super) struct WrittenBytes(AtomicU64);
+pub(crate) struct WrittenBytes(AtomicU64);
 
 impl WrittenBytes {
     /// `Busy` while the device is ahead of its share.
-    pub(super) fn check(&self, shares: &DiskShares) -> Result<(), HubError> {
-        match self.is_ahead(shares, BURST_BYTES) {
-            true => Err(HubError::Busy),
-            false => Ok(()),
-        }
+    pub(crate) fn check(&self, shares: &DiskShares) -> Result<(), HubError> {
+        if self.is_ahead(shares, BURST_BYTES) { Err(HubError::Busy) } else { Ok(()) }
     }
 
     /// `Busy` while the device is so far ahead that it may not connect, and its last will is not stored.
-    pub(super) fn check_session(&self, shares: &DiskShares) -> Result<(), HubError> {
-        match self.is_ahead(shares, SESSION_BURST_BYTES) {
-            true => Err(HubError::Busy),
-            false => Ok(()),
-        }
+    pub(crate) fn check_session(&self, shares: &DiskShares) -> Result<(), HubError> {
+        if self.is_ahead(shares, SESSION_BURST_BYTES) { Err(HubError::Busy) } else { Ok(()) }
     }
 
     /// Counts bytes that were accepted.
-    pub(super) fn add(&self, bytes: usize, shares: &DiskShares) {
+    pub(crate) fn add(&self, bytes: usize, shares: &DiskShares) {
         let allowance = shares.allowance.load(Ordering::Relaxed);
         if allowance != UNLIMITED {
-            let count = |written: u64| Some(written.max(allowance).saturating_add(bytes as u64));
             // The closure never refuses.
-            let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count);
+            let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |written| {
+                Some(written.max(allowance).saturating_add(bytes as u64))
+            });
         }
     }
 
     /// Whether forgetting this count would give the device more than its share.
-    pub(super) fn matters(&self, shares: &DiskShares) -> bool {
+    pub(crate) fn matters(&self, shares: &DiskShares) -> bool {
         self.is_ahead(shares, 0)
     }
 

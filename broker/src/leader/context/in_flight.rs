@@ -24,14 +24,14 @@ pub(crate) struct Budget {
 }
 
 /// The size of messages for the limits.
-pub(super) fn counted_bytes(messages: &[D2cMessage]) -> usize {
+pub(crate) fn counted_bytes(messages: &[D2cMessage]) -> usize {
     messages.iter().map(|message| message.body.len() + MESSAGE_BYTES).sum()
 }
 
 impl Budget {
     /// Admits a batch of [`counted_bytes`], or returns `None` if there is too much unfinished telemetry. A batch that
     /// is larger than the whole budget is admitted when there is no other.
-    pub(super) fn admit(self: &Arc<Self>, bytes: usize) -> Option<Admission> {
+    pub(crate) fn admit(self: &Arc<Self>, bytes: usize) -> Option<Admission> {
         let bytes = bytes.max(BATCH_BYTES_MIN);
         let before = self.used.fetch_add(bytes, Ordering::Relaxed);
         let admission = Admission { budget: self.clone(), bytes };
@@ -40,7 +40,7 @@ impl Budget {
 }
 
 /// The share of one batch. Dropping it releases the share.
-pub(super) struct Admission {
+pub(crate) struct Admission {
     budget: Arc<Budget>,
     bytes: usize,
 }

@@ -7,15 +7,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use ironhub_domain::HubError;
-use ironhub_domain::ids::{IdentityId, ModuleId};
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
 
-use super::call::Reply;
-use super::device::{Ctx, DeviceActor};
-use super::directory::Directory;
-use super::handle::DeviceHandle;
+use super::HubState;
+use super::actor::Directory;
 use crate::clock;
-use crate::leader::HubState;
 use crate::partition::{index, records};
 
 /// Interval between searches for queues with expired locks or messages.
@@ -68,11 +65,7 @@ async fn reset_partition_connections(directory: &Directory) -> Result<(), HubErr
         after = Some(last.clone());
         stream::iter(connected)
             .for_each_concurrent(UNDER_WAY_MAX, |identity| async move {
-                let recalled = match directory.handle(&identity.device) {
-                    Ok(device) => reset_connection(&device, identity.module).await,
-                    Err(error) => Err(error),
-                };
-                if let Err(error) = recalled {
+                if let Err(error) = reset_connection(directory, identity).await {
                     tracing::debug!(%error, "failed to check a connection state");
                 }
             })
@@ -82,14 +75,16 @@ async fn reset_partition_connections(directory: &Directory) -> Result<(), HubErr
 
 /// Marks the identity as disconnected if its record says "connected" but it has no live session. The record of a device is
 /// checked when its actor starts.
-async fn reset_connection(device: &DeviceHandle, module: Option<ModuleId>) -> Result<(), HubError> {
-    let reset = move |actor: &mut DeviceActor, reply: Reply<()>, ctx: &mut Ctx| {
-        if let Some(module) = &module {
-            actor.restore_module_presence(module, ctx);
-        }
-        let _ = reply.send(Ok(()));
-    };
-    device.ask(reset).await
+async fn reset_connection(directory: &Directory, identity: IdentityId) -> Result<(), HubError> {
+    let device = directory.handle(&identity.device)?;
+    device
+        .ask(move |actor, reply, ctx| {
+            if let Some(module) = &identity.module {
+                actor.restore_module_presence(module, ctx);
+            }
+            let _ = reply.send(Ok(()));
+        })
+        .await
 }
 
 /// Processes the queues that are due after `last`, and replaces it.
@@ -103,18 +98,17 @@ async fn sweep_partition(
     }
     let due = context
         .read(|store, group| records::c2d_due(store, group, clock::now(), last, QUEUES_AT_ONCE))?;
-    let sweep = |identity: IdentityId| async move {
-        let swept = match directory.handle(&identity.device) {
-            Ok(device) => {
-                let module = identity.module;
-                device.ask(|actor, reply, ctx| actor.sweep_c2d(module, reply, ctx)).await
+    stream::iter(due)
+        .for_each_concurrent(UNDER_WAY_MAX, |identity| async move {
+            if let Err(error) = sweep_queue(directory, identity).await {
+                tracing::debug!(%error, "failed to process an expired C2D queue");
             }
-            Err(error) => Err(error),
-        };
-        if let Err(error) = swept {
-            tracing::debug!(%error, "failed to process an expired C2D queue");
-        }
-    };
-    stream::iter(due).for_each_concurrent(UNDER_WAY_MAX, sweep).await;
+        })
+        .await;
     Ok(())
+}
+
+async fn sweep_queue(directory: &Directory, identity: IdentityId) -> Result<(), HubError> {
+    let device = directory.handle(&identity.device)?;
+    device.ask(|actor, reply, ctx| actor.sweep_c2d(identity.module, reply, ctx)).await
 }

@@ -1,0 +1,26 @@
+//! State that the device actors share with each other and with the rest of the leader: [`NodeFacts`] for the whole node, and
+//! a [`PartitionContext`] for each partition. Nothing here knows about actors.
+
+mod append;
+mod configurations;
+mod configured_twins;
+mod disk_share;
+mod facts;
+mod gateway_changes;
+mod identity_with_twin;
+mod in_flight;
+mod partition;
+mod recent_activity;
+mod routes;
+
+pub(super) use append::EventContext;
+pub(super) use configurations::{Configurations, target as configuration_target};
+pub(super) use configured_twins::to_twin_update;
+pub(super) use disk_share::{CHANGE_BYTES, DiskShares, WrittenBytes};
+pub(crate) use facts::{NodeCondition, NodeFacts};
+pub(super) use gateway_changes::GatewayChange;
+pub(super) use in_flight::{Admission, Budget, counted_bytes};
+pub(crate) use partition::PartitionContext;
+pub(super) use partition::unexpected_outcome;
+pub(super) use recent_activity::UnsavedActivity;
+pub(super) use routes::Routes;
