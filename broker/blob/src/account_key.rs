@@ -15,7 +15,7 @@ use ironhub_domain::time::UnixMs;
 use sha2::Sha256;
 
 use super::conditions::parse_http_date;
-use super::permission::{Permission, permitted};
+use super::permission::{Permission, check_permission};
 use super::query::Query;
 use super::sas::{Grant, Resource, SasError, SasKey};
 use super::service::ACCOUNT;
@@ -52,26 +52,26 @@ impl SasKey {
         &self,
         head: &Parts,
         query: &Query,
-        asked: Resource<'_>,
+        resource: Resource<'_>,
         needed: Permission,
         now: UnixMs,
     ) -> Result<Grant, SasError> {
         if head.headers.contains_key(AUTHORIZATION) && !query.has("sig") {
             return self.check_shared_key(head, query, now);
         }
-        self.check_query(query, asked, needed, now)
+        self.check_query(query, resource, needed, now)
     }
 
     /// Checks the signature in a query. Accepts both the signing key and the account key.
     pub fn check_query(
         &self,
         query: &Query,
-        asked: Resource<'_>,
+        resource: Resource<'_>,
         needed: Permission,
         now: UnixMs,
     ) -> Result<Grant, SasError> {
-        match self.check(asked, query, needed, now) {
-            Err(SasError::Signature) => self.check_client_sas(query, asked, needed, now),
+        match self.check(resource, query, needed, now) {
+            Err(SasError::Signature) => self.check_client_sas(query, resource, needed, now),
             outcome => outcome,
         }
     }
@@ -83,21 +83,21 @@ impl SasKey {
         query: &Query,
         now: UnixMs,
     ) -> Result<Grant, SasError> {
-        let text = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
-        let signature = text("authorization")
+        let signature = header_text(head, "authorization")
             .and_then(|value| value.strip_prefix("SharedKey "))
             .and_then(|value| value.trim().strip_prefix(ACCOUNT)?.strip_prefix(':'))
             .and_then(|signature| STANDARD.decode(signature).ok())
             .ok_or(SasError::Signature)?;
         let key = self.account_key_bytes();
         // Clients sort header names in one of two ways.
-        let is_ours = [str::cmp, without_hyphens].into_iter().any(|order| {
+        let is_valid = [str::cmp, compare_like_azure].into_iter().any(|order| {
             hmac(&key, &signed_request(head, query, order)).verify_slice(&signature).is_ok()
         });
-        if !is_ours {
+        if !is_valid {
             return Err(SasError::Signature);
         }
-        let date = text("x-ms-date").or(text("date")).and_then(parse_http_date);
+        let date =
+            header_text(head, "x-ms-date").or(header_text(head, "date")).and_then(parse_http_date);
         let age = date.ok_or(SasError::Signature)?.0.abs_diff(now.0);
         if u128::from(age) > REQUEST_AGE_MAX.as_millis() {
             return Err(SasError::Expired);
@@ -110,13 +110,12 @@ impl SasKey {
     fn check_client_sas(
         &self,
         query: &Query,
-        asked: Resource<'_>,
+        resource: Resource<'_>,
         needed: Permission,
         now: UnixMs,
     ) -> Result<Grant, SasError> {
-        let field = |key: &str| query.only(key).unwrap_or_default();
-        let signature = STANDARD.decode(field("sig")).map_err(|_| SasError::Signature)?;
-        let (signed, text) = signed_url(query, asked).ok_or(SasError::Signature)?;
+        let signature = STANDARD.decode(query.field("sig")).map_err(|_| SasError::Signature)?;
+        let (signed, text) = signed_url(query, resource).ok_or(SasError::Signature)?;
         hmac(&self.account_key_bytes(), &text)
             .verify_slice(&signature)
             .map_err(|_| SasError::Signature)?;
@@ -124,15 +123,15 @@ impl SasKey {
         if query.has("si") || query.has("sip") {
             return Err(SasError::Permission);
         }
-        let expires = sas_time(field("se")).ok_or(SasError::Signature)?;
-        let begins = match field("st") {
+        let expires = parse_sas_time(query.field("se")).ok_or(SasError::Signature)?;
+        let begins = match query.field("st") {
             "" => UnixMs(0),
-            text => sas_time(text).ok_or(SasError::Signature)?,
+            text => parse_sas_time(text).ok_or(SasError::Signature)?,
         };
         if expires <= now || now < begins {
             return Err(SasError::Expired);
         }
-        let grant = permitted(field("sp"), signed, needed, expires)?;
+        let grant = check_permission(query.field("sp"), signed, needed, expires)?;
         // The signature for the whole account does not cover response headers.
         Ok(Grant { sets_headers: signed != Resource::Account, ..grant })
     }
@@ -145,15 +144,21 @@ fn hmac(key: &[u8], text: &str) -> Hmac<Sha256> {
     mac
 }
 
+fn header_text<'h>(head: &'h Parts, name: &str) -> Option<&'h str> {
+    head.headers.get(name)?.to_str().ok()
+}
+
+/// The value of a header as it is signed. Empty if the header is missing.
+fn signed_value(head: &Parts, name: &str) -> String {
+    let value = head.headers.get(name).map(|value| value.as_bytes()).unwrap_or_default();
+    String::from_utf8_lossy(value).trim().to_owned()
+}
+
 /// The text that a client signs for a request.
 fn signed_request(head: &Parts, query: &Query, order: fn(&str, &str) -> Ordering) -> String {
-    let text = |name: &str| {
-        let value = head.headers.get(name).map(|value| value.as_bytes()).unwrap_or_default();
-        String::from_utf8_lossy(value).trim().to_owned()
-    };
     let mut signed = format!("{}\n", head.method);
     for name in SIGNED_HEADERS {
-        let value = match (name, text(name)) {
+        let value = match (name, signed_value(head, name)) {
             ("content-length", value) if value == "0" => String::new(),
             ("date", _) if head.headers.contains_key("x-ms-date") => String::new(),
             (_, value) => value,
@@ -169,10 +174,10 @@ fn signed_request(head: &Parts, query: &Query, order: fn(&str, &str) -> Ordering
         .collect();
     names.sort_by(|a, b| order(a, b));
     for name in names {
-        signed.push_str(&format!("{name}:{}\n", text(name)));
+        signed.push_str(&format!("{name}:{}\n", signed_value(head, name)));
     }
     signed.push_str(&format!("/{ACCOUNT}{}", head.uri.path()));
-    for (name, values) in query.sorted() {
+    for (name, values) in query.to_sorted_map() {
         signed.push_str(&format!("\n{name}:{}", values.join(",")));
     }
     signed
@@ -180,18 +185,20 @@ fn signed_request(head: &Parts, query: &Query, order: fn(&str, &str) -> Ordering
 
 /// Compares header names like Azure: hyphens count only if the names are equal without them, and underscores sort
 /// before digits.
-fn without_hyphens(a: &str, b: &str) -> Ordering {
-    let place = |byte: u8| if byte == b'_' { 0 } else { byte };
-    let letters =
-        |name: &'_ str| name.bytes().filter(|byte| *byte != b'-').map(place).collect::<Vec<_>>();
-    let hyphens = |name: &str| name.bytes().map(|byte| byte == b'-').collect::<Vec<_>>();
-    letters(a).cmp(&letters(b)).then_with(|| hyphens(a).cmp(&hyphens(b)))
+fn compare_like_azure(a: &str, b: &str) -> Ordering {
+    sort_key(a).cmp(&sort_key(b))
 }
 
-/// Returns the resource that a URL was signed for, and the string to sign. `None` if the URL cannot open `asked`.
-fn signed_url<'a>(query: &Query, asked: Resource<'a>) -> Option<(Resource<'a>, String)> {
-    let field = |key: &str| query.only(key).unwrap_or_default();
-    let version = field("sv");
+/// The letters of a name without hyphens, and then the positions of its hyphens.
+fn sort_key(name: &str) -> (Vec<u8>, Vec<bool>) {
+    let letters = name.bytes().filter(|byte| *byte != b'-');
+    let letters = letters.map(|byte| if byte == b'_' { 0 } else { byte });
+    (letters.collect(), name.bytes().map(|byte| byte == b'-').collect())
+}
+
+/// Returns the resource that a URL was signed for, and the string to sign. `None` if the URL cannot open `resource`.
+fn signed_url<'a>(query: &Query, resource: Resource<'a>) -> Option<(Resource<'a>, String)> {
+    let version = query.field("sv");
     // Newer versions sign more fields.
     let has_resource = version >= "2018-11-09";
     let has_scope = version >= "2020-12-06";
@@ -199,47 +206,47 @@ fn signed_url<'a>(query: &Query, asked: Resource<'a>) -> Option<(Resource<'a>, S
         return None;
     }
     if !query.has("sr") {
-        let kind = match asked {
+        let kind = match resource {
             Resource::Account => 's',
             Resource::Container(_) => 'c',
             Resource::Blob(..) => 'o',
         };
-        if !field("ss").contains('b') || !field("srt").contains(kind) {
+        if !query.field("ss").contains('b') || !query.field("srt").contains(kind) {
             return None;
         }
         let mut text = format!("{ACCOUNT}\n");
         for key in ["sp", "ss", "srt", "st", "se", "sip", "spr", "sv"] {
-            text.push_str(&format!("{}\n", field(key)));
+            text.push_str(&format!("{}\n", query.field(key)));
         }
         if has_scope {
-            text.push_str(&format!("{}\n", field("ses")));
+            text.push_str(&format!("{}\n", query.field("ses")));
         }
         return Some((Resource::Account, text));
     }
-    let (signed, path) = match (field("sr"), asked) {
-        ("b", Resource::Blob(container, blob)) => (asked, format!("{container}/{blob}")),
+    let (signed, path) = match (query.field("sr"), resource) {
+        ("b", Resource::Blob(container, blob)) => (resource, format!("{container}/{blob}")),
         ("c", Resource::Blob(container, _) | Resource::Container(container)) => {
             (Resource::Container(container), container.to_string())
         }
         _ => return None,
     };
-    let mut parts = vec![field("sp"), field("st"), field("se")];
+    let mut parts = vec![query.field("sp"), query.field("st"), query.field("se")];
     let path = format!("/blob/{ACCOUNT}/{path}");
     parts.push(&path);
-    parts.extend(["si", "sip", "spr", "sv"].map(field));
+    parts.extend(["si", "sip", "spr", "sv"].map(|key| query.field(key)));
     if has_resource {
         // The snapshot time is empty, because this storage has no snapshots.
-        parts.extend([field("sr"), ""]);
+        parts.extend([query.field("sr"), ""]);
     }
     if has_scope {
-        parts.push(field("ses"));
+        parts.push(query.field("ses"));
     }
-    parts.extend(["rscc", "rscd", "rsce", "rscl", "rsct"].map(field));
+    parts.extend(["rscc", "rscd", "rsce", "rscl", "rsct"].map(|key| query.field(key)));
     Some((signed, parts.join("\n")))
 }
 
 /// Parses a time in a signature: with or without seconds, or only a date.
-fn sas_time(text: &str) -> Option<UnixMs> {
+fn parse_sas_time(text: &str) -> Option<UnixMs> {
     let short = match text.len() {
         10 => format!("{text}T00:00:00Z"),
         17 => format!("{}:00Z", text.strip_suffix('Z')?),
@@ -273,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signed_request_may_do_everything_for_a_quarter_of_an_hour() {
+    fn signed_request_has_full_access_for_15_minutes() {
         let text = "GET\n\n\n\n\n\n\n\n\n\n\n\nx-ms-date:Fri, 02 Jan 2026 03:04:05 GMT\nx-ms-version:2021-12-02\n\
                     /ironhub-storage/abc/d%20e\ncomp:list\nprefix:a/b\nrestype:container";
         let headers = [
@@ -304,21 +311,21 @@ mod tests {
     }
 
     #[test]
-    fn header_names_are_sorted_as_azures_service_does() {
+    fn header_names_are_sorted_like_in_azure() {
         let mut names = ["a1", "ab", "a-b", "a_1", "a-a", "b"];
-        names.sort_by(|a, b| without_hyphens(a, b));
+        names.sort_by(|a, b| compare_like_azure(a, b));
         assert_eq!(names, ["a_1", "a1", "a-a", "ab", "a-b", "b"]);
     }
 
     #[test]
-    fn a_url_opens_what_its_client_signed_it_for() {
+    fn client_sas_grants_access_to_the_signed_resource() {
         let container = ContainerName::new("abc").unwrap();
         let one = Resource::Blob(&container, "d/e f");
-        let check = |query: &str, text: &str, asked, needed| {
+        let check = |query: &str, text: &str, resource, needed| {
             let signature = ironhub_client::percent::encode(&sign(text));
             let query = Query::parse(&format!("{query}&sig={signature}"));
             let head = request(&[]);
-            let grant = key().check_request(&head, &query, asked, needed, NOW)?;
+            let grant = key().check_request(&head, &query, resource, needed, NOW)?;
             // Only the text for a container or blob contains response headers.
             assert_eq!(grant.sets_headers, text.contains("/blob/"));
             Ok(grant.one_blob)

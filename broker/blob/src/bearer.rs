@@ -56,7 +56,7 @@ impl Bearer {
     }
 
     /// Returns when the credential is removed.
-    pub(super) async fn revoked(&mut self) {
+    pub(super) async fn wait_for_revocation(&mut self) {
         while !self.is_revoked() {
             sleep(CHECK_EVERY).await;
         }
@@ -67,17 +67,17 @@ impl SasKey {
     /// Encrypts a mark for a token. `signed` identifies the token, so that equal marks look different in different
     /// tokens.
     pub(super) fn seal(&self, credential: CredentialMark, signed: &str) -> String {
-        hex::encode(self.hide(credential.0, signed))
+        hex::encode(self.xor_with_pad(credential.0, signed))
     }
 
     /// Decrypts the output of [`SasKey::seal`].
     pub(super) fn unseal(&self, text: &str, signed: &str) -> Option<CredentialMark> {
         let sealed = FromHex::from_hex(text).ok()?;
-        Some(CredentialMark(self.hide(sealed, signed)))
+        Some(CredentialMark(self.xor_with_pad(sealed, signed)))
     }
 
     /// XORs a mark with a pad that depends on this key and on `signed`. A second call restores the mark.
-    fn hide(
+    fn xor_with_pad(
         &self,
         mut mark: [u8; CREDENTIAL_MARK_BYTES],
         signed: &str,

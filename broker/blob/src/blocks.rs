@@ -117,10 +117,13 @@ pub fn parse_list(body: &[u8]) -> Result<Vec<(Origin, BlockId)>, ListError> {
 }
 
 /// A block in the answer to Get Block List: its id, and its length in bytes.
-pub type Listed = (BlockId, u64);
+pub type ListedBlock = (BlockId, u64);
 
 /// Writes the answer to Get Block List. A list that the client did not request is `None`.
-pub fn write_lists(committed: Option<&[Listed]>, uncommitted: Option<&[Listed]>) -> String {
+pub fn write_lists(
+    committed: Option<&[ListedBlock]>,
+    uncommitted: Option<&[ListedBlock]>,
+) -> String {
     let mut xml = "<?xml version=\"1.0\" encoding=\"utf-8\"?><BlockList>".to_owned();
     for (part, blocks) in [("CommittedBlocks", committed), ("UncommittedBlocks", uncommitted)] {
         let Some(blocks) = blocks else { continue };
@@ -150,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_read_as_the_clients_write_them() {
+    fn block_lists_of_all_clients_are_parsed() {
         use Origin::{Committed, Latest, Uncommitted};
         check("<BlockList><Latest>AAAA</Latest></BlockList>", Ok(&[(Latest, "AAAA")]));
         check(
@@ -187,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_list_fits_and_one_block_more_is_refused() {
+    fn number_of_blocks_in_a_list_is_limited() {
         let id = STANDARD.encode([b'x'; ID_BYTES_MAX]);
         let element = format!("    <Uncommitted>{id}</Uncommitted>\r\n");
         let list = |n| format!("<BlockList>\r\n{}</BlockList>", element.repeat(n));
@@ -198,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_written_with_the_parts_that_were_asked_for() {
+    fn response_contains_only_the_requested_lists() {
         let blocks = [(BlockId::parse("AAAA").unwrap(), 5)];
         let xml = write_lists(Some(&blocks), None);
         assert!(xml.ends_with(

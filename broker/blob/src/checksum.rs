@@ -51,7 +51,7 @@ impl Crc64 {
 
 /// The checksums that a client announced for a body, in base64 as in the request headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Expected {
+pub struct ExpectedChecksums {
     /// `Content-MD5`.
     pub md5: Option<String>,
     /// `x-ms-content-crc64`, least significant byte first.
@@ -76,12 +76,12 @@ pub enum Mismatch {
 pub struct Checksums {
     md5: Md5,
     crc64: Option<Crc64>,
-    expected: Expected,
+    expected: ExpectedChecksums,
 }
 
 impl Checksums {
     /// The checksums of an empty body.
-    pub fn new(expected: Expected) -> Self {
+    pub fn new(expected: ExpectedChecksums) -> Self {
         let crc64 = expected.crc64.as_ref().map(|_| Crc64::default());
         Self { md5: Md5::new(), crc64, expected }
     }
@@ -109,6 +109,7 @@ impl Checksums {
 }
 
 /// The MD5 of bytes in memory, in base64.
+#[cfg(test)]
 pub fn md5_of(bytes: &[u8]) -> String {
     STANDARD.encode(Md5::digest(bytes))
 }
@@ -119,7 +120,7 @@ mod tests {
 
     fn check(md5: Option<&str>, crc64: Option<&str>, expected: Result<(), Mismatch>) {
         let owned = |text: Option<&str>| text.map(str::to_owned);
-        let mut sums = Checksums::new(Expected { md5: owned(md5), crc64: owned(crc64) });
+        let mut sums = Checksums::new(ExpectedChecksums { md5: owned(md5), crc64: owned(crc64) });
         for piece in ["1234", "", "56789"] {
             sums.update(piece.as_bytes());
         }
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn checksums_are_those_of_the_catalogues() {
+    fn checksums_match_the_reference_values() {
         // "123456789": MD5 25f9e794323b453885f5181f1b624d0b, CRC-64/NVME ae8b14860a799888.
         let md5 = "JfnnlDI7RTiF9RgfG2JNCw==";
         let crc64 = STANDARD.encode(0xAE8B_1486_0A79_9888_u64.to_le_bytes());

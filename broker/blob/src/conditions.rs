@@ -35,25 +35,24 @@ pub fn parse_http_date(text: &str) -> Option<UnixMs> {
 }
 
 /// Reads the conditional headers. Ignores invalid dates (RFC 9110 13.1.3).
-pub fn of(headers: &HeaderMap) -> Conditions {
+pub fn from_headers(headers: &HeaderMap) -> Conditions {
     read(headers, [IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE])
 }
 
 /// Reads the conditions that a copy request sets for its source.
-pub fn of_source(headers: &HeaderMap) -> Conditions {
+pub fn from_source_headers(headers: &HeaderMap) -> Conditions {
     let names = ["match", "none-match", "modified-since", "unmodified-since"];
     read(headers, names.map(|name| format!("x-ms-source-if-{name}")))
 }
 
 fn read<N: AsHeaderName>(headers: &HeaderMap, names: [N; 4]) -> Conditions {
-    let text = |name: N| Some(headers.get(name)?.to_str().ok()?.trim().to_owned());
-    let [matches, none_matches, modified_since, unmodified_since] = names.map(text);
-    let date = |text: Option<String>| text.and_then(|date| parse_date(&date));
+    let [matches, none_matches, modified_since, unmodified_since] =
+        names.map(|name| Some(headers.get(name)?.to_str().ok()?.trim().to_owned()));
     Conditions {
         matches,
         none_matches,
-        modified_since: date(modified_since),
-        unmodified_since: date(unmodified_since),
+        modified_since: modified_since.as_deref().and_then(parse_date),
+        unmodified_since: unmodified_since.as_deref().and_then(parse_date),
         must_be_new: false,
         claim: None,
     }
@@ -71,7 +70,7 @@ mod tests {
     fn check(headers: &[(HeaderName, &str)], exists: bool, write: &str, read: &str) {
         let headers: HeaderMap =
             headers.iter().map(|(name, value)| (name.clone(), value.parse().unwrap())).collect();
-        let conditions = of(&headers);
+        let conditions = from_headers(&headers);
         let current =
             exists.then_some(Current { etag: "\"0x1\"", modified: MODIFIED, lease: None });
         let show = |outcome: Result<(), BlobRefusal>| match outcome {
@@ -86,13 +85,13 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_written_as_http_does() {
+    fn dates_have_the_http_format() {
         assert_eq!(http_date(MODIFIED), "Fri, 02 Jan 2026 03:04:05 GMT");
         assert_eq!(parse_date("Fri, 02 Jan 2026 03:04:05 GMT"), Some(1_767_323_045));
     }
 
     #[test]
-    fn conditions_look_at_the_blob_as_it_is() {
+    fn conditions_are_checked_against_the_current_blob() {
         check(&[], true, "ok", "ok");
         check(&[], false, "ok", "ok");
         check(&[(IF_NONE_MATCH, "*")], true, "exists", "not modified");

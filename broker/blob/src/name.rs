@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_decoded_once_and_an_encoded_slash_is_a_slash() {
+    fn name_is_decoded_exactly_once() {
         check("d1/my%20file.txt", Ok("d1/my file.txt"));
         check("d1%2Fmy%20file.txt", Ok("d1/my file.txt"));
         check("d1%2fa%2Fb", Ok("d1/a/b"));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_may_name_a_file_by_its_whole_path_but_not_by_nothing() {
+    fn name_can_be_a_path_but_not_empty() {
         let name = BlobName::of_device("d1", "/tmp/a.txt").unwrap();
         assert_eq!((name.as_str(), name.device()), ("d1//tmp/a.txt", "d1"));
         assert_eq!(name.without_empty_parts().unwrap().as_str(), "d1/tmp/a.txt");
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn path_tricks_are_no_names() {
+    fn path_traversal_is_refused() {
         use NameError::{BadCharacter, DotSegment, Empty, Encoding, TooLong};
         for (path, error) in [
             ("", Empty),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_a_file_system_may_confuse_have_files_of_their_own() {
+    fn similar_names_have_different_files() {
         let names = ["d1/a", "D1/a", "d1/A", "d1/a%2F", "d1/caf\u{e9}", "d1/cafe\u{301}", "d1/a."];
         let mut digests: Vec<_> =
             names.iter().map(|name| BlobName::new((*name).into()).unwrap().digest()).collect();
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_comes_back_from_its_url() {
+    fn name_survives_url_encoding() {
         for name in ["d1/my file.txt", "d#1/a?b&c=%2F+é", "d1/x/y"] {
             let name = BlobName::new(name.into()).unwrap();
             assert_eq!(BlobName::from_url(&name.url_path()), Ok(name));

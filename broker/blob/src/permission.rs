@@ -18,7 +18,7 @@ pub enum Permission {
     /// `l`: list the blobs of a container, or the containers.
     List,
     /// `r` or `l`: read the properties of a container.
-    Look,
+    ReadContainer,
     /// `c`: create a container.
     CreateContainer,
     /// `w` in a token for the account: change the properties of a container.
@@ -35,7 +35,7 @@ impl Permission {
             Self::Write | Self::WriteContainer => "w",
             Self::Delete | Self::DeleteContainer => "d",
             Self::List => "l",
-            Self::Look => "rl",
+            Self::ReadContainer => "rl",
             Self::CreateContainer => "c",
         }
     }
@@ -46,20 +46,20 @@ impl Permission {
 }
 
 /// The grant of a token for `signed` with these letters. Fails if the token does not have the `needed` permission.
-pub(super) fn permitted(
+pub(super) fn check_permission(
     permissions: &str,
     signed: Resource<'_>,
     needed: Permission,
     expires: UnixMs,
 ) -> Result<Grant, SasError> {
-    let has = |letters: &str| letters.chars().any(|letter| permissions.contains(letter));
-    let create_only = needed == Permission::Write && !has("w");
+    let create_only = needed == Permission::Write && !permissions.contains('w');
     // Azure accepts `w` for a new container if the token is for the account.
-    let by_account =
-        needed == Permission::CreateContainer && signed == Resource::Account && has("w");
-    let enough =
-        has(needed.letters()) || by_account || (create_only && permissions.contains(CREATE));
-    if !enough || (needed.needs_account() && signed != Resource::Account) {
+    let by_account = needed == Permission::CreateContainer
+        && signed == Resource::Account
+        && permissions.contains('w');
+    let has_letter = needed.letters().chars().any(|letter| permissions.contains(letter));
+    let is_granted = has_letter || by_account || (create_only && permissions.contains(CREATE));
+    if !is_granted || (needed.needs_account() && signed != Resource::Account) {
         return Err(SasError::Permission);
     }
     let one_blob = matches!(signed, Resource::Blob(..));

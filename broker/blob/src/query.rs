@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use ironhub_client::percent::decode;
 
+use crate::BlobError;
+
 /// The decoded parameters of a request's query, in their order.
 #[derive(Clone, Debug, Default)]
 pub struct Query(Vec<(String, String)>);
@@ -26,8 +28,21 @@ impl Query {
         found.next().is_none().then_some(value.1.as_str())
     }
 
+    /// Like [`Query::only`], but fails if the parameter is repeated.
+    pub fn single(&self, key: &'static str) -> Result<Option<&str>, BlobError> {
+        match self.only(key) {
+            None if self.has(key) => Err(BlobError::QueryValue(key)),
+            value => Ok(value),
+        }
+    }
+
+    /// Like [`Query::only`], but empty if there is no such value, as in the string that a client signs.
+    pub fn field(&self, key: &str) -> &str {
+        self.only(key).unwrap_or_default()
+    }
+
     /// All parameters with their values, both sorted.
-    pub fn sorted(&self) -> BTreeMap<&str, Vec<&str>> {
+    pub fn to_sorted_map(&self) -> BTreeMap<&str, Vec<&str>> {
         let mut sorted = BTreeMap::<_, Vec<_>>::new();
         for (name, value) in &self.0 {
             sorted.entry(name.as_str()).or_default().push(value.as_str());

@@ -20,16 +20,16 @@ struct Usage {
     /// Found by the last scan.
     stored: u64,
     /// Received before the current scan started.
-    before_walk: u64,
+    before_scan: u64,
     /// Received after the last scan started. That scan may have counted these bytes, too; the next scan corrects this.
-    since_walk: u64,
+    since_scan: u64,
     /// Received by running transfers.
     arriving: u64,
 }
 
 impl Usage {
     fn total(self) -> u64 {
-        let received = self.before_walk.saturating_add(self.since_walk);
+        let received = self.before_scan.saturating_add(self.since_scan);
         self.stored.saturating_add(received).saturating_add(self.arriving)
     }
 }
@@ -66,18 +66,18 @@ impl Quota {
     }
 
     /// Call this before a scan of the stored files.
-    pub(super) fn begin_walk(&self) {
+    pub(super) fn begin_scan(&self) {
         for usage in self.devices.lock().values_mut() {
-            usage.before_walk = usage.before_walk.saturating_add(usage.since_walk);
-            usage.since_walk = 0;
+            usage.before_scan = usage.before_scan.saturating_add(usage.since_scan);
+            usage.since_scan = 0;
         }
     }
 
     /// Replaces the counts with the result of the scan.
-    pub(super) fn end_walk(&self, found: HashMap<Arc<str>, u64>) {
+    pub(super) fn end_scan(&self, found: HashMap<Arc<str>, u64>) {
         let mut devices = self.devices.lock();
         for usage in devices.values_mut() {
-            (usage.stored, usage.before_walk) = (0, 0);
+            (usage.stored, usage.before_scan) = (0, 0);
         }
         for (device, bytes) in found {
             devices.entry(device).or_default().stored = bytes;
@@ -113,7 +113,7 @@ impl Charge {
     /// Keeps the bytes counted, because the content was stored.
     pub(super) fn keep(self) {
         if let Some(usage) = self.quota.devices.lock().get_mut(&self.device) {
-            usage.since_walk = usage.since_walk.saturating_add(self.bytes);
+            usage.since_scan = usage.since_scan.saturating_add(self.bytes);
         }
     }
 }
@@ -148,14 +148,14 @@ mod tests {
         refused(quota.begin(&one, 1).map(drop));
         quota.begin(&other, FILE_BYTES).unwrap();
 
-        quota.begin_walk();
+        quota.begin_scan();
         let during = quota.begin(&one, 0).unwrap();
-        quota.end_walk([(one.clone(), FILE_BYTES)].into());
+        quota.end_scan([(one.clone(), FILE_BYTES)].into());
         refused(quota.begin(&one, 101).map(drop));
         during.keep();
         refused(quota.begin(&one, 101).map(drop));
-        quota.begin_walk();
-        quota.end_walk(HashMap::new());
+        quota.begin_scan();
+        quota.end_scan(HashMap::new());
         assert!(quota.devices.lock().is_empty(), "what was deleted is free again");
     }
 }

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_is_the_one_that_the_storage_sdk_makes() {
+    fn signature_equals_that_of_the_storage_sdk() {
         // azure-storage-blob 12.31.1: generate_blob_sas(..., permission rw, expiry 2026-01-02T03:04:05Z).
         let key = AccountKey {
             resource: "/blob/devstoreaccount1/files".into(),
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_account_stands_where_the_service_has_it() {
+    async fn account_is_in_the_host_name_or_in_the_path() {
         let here = target(&azure_storage(Some("http://127.0.0.1:10000"))).await;
         assert_eq!(here.host_name, "127.0.0.1:10000");
         assert_eq!(here.container_name, "devstoreaccount1/files");
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_bucket_is_a_container_and_its_url_is_signed_in_advance() {
+    async fn s3_upload_has_a_presigned_url() {
         let storage = open(UploadStorage::S3 {
             bucket: "files".into(),
             region: "eu-central-1".into(),
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_storage_that_is_away_is_an_error_and_not_a_missing_blob() {
+    async fn unreachable_storage_is_an_error_and_not_a_missing_blob() {
         // Nothing listens on port 1 of the loopback address.
         let storage = azure_storage(Some("http://127.0.0.1:1"));
         let name = BlobName::of_device("d1", "a").unwrap();
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_none_is_refused_by_name() {
+    fn error_for_an_invalid_key_names_the_setting() {
         let setting = UploadStorage::Azure {
             account: "acct".into(),
             container: "files".into(),

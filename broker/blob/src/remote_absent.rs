@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_that_this_program_cannot_reach_is_refused_at_start() {
+    fn external_storage_is_refused_without_the_feature() {
         let setting = UploadStorage::S3 {
             bucket: "files".into(),
             region: "r".into(),

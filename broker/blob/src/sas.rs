@@ -14,7 +14,7 @@ use ironhub_domain::time::UnixMs;
 
 use super::containers::ContainerName;
 use super::name::BlobName;
-use super::permission::permitted;
+use super::permission::check_permission;
 use super::query::Query;
 
 pub use super::permission::Permission;
@@ -92,32 +92,38 @@ impl SasKey {
     /// Checks whether the token in a query grants access to the resource. Ignores other parameters of the query.
     pub fn check(
         &self,
-        asked: Resource<'_>,
+        resource: Resource<'_>,
         query: &Query,
         needed: Permission,
         now: UnixMs,
     ) -> Result<Grant, SasError> {
-        let signed = signed_resource(asked, query).ok_or(SasError::Signature)?;
-        let field = |key| query.only(key).ok_or(SasError::Signature);
-        let permissions = field("sp")?;
-        let expiry = field("se")?;
-        let identifier = if query.has("si") { field("si")? } else { "" };
-        let signature = URL_SAFE_NO_PAD.decode(field("sig")?).map_err(|_| SasError::Signature)?;
-        let fields = Fields { version: field("sv")?, permissions, expiry, identifier };
+        let signed = signed_resource(resource, query).ok_or(SasError::Signature)?;
+        let permissions = required_field(query, "sp")?;
+        let expiry = required_field(query, "se")?;
+        let identifier = if query.has("si") { required_field(query, "si")? } else { "" };
+        let signature = URL_SAFE_NO_PAD
+            .decode(required_field(query, "sig")?)
+            .map_err(|_| SasError::Signature)?;
+        let fields =
+            Fields { version: required_field(query, "sv")?, permissions, expiry, identifier };
         // Compared in constant time, and before all other checks, so that errors reveal nothing about forged tokens.
         self.mac(signed, fields).verify_slice(&signature).map_err(|_| SasError::Signature)?;
         let expires = UnixMs::parse_iso8601(expiry).ok_or(SasError::Signature)?;
         if expires <= now {
             return Err(SasError::Expired);
         }
-        permitted(permissions, signed, needed, expires)
+        check_permission(permissions, signed, needed, expires)
     }
 }
 
-/// The resource that a token must have been signed for. `None` if a token of this kind cannot open `asked`.
-fn signed_resource<'a>(asked: Resource<'a>, query: &Query) -> Option<Resource<'a>> {
-    match (query.only("sr"), asked) {
-        (Some(ONE_BLOB), Resource::Blob(..)) => Some(asked),
+fn required_field<'q>(query: &'q Query, key: &str) -> Result<&'q str, SasError> {
+    query.only(key).ok_or(SasError::Signature)
+}
+
+/// The resource that a token must have been signed for. `None` if a token of this kind cannot open `resource`.
+fn signed_resource<'a>(resource: Resource<'a>, query: &Query) -> Option<Resource<'a>> {
+    match (query.only("sr"), resource) {
+        (Some(ONE_BLOB), Resource::Blob(..)) => Some(resource),
         (Some(ONE_CONTAINER), Resource::Blob(container, _) | Resource::Container(container)) => {
             Some(Resource::Container(container))
         }
@@ -163,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_opens_its_blob_for_its_operations_until_it_ends() {
+    fn token_permits_its_operations_on_its_blob_until_it_expires() {
         let good = Ok(grant(false));
         let token = upload_token();
         assert_eq!(check(&token, "d1/a b", Permission::Write, NOW), good);
@@ -185,21 +191,21 @@ mod tests {
     }
 
     #[test]
-    fn a_token_opens_what_lies_in_its_resource_and_nothing_beside() {
+    fn token_covers_only_its_resource() {
         let key = key_of(7);
         let here = container();
         let there = ContainerName::new("other").unwrap();
         let blob = "d1/a";
-        let opened = |token: &str, asked: Resource<'_>, needed| {
+        let opened = |token: &str, resource: Resource<'_>, needed| {
             let query = Query::parse(token.strip_prefix('?').unwrap());
-            key.check(asked, &query, needed, NOW).map(|_| ())
+            key.check(resource, &query, needed, NOW).map(|_| ())
         };
         let one = key.token(Resource::Blob(&here, blob), ALL, UNTIL);
         let all_here = key.token(Resource::Container(&here), ALL, UNTIL);
         let everything = key.token(Resource::Account, ALL, UNTIL);
         use Permission::{CreateContainer, DeleteContainer, List, Read, WriteContainer};
         let no = Err(SasError::Signature);
-        for (asked, needed, by_one, by_container) in [
+        for (resource, needed, by_one, by_container) in [
             (Resource::Blob(&here, blob), Read, Ok(()), Ok(())),
             (Resource::Blob(&here, "d1/b"), Read, no, Ok(())),
             (Resource::Blob(&there, blob), Read, no, no),
@@ -210,9 +216,17 @@ mod tests {
             (Resource::Container(&there), List, no, no),
             (Resource::Account, List, no, no),
         ] {
-            assert_eq!(opened(&one, asked, needed), by_one, "blob {asked:?} {needed:?}");
-            assert_eq!(opened(&all_here, asked, needed), by_container, "{asked:?} {needed:?}");
-            assert_eq!(opened(&everything, asked, needed), Ok(()), "account {asked:?} {needed:?}");
+            assert_eq!(opened(&one, resource, needed), by_one, "blob {resource:?} {needed:?}");
+            assert_eq!(
+                opened(&all_here, resource, needed),
+                by_container,
+                "{resource:?} {needed:?}"
+            );
+            assert_eq!(
+                opened(&everything, resource, needed),
+                Ok(()),
+                "account {resource:?} {needed:?}"
+            );
         }
         // A token for one kind of resource is not valid for another kind.
         for forged in [one.replace("sr=b", "sr=c"), one.replace("sr=b", "ss=b&srt=sco")] {
@@ -232,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn any_change_of_a_token_ends_it() {
+    fn modified_token_is_refused() {
         let token = upload_token();
         let signature = token.split_once("&sig=").unwrap().1;
         for (from, to) in [

@@ -18,7 +18,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::bearer::{Bearer, CredentialCheck};
 use super::containers::{ContainerName, Containers};
 use super::error::BlobError;
-use super::http::upload::BLOCK_WAITS_MS_MAX;
+use super::http::upload::PENDING_BLOCK_MS_MAX;
 use super::name::BlobName;
 use super::query::Query;
 use super::quota::{FILE_BYTES, Quota};
@@ -44,7 +44,7 @@ pub const CHUNK_BYTES: usize = 128 * 1024;
 const LISTS_MAX: usize = 8;
 
 /// Pause after a scan of the uploaded files, as a multiple of the scan's duration.
-const WALK_PAUSES: u32 = 50;
+const SCAN_PAUSE_FACTOR: u32 = 50;
 /// Most expired files that one scan deletes. The next scans delete the rest.
 const EXPIRED_MAX: usize = 10_000;
 
@@ -78,23 +78,23 @@ fn account_endpoint(host: &str) -> String {
     let is_emulators = port.parse::<u16>().is_ok_and(|port| {
         [10_000, 10_100, 11_000, 11_100].iter().any(|first| (*first..first + 5).contains(&port))
     });
-    match name.parse::<IpAddr>().is_ok() || is_emulators {
-        true => format!("https://{host}/{ACCOUNT}"),
-        false => format!("https://{host}/"),
+    if name.parse::<IpAddr>().is_ok() || is_emulators {
+        format!("https://{host}/{ACCOUNT}")
+    } else {
+        format!("https://{host}/")
     }
 }
 
 /// Limits the number of tasks that hold a long list in memory. Only for work on this node's disk: a task that waits for
 /// a client would block all others.
-pub(super) struct Turns(Semaphore);
+pub(super) struct ListLimit(Semaphore);
 
-impl Turns {
+impl ListLimit {
     fn new() -> Self {
         Self(Semaphore::new(LISTS_MAX))
     }
 
-    /// Waits for a turn.
-    pub(super) async fn turn(&self) -> Result<SemaphorePermit<'_>, BlobError> {
+    pub(super) async fn acquire(&self) -> Result<SemaphorePermit<'_>, BlobError> {
         self.0.acquire().await.map_err(|_| BlobError::Busy)
     }
 }
@@ -119,12 +119,12 @@ pub struct BlobService {
     reserve: u64,
     pub(super) slots: TransferSlots,
     /// For lists of the blocks of a blob, which devices may request.
-    pub(super) block_lists: Turns,
+    pub(super) block_lists: ListLimit,
     /// For lists of the blobs of a container.
-    pub(super) blob_lists: Turns,
+    pub(super) blob_lists: ListLimit,
     pub(super) quota: Arc<Quota>,
     pub(super) retention_ms: Mutex<Option<u64>>,
-    next_walk: Mutex<Instant>,
+    next_scan: Mutex<Instant>,
 }
 
 impl BlobService {
@@ -165,11 +165,11 @@ impl BlobService {
             free,
             reserve,
             slots: TransferSlots::new(),
-            block_lists: Turns::new(),
-            blob_lists: Turns::new(),
+            block_lists: ListLimit::new(),
+            blob_lists: ListLimit::new(),
             quota: Quota::new(None),
             retention_ms: Mutex::default(),
-            next_walk: Mutex::new(Instant::now()),
+            next_scan: Mutex::new(Instant::now()),
         }
     }
 
@@ -225,14 +225,12 @@ impl BlobService {
     /// Replaces the signing key. Tokens and the account key of the old one stay valid if `keep_old` is true. Otherwise all
     /// transfers end.
     pub async fn renew_key(self: &Arc<Self>, keep_old: bool) -> Result<(), BlobError> {
-        let failed = |error| BlobError::Io(io::Error::other(format!("{error:#}")));
-        self.blocking(move |service| service.key.renew(keep_old).map_err(failed)).await
+        self.blocking(move |service| service.key.renew(keep_old).map_err(key_error)).await
     }
 
     /// Makes the old key invalid. All transfers end.
     pub async fn end_old_key(self: &Arc<Self>) -> Result<(), BlobError> {
-        let failed = |error| BlobError::Io(io::Error::other(format!("{error:#}")));
-        self.blocking(move |service| service.key.end_old().map_err(failed)).await
+        self.blocking(move |service| service.key.end_old().map_err(key_error)).await
     }
 
     /// Time of the last request with the old key, if it was used since the renewal or the start of the hub.
@@ -247,7 +245,7 @@ impl BlobService {
 
     /// The age in milliseconds after which the hub deletes uploaded files or blocks, whichever is longer.
     pub(super) fn longest_age(&self) -> u64 {
-        self.retention_ms.lock().unwrap_or(0).max(BLOCK_WAITS_MS_MAX)
+        self.retention_ms.lock().unwrap_or(0).max(PENDING_BLOCK_MS_MAX)
     }
 
     /// Deletes expired blocks and files, and updates the storage use of all devices. Call this regularly. Returns the
@@ -255,11 +253,11 @@ impl BlobService {
     pub async fn sweep(self: &Arc<Self>, now: UnixMs) -> Result<usize, BlobError> {
         self.containers.clear_deleted(now).await?;
         let blocks = self.blocking(move |service| Ok(service.containers.sweep(now)?)).await?;
-        let begun = Instant::now();
-        if begun < *self.next_walk.lock() {
+        let started = Instant::now();
+        if started < *self.next_scan.lock() {
             return Ok(blocks);
         }
-        let expired = self.blocking(move |service| service.walk(now)).await?;
+        let expired = self.blocking(move |service| service.scan(now)).await?;
         let uploads = self.containers.uploads();
         let mut deleted = 0;
         for (name, etag) in expired {
@@ -271,32 +269,28 @@ impl BlobService {
                 Err(error) => return Err(error),
             }
         }
-        *self.next_walk.lock() = Instant::now() + begun.elapsed() * WALK_PAUSES;
+        *self.next_scan.lock() = Instant::now() + started.elapsed() * SCAN_PAUSE_FACTOR;
         Ok(blocks + deleted)
     }
 
     /// Scans the uploaded files. Returns the names and ETags of expired ones.
-    fn walk(&self, now: UnixMs) -> Result<Vec<(String, String)>, BlobError> {
+    fn scan(&self, now: UnixMs) -> Result<Vec<(String, String)>, BlobError> {
         let oldest = self.retention_ms.lock().map_or(0, |age| now.0.saturating_sub(age));
         let uploads = self.containers.uploads();
-        let (mut found, mut expired) = (HashMap::<Arc<str>, u64>::new(), Vec::new());
-        let mut count = |name: &str, bytes: u64| {
-            let device = name.split('/').next().unwrap_or_default();
-            let bytes = bytes.saturating_add(FILE_BYTES);
-            match found.get_mut(device) {
-                Some(sum) => *sum = sum.saturating_add(bytes),
-                None => drop(found.insert(device.into(), bytes)),
+        let mut usage = HashMap::new();
+        let mut expired = Vec::new();
+        self.quota.begin_scan();
+        uploads.for_each_blob(&mut |blob| {
+            if blob.modified < oldest && expired.len() < EXPIRED_MAX {
+                expired.push((blob.name, blob.etag));
+            } else {
+                add_usage(&mut usage, &blob.name, blob.counted_bytes());
             }
-        };
-        self.quota.begin_walk();
-        uploads.for_each_blob(&mut |blob| match blob.modified < oldest {
-            true if expired.len() < EXPIRED_MAX => expired.push((blob.name, blob.etag)),
-            _ => count(&blob.name, blob.counted_bytes()),
         })?;
         if let Some(files) = uploads.folder().files() {
-            files.for_each_pending(&mut count)?;
+            files.for_each_pending(&mut |name, bytes| add_usage(&mut usage, name, bytes))?;
         }
-        self.quota.end_walk(found);
+        self.quota.end_scan(usage);
         Ok(expired)
     }
 
@@ -322,6 +316,20 @@ impl BlobService {
     }
 }
 
+fn key_error(error: anyhow::Error) -> BlobError {
+    BlobError::Io(io::Error::other(format!("{error:#}")))
+}
+
+/// Adds a stored file to the storage use of its device.
+fn add_usage(usage: &mut HashMap<Arc<str>, u64>, name: &str, bytes: u64) {
+    let device = name.split('/').next().unwrap_or_default();
+    let bytes = bytes.saturating_add(FILE_BYTES);
+    match usage.get_mut(device) {
+        Some(sum) => *sum = sum.saturating_add(bytes),
+        None => drop(usage.insert(device.into(), bytes)),
+    }
+}
+
 /// The name of the container of uploads.
 pub(super) fn uploads() -> ContainerName {
     ContainerName::new(CONTAINER).unwrap_or_else(|_| unreachable!("{CONTAINER} is a name"))
@@ -332,7 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_account_stands_in_the_path_only_where_every_sdk_looks_for_it() {
+    fn account_is_in_the_path_only_if_all_sdks_expect_it_there() {
         for (host, expected) in [
             ("hub.test", "https://hub.test/"),
             ("hub.test:8443", "https://hub.test:8443/"),

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_not_shown() {
+    fn debug_output_omits_the_key() {
         assert_eq!(format!("{:?}", Secret("k".into())), "***");
     }
 }

@@ -109,8 +109,8 @@ impl SigningKey {
     }
 
     /// Returns a handle by which a transfer notices that the key that authorized it was renewed.
-    pub(super) fn lease(&self) -> Lease {
-        Lease { renewals: self.renewals.subscribe(), bearer: None }
+    pub(super) fn watch(&self) -> Authorization {
+        Authorization { renewals: self.renewals.subscribe(), bearer: None }
     }
 }
 
@@ -119,17 +119,17 @@ fn old_file(file: &Path) -> PathBuf {
     file.with_extension("key.old")
 }
 
-/// See [`SigningKey::lease`].
+/// The authorization of a running transfer. See [`SigningKey::watch`].
 #[derive(Clone)]
-pub(super) struct Lease {
+pub(super) struct Authorization {
     renewals: watch::Receiver<u64>,
     /// The device, if the transfer uses an upload URL.
     pub(super) bearer: Option<Bearer>,
 }
 
-impl Lease {
+impl Authorization {
     /// Returns when the key is replaced, or when the device's credential is removed.
-    pub(super) async fn ended(&mut self) {
+    pub(super) async fn wait_for_end(&mut self) {
         let Self { renewals, bearer } = self;
         let renewed = async {
             if renewals.changed().await.is_err() {
@@ -140,7 +140,7 @@ impl Lease {
             None => renewed.await,
             Some(bearer) => tokio::select! {
                 () = renewed => {}
-                () = bearer.revoked() => {}
+                () = bearer.wait_for_revocation() => {}
             },
         }
     }
@@ -150,27 +150,27 @@ impl Lease {
             || self.bearer.as_mut().is_some_and(Bearer::is_revoked)
     }
 
-    /// Wraps a body so that it fails when the lease ends. If the body is long, this also aborts the connection, so that
+    /// Wraps a body so that it fails when the authorization ends. If the body is long, this also aborts the connection, so that
     /// buffered data is not sent any more.
-    pub(super) fn of_body<B: Body>(self, body: B, connection: Option<Abort>) -> Leased<B> {
+    pub(super) fn guard_body<B: Body>(self, body: B, connection: Option<Abort>) -> GuardedBody<B> {
         let is_long = body.size_hint().upper().is_none_or(|bytes| bytes > BUFFERED_BYTES_MAX);
         let connection = connection.filter(|_| is_long);
         let watcher = connection.clone().map(|connection| {
-            let mut lease = self.clone();
+            let mut authorization = self.clone();
             let watcher = tokio::spawn(async move {
-                lease.ended().await;
+                authorization.wait_for_end().await;
                 connection.abort();
             });
             Watcher(watcher)
         });
-        Leased { body, lease: self, connection, _watcher: watcher }
+        GuardedBody { body, authorization: self, connection, _watcher: watcher }
     }
 }
 
-/// See [`Lease::of_body`].
-pub(super) struct Leased<B> {
+/// See [`Authorization::guard_body`].
+pub(super) struct GuardedBody<B> {
     body: B,
-    lease: Lease,
+    authorization: Authorization,
     connection: Option<Abort>,
     _watcher: Option<Watcher>,
 }
@@ -184,7 +184,7 @@ impl Drop for Watcher {
     }
 }
 
-impl<B: Body<Data = Bytes, Error = io::Error> + Unpin> Body for Leased<B> {
+impl<B: Body<Data = Bytes, Error = io::Error> + Unpin> Body for GuardedBody<B> {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -192,7 +192,7 @@ impl<B: Body<Data = Bytes, Error = io::Error> + Unpin> Body for Leased<B> {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        if self.lease.has_ended() {
+        if self.authorization.has_ended() {
             self.connection.iter().for_each(Abort::abort);
             let why = "the key or credential that authorized this request was removed";
             return Poll::Ready(Some(Err(io::Error::other(why))));
@@ -223,20 +223,19 @@ mod tests {
         let key = open();
         let first = key.current();
         let is_valid = |key: &SigningKey| {
-            let is_first = |it: &SasKey| match it.bytes() == first.bytes() {
-                true => Ok(()),
-                false => Err(SasError::Signature),
+            let is_first = |it: &SasKey| {
+                if it.bytes() == first.bytes() { Ok(()) } else { Err(SasError::Signature) }
             };
             key.check(UnixMs(7), is_first).is_ok()
         };
-        let lease = key.lease();
+        let authorization = key.watch();
         key.renew(true).unwrap();
         assert!(is_valid(&key) && is_valid(&open()), "also after a restart");
         assert_eq!(key.old_used(), Some(UnixMs(7)));
-        assert!(!lease.clone().has_ended(), "transfers continue");
+        assert!(!authorization.clone().has_ended(), "transfers continue");
         key.end_old().unwrap();
         assert!(!is_valid(&key) && !is_valid(&open()));
-        assert!(lease.clone().has_ended());
+        assert!(authorization.clone().has_ended());
         fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ironhub_domain::blob::Stamp;
 use ironhub_domain::blob::record::SMALL_BLOB_BYTES_MAX;
 
-use super::checksum::{Checksums, Expected};
+use super::checksum::{Checksums, ExpectedChecksums};
 use super::containers::Container;
 use super::containers::writing::Content;
 use super::error::BlobError;
@@ -56,7 +56,7 @@ impl Sink {
         service: &Arc<BlobService>,
         container: &Arc<Container>,
         slot: TransferSlot,
-        expected: Expected,
+        expected: ExpectedChecksums,
         announced: u64,
     ) -> Result<Self, BlobError> {
         let charge = slot.device().map(|device| service.quota.begin(device, announced));

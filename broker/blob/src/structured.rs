@@ -23,7 +23,7 @@ const WITH_CRC64: u64 = 1;
 pub struct Decoder {
     next: Part,
     /// The beginning of the next header or checksum.
-    begun: Vec<u8>,
+    buffer: Vec<u8>,
     /// The number of the current segment.
     segment: u64,
     segments: u64,
@@ -73,61 +73,66 @@ impl Decoder {
                 }
                 return Ok(Some(content));
             }
-            let missing = self.next.bytes() - self.begun.len();
+            let missing = self.next.bytes() - self.buffer.len();
             if missing == 0 {
                 return Err(Mismatch::Structure);
             }
             let (part, rest) = data.split_at(missing.min(data.len()));
             *data = rest;
-            self.begun.extend_from_slice(part);
+            self.buffer.extend_from_slice(part);
             if part.len() == missing {
-                let whole = std::mem::take(&mut self.begun);
-                self.next = self.after(&whole)?;
+                let whole = std::mem::take(&mut self.buffer);
+                self.next = self.read_part(&whole)?;
             }
         }
         Ok(None)
     }
 
     /// Reads a complete header or checksum, and returns the part that follows it.
-    fn after(&mut self, whole: &[u8]) -> Result<Part, Mismatch> {
-        let number = |from: usize, bytes: usize| {
-            let digits = whole.iter().skip(from).take(bytes).rev();
-            digits.fold(0, |number, digit| number << 8 | u64::from(*digit))
-        };
-        let next_segment = |segment, segments| match segment == segments {
-            true => Part::Sum,
-            false => Part::SegmentHeader,
-        };
+    fn read_part(&mut self, whole: &[u8]) -> Result<Part, Mismatch> {
         match self.next {
             Part::Header => {
-                if number(0, 1) != u64::from(VERSION) || number(9, 2) != WITH_CRC64 {
+                if read_number(whole, 0, 1) != u64::from(VERSION)
+                    || read_number(whole, 9, 2) != WITH_CRC64
+                {
                     return Err(Mismatch::Structure);
                 }
-                self.segments = number(11, 2);
-                Ok(next_segment(0, self.segments))
+                self.segments = read_number(whole, 11, 2);
+                Ok(self.next_segment())
             }
             Part::SegmentHeader => {
                 self.segment += 1;
-                if number(0, 2) != self.segment {
+                if read_number(whole, 0, 2) != self.segment {
                     return Err(Mismatch::Structure);
                 }
-                self.remaining = number(2, 8);
+                self.remaining = read_number(whole, 2, 8);
                 self.segment_sum = Crc64::default();
                 Ok(if self.remaining == 0 { Part::SegmentSum } else { Part::Content })
             }
-            Part::SegmentSum if number(0, 8) == self.segment_sum.value() => {
-                Ok(next_segment(self.segment, self.segments))
+            Part::SegmentSum if read_number(whole, 0, 8) == self.segment_sum.value() => {
+                Ok(self.next_segment())
             }
-            Part::Sum if number(0, 8) == self.sum.value() => Ok(Part::End),
+            Part::Sum if read_number(whole, 0, 8) == self.sum.value() => Ok(Part::End),
             Part::SegmentSum | Part::Sum => Err(Mismatch::Crc64),
             Part::Content | Part::End => Err(Mismatch::Structure),
         }
+    }
+
+    /// The part that follows the header or a segment.
+    fn next_segment(&self) -> Part {
+        if self.segment == self.segments { Part::Sum } else { Part::SegmentHeader }
     }
 
     /// Checks that the message is complete.
     pub fn finish(self) -> Result<(), Mismatch> {
         if self.next == Part::End { Ok(()) } else { Err(Mismatch::Structure) }
     }
+}
+
+/// Reads a little-endian number of `bytes` bytes at the position `from`.
+fn read_number(part: &[u8], from: usize, bytes: usize) -> u64 {
+    let digits = part.iter().skip(from).take(bytes).rev();
+    digits.fold(0, |number, digit| number << 8 | u64::from(*digit))
 }
 
 /// Writes a message with one segment.

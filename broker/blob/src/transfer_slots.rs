@@ -19,11 +19,10 @@ const DEVICE_TRANSFERS_MAX: usize = 384;
 const OTHER_TRANSFERS_MAX: usize = 256;
 /// Most simultaneous transfers with the upload URLs of one device: more than any storage client sends in parallel.
 pub const TRANSFERS_PER_DEVICE_MAX: usize = 32;
-/// A transfer that has run for this long, and is slower than [`SLOW`], may end for that of another device with as many
-/// transfers.
+/// After this time, a slow transfer may be aborted to make room for a device that has as many transfers.
 const PROTECTED_TIME: Duration = Duration::from_secs(30);
-/// In bytes per second. Faster transfers come to an end, so a new one can wait for them.
-const SLOW: u64 = 8 * 1024;
+/// Faster transfers end soon, so a new one can wait for them.
+const SLOW_BYTES_PER_SECOND: u64 = 8 * 1024;
 
 /// The slots for transfers.
 pub(super) struct TransferSlots {
@@ -44,7 +43,7 @@ struct Transfer {
     device: Arc<str>,
     /// Small content needs no more memory than any request, and thus no slot of the node.
     is_small: bool,
-    begun: Instant,
+    started: Instant,
     bytes: AtomicU64,
     connection: Option<Abort>,
 }
@@ -89,13 +88,13 @@ impl TransferSlots {
             return Err(BlobError::Busy);
         }
         if !is_small && devices.large >= DEVICE_TRANSFERS_MAX {
-            let victim = devices.slowest(own + 1).ok_or(BlobError::Busy)?;
+            let victim = devices.find_victim(own + 1).ok_or(BlobError::Busy)?;
             devices.remove(&victim);
             victim.connection.iter().for_each(Abort::abort);
         }
         let device = device.clone();
-        let begun = Instant::now();
-        let transfer = Transfer { device, is_small, begun, bytes: AtomicU64::new(0), connection };
+        let started = Instant::now();
+        let transfer = Transfer { device, is_small, started, bytes: AtomicU64::new(0), connection };
         let transfer = Arc::new(transfer);
         devices.large += usize::from(!is_small);
         devices.by_device.entry(transfer.device.clone()).or_default().push(transfer.clone());
@@ -104,29 +103,27 @@ impl TransferSlots {
 }
 
 impl DeviceTransfers {
-    /// The transfer that ends for one of a device that will have `count` transfers.
-    fn slowest(&self, count: usize) -> Option<Arc<Transfer>> {
+    /// Chooses the transfer to abort for a device that will then have `count` transfers.
+    fn find_victim(&self, count: usize) -> Option<Arc<Transfer>> {
         let all = self.by_device.values().flat_map(|transfers| {
             transfers.iter().map(move |transfer| (transfers.len(), transfer))
         });
-        let may_end = |(others, transfer): &(usize, &Arc<Transfer>)| {
-            let is_slow =
-                transfer.begun.elapsed() >= PROTECTED_TIME && transfer.bytes_per_second() < SLOW;
-            let is_fair = *others > count || *others == count && is_slow;
+        let candidates = all.filter(|(others, transfer)| {
+            let is_fair = *others > count || *others == count && transfer.is_slow();
             !transfer.is_small && transfer.connection.is_some() && is_fair
-        };
-        let slowest_of_most = |(count, transfer): &(usize, &Arc<Transfer>)| {
-            (std::cmp::Reverse(*count), transfer.bytes_per_second())
-        };
-        all.filter(may_end).min_by_key(slowest_of_most).map(|(_, transfer)| transfer.clone())
+        });
+        let victim = candidates.min_by_key(|(others, transfer)| {
+            (std::cmp::Reverse(*others), transfer.bytes_per_second())
+        });
+        victim.map(|(_, transfer)| transfer.clone())
     }
 
     fn remove(&mut self, transfer: &Arc<Transfer>) {
         let Some(transfers) = self.by_device.get_mut(&transfer.device) else { return };
-        let Some(place) = transfers.iter().position(|other| Arc::ptr_eq(other, transfer)) else {
+        let Some(index) = transfers.iter().position(|other| Arc::ptr_eq(other, transfer)) else {
             return;
         };
-        transfers.swap_remove(place);
+        transfers.swap_remove(index);
         if transfers.is_empty() {
             self.by_device.remove(&transfer.device);
         }
@@ -135,8 +132,12 @@ impl DeviceTransfers {
 }
 
 impl Transfer {
+    fn is_slow(&self) -> bool {
+        self.started.elapsed() >= PROTECTED_TIME && self.bytes_per_second() < SLOW_BYTES_PER_SECOND
+    }
+
     fn bytes_per_second(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed) / self.begun.elapsed().as_secs().max(1)
+        self.bytes.load(Ordering::Relaxed) / self.started.elapsed().as_secs().max(1)
     }
 }
 
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn of_equal_devices_only_very_slow_transfers_end() {
+    async fn only_slow_transfers_are_aborted_among_equal_devices() {
         let slots = TransferSlots::new();
         let connections: Vec<_> = (0..DEVICE_TRANSFERS_MAX).map(|_| Abort::default()).collect();
         let take = |n: usize| {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ironhub_domain::blob::lease::{self, Action, Lease};
 use ironhub_domain::blob::{
     BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Conditions, Container as Record,
-    NewContent,
+    NewContent, Stamp,
 };
 use ironhub_domain::time::UnixMs;
 
@@ -15,12 +15,12 @@ use super::{ContainerName, Containers, new_etag};
 use crate::error::BlobError;
 
 /// The name of the blob that has the lease of its container.
-pub(super) const LEASED: &str = "";
+pub(super) const LEASE_BLOB: &str = "";
 
 impl Containers {
     /// The lease of a container.
     pub fn lease_of(&self, container: &Record) -> Result<Option<Lease>, BlobError> {
-        Ok(self.state.blob(&container.id, LEASED)?.and_then(|blob| blob.lease))
+        Ok(self.state.blob(&container.id, LEASE_BLOB)?.and_then(|blob| blob.lease))
     }
 
     /// Checks the lease id of a request that reads or changes the properties of a container. Those without an id are always
@@ -40,14 +40,10 @@ impl Containers {
         now: UnixMs,
     ) -> Result<(Record, Option<Lease>), BlobError> {
         let _changing = self.changing.lock().await;
-        let container = self.facts(name)?;
+        let container = self.properties(name)?;
         let stamp = self.uploads().stamp(now);
         conditions.check_write(Some(container.current()), stamp.lease_clock)?;
-        let change = |change| {
-            let action = BlobAction::Blob { name: LEASED.to_owned(), change };
-            self.state.apply(BlobCommand { container: container.id.clone(), stamp, action })
-        };
-        if self.state.blob(&container.id, LEASED)?.is_none() {
+        if self.state.blob(&container.id, LEASE_BLOB)?.is_none() {
             let empty = NewContent {
                 etag: new_etag(),
                 headers: Default::default(),
@@ -55,14 +51,24 @@ impl Containers {
                 content: Bytes::new(),
                 conditions: Conditions::default(),
             };
-            change(BlobChange::Write(Box::new(empty))).await??;
+            self.change_lease_blob(&container, BlobChange::Write(Box::new(empty)), stamp).await??;
         }
-        let leased = BlobChange::Lease { action, conditions: Conditions::default() };
-        match change(leased).await?? {
+        let change = BlobChange::Lease { action, conditions: Conditions::default() };
+        match self.change_lease_blob(&container, change, stamp).await?? {
             BlobOutcome::Blob(blob) => Ok((container, blob.lease)),
             BlobOutcome::Container(_) | BlobOutcome::Deleted | BlobOutcome::Remaining => {
                 Err(BlobRefusal::NotFound.into())
             }
         }
+    }
+
+    async fn change_lease_blob(
+        &self,
+        container: &Record,
+        change: BlobChange,
+        stamp: Stamp,
+    ) -> Result<Result<BlobOutcome, BlobRefusal>, BlobError> {
+        let action = BlobAction::Blob { name: LEASE_BLOB.to_owned(), change };
+        self.state.apply(BlobCommand { container: container.id.clone(), stamp, action }).await
     }
 }

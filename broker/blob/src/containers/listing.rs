@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::leasing::LEASED;
+use super::leasing::LEASE_BLOB;
 use super::{Container, blocking};
 use crate::error::BlobError;
 use crate::filesystem::manifest::Manifest;
@@ -17,7 +17,7 @@ const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// The parameters of a list.
 #[derive(Clone, Debug, Default)]
-pub struct Wanted {
+pub struct PageRequest {
     /// Lists only names that begin with this text.
     pub prefix: String,
     /// Names with this text after the prefix are grouped: the entry is their common beginning, up to and including it.
@@ -49,7 +49,7 @@ pub struct Page {
 
 /// The first keys of a page. Holds no more keys than a page has, and one more: the next page begins there.
 struct Keys<'w> {
-    wanted: &'w Wanted,
+    request: &'w PageRequest,
     max: usize,
     keys: BTreeSet<String>,
 }
@@ -57,8 +57,8 @@ struct Keys<'w> {
 impl Keys<'_> {
     /// Adds the entry for a blob if it belongs to the page. Returns false if the entry is after the page.
     fn add(&mut self, name: &str) -> bool {
-        let Some(key) = self.wanted.key(name) else { return true };
-        if key < self.wanted.from.as_str() {
+        let Some(key) = self.request.key(name) else { return true };
+        if key < self.request.from.as_str() {
             return true;
         }
         if self.keys.len() > self.max && self.keys.last().is_some_and(|last| key > last.as_str()) {
@@ -89,21 +89,20 @@ impl Container {
 
     /// Reads a page. Blobs that are written or deleted during the listing may be missing; all others are on exactly one
     /// page.
-    pub async fn list(self: &Arc<Self>, wanted: Wanted) -> Result<Page, BlobError> {
+    pub async fn list(self: &Arc<Self>, request: PageRequest) -> Result<Page, BlobError> {
         let container = self.clone();
-        blocking(move || container.read_page(&wanted)).await
+        blocking(move || container.read_page(&request)).await
     }
 
-    fn read_page(&self, wanted: &Wanted) -> Result<Page, BlobError> {
-        let max = wanted.max.clamp(1, PAGE_ENTRIES_MAX);
-        let mut keys = Keys { wanted, max, keys: BTreeSet::new() };
-        let from = wanted.from.as_str().max(&wanted.prefix);
+    fn read_page(&self, request: &PageRequest) -> Result<Page, BlobError> {
+        let max = request.max.clamp(1, PAGE_ENTRIES_MAX);
+        let mut keys = Keys { request, max, keys: BTreeSet::new() };
+        let from = request.from.as_str().max(&request.prefix);
         self.state.visit_blobs(&self.id, from, &mut |name, _| {
             // They are sorted, so the rest does not have the prefix either.
-            match name == LEASED || (name.starts_with(&wanted.prefix) && keys.add(name)) {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
-            }
+            let goes_on =
+                name == LEASE_BLOB || (name.starts_with(&request.prefix) && keys.add(name));
+            if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         if let Some(files) = self.folder.files() {
             files.for_each_name(&mut |name| {
@@ -119,12 +118,12 @@ impl Container {
                 break;
             }
             bytes += key.len();
-            if wanted.is_prefix(&key) {
+            if request.is_prefix(&key) {
                 page.entries.push(Entry::Prefix(key));
                 continue;
             }
             let Ok(name) = BlobName::new(key) else { continue };
-            let Some(mut blob) = self.read_facts(&name)? else { continue };
+            let Some(mut blob) = self.read_properties(&name)? else { continue };
             blob.segments = Vec::new();
             bytes +=
                 blob.headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
@@ -134,7 +133,7 @@ impl Container {
     }
 }
 
-impl Wanted {
+impl PageRequest {
     /// The entry for a blob with this name. `None` if the name does not begin with the prefix.
     fn key<'n>(&self, name: &'n str) -> Option<&'n str> {
         let rest = name.strip_prefix(self.prefix.as_str())?;

@@ -23,7 +23,7 @@ use ironhub_domain::blob::{BlobOutcome, BlobRefusal, ContainerId, Stamp};
 use ironhub_domain::time::UnixMs;
 use tokio::sync::RwLock;
 
-use crate::blocks::{BlockId, Listed};
+use crate::blocks::{BlockId, ListedBlock};
 use crate::error::BlobError;
 use crate::filesystem::folder::Folder;
 use crate::filesystem::manifest::Manifest;
@@ -67,7 +67,7 @@ impl Container {
 
     /// The properties of a blob, without a long list of segments. `None` if the blob does not exist.
     pub async fn find(self: &Arc<Self>, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
-        self.search(name, Self::small).await
+        self.search(name, Self::read_small).await
     }
 
     /// Like [`Container::find`], but with the content if the blob is small.
@@ -111,7 +111,7 @@ impl Container {
         if found.is_some() || self.folder.files().is_none() {
             return Ok(found);
         }
-        let found = self.file(name).await?;
+        let found = self.find_file(name).await?;
         if found.is_some() {
             return Ok(found);
         }
@@ -119,7 +119,7 @@ impl Container {
         let _shared = self.lock(name).read().await;
         match small(self, name)? {
             Some(found) => Ok(Some(found)),
-            None => self.file(name).await,
+            None => self.find_file(name).await,
         }
     }
 
@@ -127,7 +127,7 @@ impl Container {
     pub async fn blocks(
         self: &Arc<Self>,
         name: &BlobName,
-    ) -> Result<(Vec<Listed>, Vec<Listed>), BlobError> {
+    ) -> Result<(Vec<ListedBlock>, Vec<ListedBlock>), BlobError> {
         let small = self.state.blob(&self.id, name.as_str())?;
         let container = self.clone();
         let name = name.clone();
@@ -136,23 +136,24 @@ impl Container {
             None => Err(BlobError::NotFound),
         });
         let Some(small) = small else { return files.await };
-        let waiting = match files.await {
-            Ok((_, waiting)) => waiting,
+        let uncommitted = match files.await {
+            Ok((_, uncommitted)) => uncommitted,
             Err(BlobError::NotFound) => Vec::new(),
             Err(error) => return Err(error),
         };
-        let listed = |block: &ironhub_domain::blob::Block| {
-            Some((BlockId::parse(&block.id)?, u64::from(block.bytes)))
-        };
-        Ok((small.blocks.iter().filter_map(listed).collect(), waiting))
+        let committed = small
+            .blocks
+            .iter()
+            .filter_map(|block| Some((BlockId::parse(&block.id)?, u64::from(block.bytes))));
+        Ok((committed.collect(), uncommitted))
     }
 
-    fn small(&self, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
+    fn read_small(&self, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
         let found = self.state.blob(&self.id, name.as_str())?;
         Ok(found.map(|blob| Manifest::of_small(name, blob)))
     }
 
-    async fn file(self: &Arc<Self>, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
+    async fn find_file(self: &Arc<Self>, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
         let container = self.clone();
         let name = name.clone();
         blocking(move || container.read_file(&name)).await
@@ -160,14 +161,14 @@ impl Container {
 
     fn read_file(&self, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
         match self.folder.files() {
-            Some(files) => Ok(files.read_facts(name)?),
+            Some(files) => Ok(files.read_properties(name)?),
             None => Ok(None),
         }
     }
 
     /// Like [`Container::find`], on a thread for blocking work. May miss a blob that moves at the same time.
-    fn read_facts(&self, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
-        match self.small(name)? {
+    fn read_properties(&self, name: &BlobName) -> Result<Option<Manifest>, BlobError> {
+        match self.read_small(name)? {
             Some(found) => Ok(Some(found)),
             None => self.read_file(name),
         }
@@ -193,7 +194,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     done.map_err(|error| BlobError::Io(io::Error::other(error)))?
 }
 
-/// The outcome of a command of which the result is not needed.
-fn done(outcome: Result<BlobOutcome, BlobRefusal>) -> Result<(), BlobError> {
+/// Converts a refusal to an error, and drops the result of a command that succeeded.
+fn check_outcome(outcome: Result<BlobOutcome, BlobRefusal>) -> Result<(), BlobError> {
     Ok(outcome.map(drop)?)
 }

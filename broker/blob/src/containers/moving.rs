@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ironhub_domain::blob::{Blob, BlobChange, BlobRefusal, Block, Stamp};
 use ironhub_domain::time::UnixMs;
 
-use super::{Container, blocking, done};
+use super::{Container, blocking, check_outcome};
 use crate::error::BlobError;
 use crate::filesystem::FileStore;
 use crate::filesystem::manifest::Manifest;
@@ -40,26 +40,26 @@ impl Container {
         may_be_small: bool,
         write: impl FnOnce(&FileStore) -> Result<Manifest, BlobError> + Send + 'static,
     ) -> Result<Manifest, BlobError> {
-        let _alone = self.lock(name).write().await;
+        let _exclusive = self.lock(name).write().await;
         // The rules for files compare the new version with files.
         let current = self.state.content(&self.id, name.as_str())?;
         let container = self.clone();
-        let of = name.clone();
+        let blob_name = name.clone();
         let written = blocking(move || {
             let files = container.folder.create()?;
             if let Some((blob, content)) = &current {
-                files.restore(&of, blob, content)?;
+                files.restore(&blob_name, blob, content)?;
             }
             let written = write(files);
             if written.is_err() && current.is_some() {
-                files.discard(&of)?;
+                files.discard(&blob_name)?;
             }
             written
         })
         .await?;
         if !(may_be_small && written.is_small() && self.place(name, &written, stamp).await?) {
             // Even if there is no record now: a request that was given up may still create one.
-            done(self.change(name, BlobChange::Remove, stamp).await?)?;
+            check_outcome(self.change(name, BlobChange::Remove, stamp).await?)?;
         }
         Ok(written)
     }
@@ -71,7 +71,7 @@ impl Container {
         name: &BlobName,
         stamp: Stamp,
     ) -> Result<bool, BlobError> {
-        match self.file(name).await? {
+        match self.find_file(name).await? {
             Some(found) if found.is_small() => self.place(name, &found, stamp).await,
             _ => Ok(false),
         }
@@ -94,13 +94,13 @@ impl Container {
         })
         .await?;
         for name in small {
-            let _alone = self.lock(&name).write().await;
+            let _exclusive = self.lock(&name).write().await;
             if self.state.blob(&self.id, name.as_str())?.is_some() {
                 self.discard_files(&name).await?;
                 continue;
             }
             // The blob may have been deleted or replaced in the meantime.
-            let found = self.file(&name).await?.filter(Manifest::is_small);
+            let found = self.find_file(&name).await?.filter(Manifest::is_small);
             if let Some(found) = found
                 && !self.place(&name, &found, self.stamp(now)).await?
             {
@@ -119,17 +119,17 @@ impl Container {
         stamp: Stamp,
     ) -> Result<bool, BlobError> {
         let container = self.clone();
-        let of = name.clone();
+        let blob_name = name.clone();
         let blob = found.clone();
         let content = blocking(move || {
             let files = container.folder.files().ok_or(BlobError::NotFound)?;
-            Ok(files.read_small(&of, &blob)?)
+            Ok(files.read_small(&blob_name, &blob)?)
         })
         .await?;
-        let blob = Box::new(record(found, &content));
+        let blob = Box::new(to_record(found, &content));
         match self.change(name, BlobChange::Place { blob, content }, stamp).await? {
             Err(BlobRefusal::NoRoom) => return Ok(false),
-            outcome => done(outcome)?,
+            outcome => check_outcome(outcome)?,
         }
         self.discard_files(name).await?;
         Ok(true)
@@ -148,7 +148,7 @@ impl Container {
 }
 
 /// The record of a blob that has files.
-fn record(found: &Manifest, content: &Bytes) -> Blob {
+fn to_record(found: &Manifest, content: &Bytes) -> Blob {
     let blocks = found.segments.iter().filter_map(|segment| {
         Some(Block { id: segment.block.clone()?, bytes: u32::try_from(segment.bytes).ok()? })
     });

@@ -24,10 +24,10 @@ use parking_lot::RwLock;
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
-use super::{Container, ContainerName, done, new_etag};
+use super::{Container, ContainerName, check_outcome, new_etag};
 use crate::error::BlobError;
 use crate::filesystem::folder::Folder;
-use crate::filesystem::pending::{REMEMBERED_MAX, Recent};
+use crate::filesystem::pending::{CACHED_BLOCKS_MAX, PendingCache};
 use crate::filesystem::{names_in, remove_dir, sync_dir};
 use crate::state::ReplicatedState;
 
@@ -52,7 +52,7 @@ pub struct Containers {
     dir: PathBuf,
     /// Folders that are being deleted. Emptied at every start.
     incoming: PathBuf,
-    recent: Arc<Recent>,
+    recent: Arc<PendingCache>,
     uploads: (ContainerName, Arc<Container>),
     /// The containers that were used since the start, and those that have files. At most [`CONTAINERS_MAX`].
     open: RwLock<HashMap<String, Arc<Container>>>,
@@ -69,7 +69,7 @@ impl Containers {
         state: Arc<dyn ReplicatedState>,
         now: UnixMs,
     ) -> Result<Self, BlobError> {
-        let recent = Recent::new(REMEMBERED_MAX);
+        let recent = PendingCache::new(CACHED_BLOCKS_MAX);
         let id = ContainerId { name: uploads.as_str().to_owned(), number: 0 };
         let folder = Folder::new(dir.to_owned(), recent.clone());
         folder.create()?;
@@ -139,7 +139,7 @@ impl Containers {
     }
 
     /// The properties of a container.
-    pub fn facts(&self, name: &ContainerName) -> Result<Record, BlobError> {
+    pub fn properties(&self, name: &ContainerName) -> Result<Record, BlobError> {
         self.state.container(name.as_str())?.ok_or(BlobError::ContainerNotFound)
     }
 
@@ -148,13 +148,12 @@ impl Containers {
         if *name == self.uploads.0 {
             return Ok(self.uploads.1.clone());
         }
-        let id = self.facts(name)?.id;
-        let is_it = |found: &&Arc<Container>| *found.id() == id;
-        if let Some(found) = self.open.read().get(name.as_str()).filter(is_it) {
+        let id = self.properties(name)?.id;
+        if let Some(found) = self.open.read().get(name.as_str()).filter(|found| *found.id() == id) {
             return Ok(found.clone());
         }
         let mut open = self.open.write();
-        if let Some(found) = open.get(name.as_str()).filter(is_it) {
+        if let Some(found) = open.get(name.as_str()).filter(|found| *found.id() == id) {
             return Ok(found.clone());
         }
         let container = Arc::new(self.with_folder(id));
@@ -192,9 +191,9 @@ impl Containers {
         now: UnixMs,
     ) -> Result<Record, BlobError> {
         let action = BlobAction::SetMetadata { etag: new_etag(), metadata, conditions };
-        let container = self.facts(name)?.id;
+        let container = self.properties(name)?.id;
         let stamp = self.uploads.1.stamp(now);
-        record(self.state.apply(BlobCommand { container, stamp, action }).await?)
+        to_record(self.state.apply(BlobCommand { container, stamp, action }).await?)
     }
 
     /// Deletes a container with all its blobs. When this returns, nobody can access them any more. The caller should
@@ -212,17 +211,17 @@ impl Containers {
         let container = self.get(name)?;
         let id = container.id().clone();
         let stamp = container.stamp(now);
-        if let Some(Claim(shown)) = conditions.claim.take() {
-            let lease = self.lease_of(&self.facts(name)?)?;
-            lease::check_write(lease.as_ref(), shown.as_deref(), stamp.lease_clock)
+        if let Some(Claim(lease_id)) = conditions.claim.take() {
+            let lease = self.lease_of(&self.properties(name)?)?;
+            lease::check_write(lease.as_ref(), lease_id.as_deref(), stamp.lease_clock)
                 .map_err(BlobError::ContainerLease)?;
         }
         let action = BlobAction::Delete(conditions);
-        done(self.state.apply(BlobCommand { container: id, stamp, action }).await?)?;
+        check_outcome(self.state.apply(BlobCommand { container: id, stamp, action }).await?)?;
         self.open.write().retain(|_, open| !Arc::ptr_eq(open, &container));
-        let gone = self.incoming.join(format!("{:032x}.gone", rand::random::<u128>()));
-        match fs::rename(container.folder().path(), &gone) {
-            Ok(()) => Ok(Some(gone)),
+        let trash = self.incoming.join(format!("{:032x}.gone", rand::random::<u128>()));
+        match fs::rename(container.folder().path(), &trash) {
+            Ok(()) => Ok(Some(trash)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -257,9 +256,8 @@ impl Containers {
     pub async fn clear_deleted(&self, now: UnixMs) -> Result<(), BlobError> {
         let stamp = self.uploads.1.stamp(now);
         for container in self.state.deleted_containers()? {
-            let clear =
-                || BlobCommand { container: container.clone(), stamp, action: BlobAction::Clear };
-            while self.state.apply(clear()).await?? == BlobOutcome::Remaining {}
+            let clear = BlobCommand { container, stamp, action: BlobAction::Clear };
+            while self.state.apply(clear.clone()).await?? == BlobOutcome::Remaining {}
         }
         Ok(())
     }
@@ -296,7 +294,7 @@ async fn adopt(
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let action = BlobAction::Create { etag: old.etag, metadata: old.metadata };
         let stamp = Stamp { now: UnixMs(old.modified), ..stamp };
-        done(state.apply(BlobCommand { container: id.clone(), stamp, action }).await?)?;
+        check_outcome(state.apply(BlobCommand { container: id.clone(), stamp, action }).await?)?;
     }
     if old.is_some() {
         // Otherwise the container would be created again after it was deleted.
@@ -313,10 +311,10 @@ async fn create(
     stamp: Stamp,
 ) -> Result<Record, BlobError> {
     let action = BlobAction::Create { etag: new_etag(), metadata };
-    record(state.apply(BlobCommand { container, stamp, action }).await?)
+    to_record(state.apply(BlobCommand { container, stamp, action }).await?)
 }
 
-fn record(outcome: Result<BlobOutcome, BlobRefusal>) -> Result<Record, BlobError> {
+fn to_record(outcome: Result<BlobOutcome, BlobRefusal>) -> Result<Record, BlobError> {
     match outcome? {
         BlobOutcome::Container(container) => Ok(container),
         BlobOutcome::Blob(_) | BlobOutcome::Deleted | BlobOutcome::Remaining => {

@@ -147,7 +147,7 @@ async fn a_blob_moves_when_its_size_changes_and_its_conditions_hold() {
         last = container.write("a", content.clone(), if_match(&last)).await.unwrap();
         assert_eq!(last.created, created);
         assert_eq!(node.is_in_state(&container, "a"), is_small);
-        assert_eq!(container.file(&name("a")).await.unwrap().is_some(), !is_small);
+        assert_eq!(container.find_file(&name("a")).await.unwrap().is_some(), !is_small);
         assert_eq!(container.bytes("a").await.unwrap(), content);
         assert_eq!(container.find(&name("a")).await.unwrap().unwrap().etag, last.etag);
     }
@@ -193,7 +193,7 @@ async fn readers_find_every_version_in_order_while_a_blob_moves() {
 }
 
 #[tokio::test]
-async fn a_short_block_list_becomes_part_of_the_state_and_its_blocks_can_be_listed_again() {
+async fn short_block_list_is_replicated_with_its_blocks() {
     let node = Node::new().await;
     let container = node.create("abc").await;
     let a = BlockId::parse("AAAA").unwrap();
@@ -229,10 +229,10 @@ async fn containers_of_older_versions_and_their_blobs_move_to_the_state() {
     let mut node = Node::with_folder(|dir| {
         let folder = dir.join("containers/old.0000002a");
         fs::create_dir_all(&folder).unwrap();
-        let facts = r#"{"etag":"\"0x5\"","modified":7,"metadata":{"x-ms-meta-a":"1"}}"#;
-        fs::write(folder.join("container.json"), facts).unwrap();
+        let properties = r#"{"etag":"\"0x5\"","modified":7,"metadata":{"x-ms-meta-a":"1"}}"#;
+        fs::write(folder.join("container.json"), properties).unwrap();
         fs::create_dir_all(dir.join("containers/unknown.0000002b")).unwrap();
-        let folder = Folder::new(folder, crate::filesystem::pending::Recent::new(10));
+        let folder = Folder::new(folder, crate::filesystem::pending::PendingCache::new(10));
         let files = folder.create().unwrap();
         for blob in ["owner", "checkpoint"] {
             let mut file = files.receive().unwrap();
@@ -241,9 +241,12 @@ async fn containers_of_older_versions_and_their_blobs_move_to_the_state() {
         }
     })
     .await;
-    let facts = node.containers.facts(&named("old")).unwrap();
-    assert_eq!((facts.etag.as_str(), facts.modified, facts.id.number), ("\"0x5\"", UnixMs(7), 42));
-    assert_eq!(facts.metadata["x-ms-meta-a"], "1");
+    let properties = node.containers.properties(&named("old")).unwrap();
+    assert_eq!(
+        (properties.etag.as_str(), properties.modified, properties.id.number),
+        ("\"0x5\"", UnixMs(7), 42)
+    );
+    assert_eq!(properties.metadata["x-ms-meta-a"], "1");
     assert!(!node.dir.join("containers/unknown.0000002b").exists());
 
     let container = node.get("old");
@@ -277,7 +280,8 @@ async fn files_of_an_interrupted_move_never_appear_again() {
         files.put(&name(blob), file, NewBlob::default(), STAMP).unwrap();
     }
     assert_eq!(container.bytes("a").await.as_deref(), Some(&b"new"[..]));
-    let page = container.list(listing::Wanted { max: 10, ..Default::default() }).await.unwrap();
+    let page =
+        container.list(listing::PageRequest { max: 10, ..Default::default() }).await.unwrap();
     assert_eq!(page.entries.len(), 2);
     container.delete(&name("a"), Conditions::default(), STAMP).await.unwrap();
     assert_eq!(container.bytes("a").await, None);
@@ -285,7 +289,7 @@ async fn files_of_an_interrupted_move_never_appear_again() {
 }
 
 #[tokio::test]
-async fn small_blobs_without_room_in_the_state_are_files() {
+async fn small_blobs_are_stored_as_files_if_the_state_is_full() {
     let node = Node::new().await;
     let container = node.create("abc").await;
     let full = Usage { blobs: SMALL_BLOBS_MAX, bytes: 0 };

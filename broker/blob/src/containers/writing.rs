@@ -46,7 +46,7 @@ impl Container {
                 };
                 match self.change(name, BlobChange::Write(Box::new(new)), stamp).await? {
                     Err(BlobRefusal::NoRoom) => may_be_small = false,
-                    outcome => return self.changed(name, outcome),
+                    outcome => return to_manifest(name, outcome),
                 }
             }
         }
@@ -76,8 +76,11 @@ impl Container {
         new: NewBlob,
         stamp: Stamp,
     ) -> Result<Manifest, BlobError> {
-        let of = name.clone();
-        self.write_files(name, stamp, true, move |files| files.commit(&of, &list, new, stamp)).await
+        let blob_name = name.clone();
+        self.write_files(name, stamp, true, move |files| {
+            files.commit(&blob_name, &list, new, stamp)
+        })
+        .await
     }
 
     /// Copies a blob to `name`. The source may be in another container, and must meet `source_conditions`. The copy has
@@ -97,16 +100,16 @@ impl Container {
         }
         let source = source.clone();
         let source_name = source_name.clone();
-        let of = name.clone();
+        let blob_name = name.clone();
         self.write_files(name, stamp, true, move |files| {
             let source = source.folder.files().ok_or(BlobError::NotFound)?;
-            files.copy(&of, (source, &source_name, &source_conditions), new, stamp)
+            files.copy(&blob_name, (source, &source_name, &source_conditions), new, stamp)
         })
         .await
     }
 
     /// Changes the headers of a blob, which gets a new ETag and a new time of the last write.
-    pub async fn describe(
+    pub async fn set_headers(
         self: &Arc<Self>,
         name: &BlobName,
         headers: HeaderChange,
@@ -118,9 +121,11 @@ impl Container {
             etag: new_etag(),
             conditions: conditions.clone(),
         };
-        let of = name.clone();
-        let of_file = move |files: &FileStore| files.describe(&of, headers, &conditions, stamp);
-        self.change_properties(name, change, stamp, of_file).await
+        let blob_name = name.clone();
+        self.change_properties(name, change, stamp, move |files: &FileStore| {
+            files.set_headers(&blob_name, headers, &conditions, stamp)
+        })
+        .await
     }
 
     /// Acquires, renews, changes, releases or breaks the lease of a blob. The ETag and the time of the last write do not
@@ -133,9 +138,11 @@ impl Container {
         stamp: Stamp,
     ) -> Result<Manifest, BlobError> {
         let change = BlobChange::Lease { action: action.clone(), conditions: conditions.clone() };
-        let of = name.clone();
-        let of_file = move |files: &FileStore| files.lease(&of, action, &conditions, stamp);
-        self.change_properties(name, change, stamp, of_file).await
+        let blob_name = name.clone();
+        self.change_properties(name, change, stamp, move |files: &FileStore| {
+            files.lease(&blob_name, action, &conditions, stamp)
+        })
+        .await
     }
 
     async fn change_properties(
@@ -143,23 +150,23 @@ impl Container {
         name: &BlobName,
         change: BlobChange,
         stamp: Stamp,
-        of_file: impl FnOnce(&FileStore) -> Result<Manifest, BlobError> + Send + 'static,
+        change_file: impl FnOnce(&FileStore) -> Result<Manifest, BlobError> + Send + 'static,
     ) -> Result<Manifest, BlobError> {
         {
             let _shared = self.lock(name).read().await;
             if !self.has_files(name).await? {
                 let outcome = self.change(name, change, stamp).await?;
-                return self.changed(name, outcome);
+                return to_manifest(name, outcome);
             }
         }
-        let _alone = self.lock(name).write().await;
+        let _exclusive = self.lock(name).write().await;
         let is_small = self.state.blob(&self.id, name.as_str())?.is_some();
         if is_small || self.move_to_state(name, stamp).await? {
             let outcome = self.change(name, change, stamp).await?;
-            return self.changed(name, outcome);
+            return to_manifest(name, outcome);
         }
         let container = self.clone();
-        blocking(move || of_file(container.folder.files().ok_or(BlobError::NotFound)?)).await
+        blocking(move || change_file(container.folder.files().ok_or(BlobError::NotFound)?)).await
     }
 
     /// Deletes a blob and its uncommitted blocks.
@@ -172,26 +179,26 @@ impl Container {
         {
             let _shared = self.lock(name).read().await;
             if !self.has_files(name).await? {
-                return super::done(
+                return super::check_outcome(
                     self.change(name, BlobChange::Delete(conditions), stamp).await?,
                 );
             }
         }
-        let _alone = self.lock(name).write().await;
+        let _exclusive = self.lock(name).write().await;
         let container = self.clone();
-        let of = name.clone();
+        let blob_name = name.clone();
         if self.state.blob(&self.id, name.as_str())?.is_none() {
             return blocking(move || {
                 let files = container.folder.files().ok_or(BlobError::NotFound)?;
-                files.delete(&of, &conditions, stamp.lease_clock)
+                files.delete(&blob_name, &conditions, stamp.lease_clock)
             })
             .await;
         }
         // An older version must not appear again, so its files are deleted first.
         self.discard_files(name).await?;
-        super::done(self.change(name, BlobChange::Delete(conditions), stamp).await?)?;
+        super::check_outcome(self.change(name, BlobChange::Delete(conditions), stamp).await?)?;
         blocking(move || match container.folder.files() {
-            Some(files) => Ok(files.discard_pending(&of)?),
+            Some(files) => Ok(files.discard_pending(&blob_name)?),
             None => Ok(()),
         })
         .await
@@ -207,18 +214,17 @@ impl Container {
         let action = BlobAction::Blob { name: name.as_str().to_owned(), change };
         self.state.apply(BlobCommand { container: self.id.clone(), stamp, action }).await
     }
+}
 
-    /// The properties of a small blob after a change.
-    fn changed(
-        &self,
-        name: &BlobName,
-        outcome: Result<BlobOutcome, BlobRefusal>,
-    ) -> Result<Manifest, BlobError> {
-        match outcome? {
-            BlobOutcome::Blob(blob) => Ok(Manifest::of_small(name, *blob)),
-            BlobOutcome::Container(_) | BlobOutcome::Deleted | BlobOutcome::Remaining => {
-                Err(BlobError::NotFound)
-            }
+/// The properties of a small blob after a change.
+fn to_manifest(
+    name: &BlobName,
+    outcome: Result<BlobOutcome, BlobRefusal>,
+) -> Result<Manifest, BlobError> {
+    match outcome? {
+        BlobOutcome::Blob(blob) => Ok(Manifest::of_small(name, *blob)),
+        BlobOutcome::Container(_) | BlobOutcome::Deleted | BlobOutcome::Remaining => {
+            Err(BlobError::NotFound)
         }
     }
 }

@@ -24,11 +24,11 @@ const RETRIES_MAX: usize = 5;
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const CALL_TIME_MAX: Duration = Duration::from_secs(120);
 
-pub(super) struct Container {
+pub(super) struct AzureContainer {
     objects: Arc<dyn ObjectStore>,
 }
 
-impl Container {
+impl AzureContainer {
     pub(super) fn open(url: &ContainerUrl, outbound: &Outbound) -> Result<Self, BlobError> {
         let first_label = url.host().split('.').next().unwrap_or_default();
         let (account, endpoint) = match &url.account {
@@ -50,24 +50,24 @@ impl Container {
             .with_http_connector(client)
             .with_retry(retries)
             .build()
-            .map_err(remote)?;
+            .map_err(to_blob_error)?;
         Ok(Self { objects: Arc::new(objects) })
     }
 
     pub(super) async fn read(&self, name: &BlobName) -> Result<Reader, BlobError> {
         let path = path(name)?;
-        let found = self.objects.head(&path).await.map_err(remote)?;
+        let found = self.objects.head(&path).await.map_err(to_blob_error)?;
         let objects = self.objects.clone();
         Ok(Reader { objects, path, bytes: found.size, etag: found.e_tag, read: 0 })
     }
 
     pub(super) fn write(&self, name: &BlobName) -> Result<Writer, BlobError> {
         let objects = self.objects.clone();
-        Ok(Writer { objects, path: path(name)?, begun: None, waiting: Vec::new() })
+        Ok(Writer { objects, path: path(name)?, upload: None, buffer: Vec::new() })
     }
 
     pub(super) async fn delete(&self, name: &BlobName) -> Result<(), BlobError> {
-        self.objects.delete(&path(name)?).await.map_err(remote)
+        self.objects.delete(&path(name)?).await.map_err(to_blob_error)
     }
 }
 
@@ -90,13 +90,13 @@ impl Reader {
             return Ok(None);
         }
         let end = self.bytes.min(self.read + PIECE_BYTES as u64);
-        let wanted = GetOptions {
+        let options = GetOptions {
             range: Some(GetRange::Bounded(self.read..end)),
             if_match: self.etag.clone(),
             ..GetOptions::default()
         };
-        let piece = self.objects.get_opts(&self.path, wanted).await.map_err(remote)?;
-        let piece = piece.bytes().await.map_err(remote)?;
+        let piece = self.objects.get_opts(&self.path, options).await.map_err(to_blob_error)?;
+        let piece = piece.bytes().await.map_err(to_blob_error)?;
         if piece.is_empty() {
             return Err(BlobError::Incomplete);
         }
@@ -109,41 +109,41 @@ pub(super) struct Writer {
     objects: Arc<dyn ObjectStore>,
     path: Path,
     /// Set when there is more than one piece.
-    begun: Option<Box<dyn MultipartUpload>>,
-    waiting: Vec<u8>,
+    upload: Option<Box<dyn MultipartUpload>>,
+    buffer: Vec<u8>,
 }
 
 impl Writer {
     pub(super) async fn write(&mut self, mut data: &[u8]) -> Result<(), BlobError> {
         while !data.is_empty() {
-            let (part, rest) = data.split_at(data.len().min(PIECE_BYTES - self.waiting.len()));
-            self.waiting.extend_from_slice(part);
+            let (part, rest) = data.split_at(data.len().min(PIECE_BYTES - self.buffer.len()));
+            self.buffer.extend_from_slice(part);
             data = rest;
-            if self.waiting.len() == PIECE_BYTES {
-                let piece = std::mem::take(&mut self.waiting);
-                let upload = match &mut self.begun {
+            if self.buffer.len() == PIECE_BYTES {
+                let piece = std::mem::take(&mut self.buffer);
+                let upload = match &mut self.upload {
                     Some(upload) => upload,
                     None => {
                         let upload =
-                            self.objects.put_multipart(&self.path).await.map_err(remote)?;
-                        self.begun.insert(upload)
+                            self.objects.put_multipart(&self.path).await.map_err(to_blob_error)?;
+                        self.upload.insert(upload)
                     }
                 };
-                upload.put_part(piece.into()).await.map_err(remote)?;
+                upload.put_part(piece.into()).await.map_err(to_blob_error)?;
             }
         }
         Ok(())
     }
 
     pub(super) async fn finish(mut self) -> Result<(), BlobError> {
-        let Some(mut upload) = self.begun.take() else {
-            self.objects.put(&self.path, self.waiting.into()).await.map_err(remote)?;
+        let Some(mut upload) = self.upload.take() else {
+            self.objects.put(&self.path, self.buffer.into()).await.map_err(to_blob_error)?;
             return Ok(());
         };
-        if !self.waiting.is_empty() {
-            upload.put_part(self.waiting.into()).await.map_err(remote)?;
+        if !self.buffer.is_empty() {
+            upload.put_part(self.buffer.into()).await.map_err(to_blob_error)?;
         }
-        upload.complete().await.map_err(remote)?;
+        upload.complete().await.map_err(to_blob_error)?;
         Ok(())
     }
 }
@@ -152,7 +152,7 @@ fn path(name: &BlobName) -> Result<Path, BlobError> {
     Path::parse(name.as_str()).map_err(|error| BlobError::Remote(error.to_string()))
 }
 
-fn remote(error: object_store::Error) -> BlobError {
+fn to_blob_error(error: object_store::Error) -> BlobError {
     match error {
         object_store::Error::NotFound { .. } => BlobError::NotFound,
         object_store::Error::Precondition { .. } => BlobError::ConditionNotMet,

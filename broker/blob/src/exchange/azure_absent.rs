@@ -8,9 +8,9 @@ use crate::error::BlobError;
 use crate::name::BlobName;
 
 /// An external container. It cannot exist in this build.
-pub(super) enum Container {}
+pub(super) enum AzureContainer {}
 
-impl Container {
+impl AzureContainer {
     pub(super) fn open(_: &ContainerUrl, _: &Outbound) -> Result<Self, BlobError> {
         Err(BlobError::Remote(
             "other containers than the hub's own need a build with --features cloud-storage".into(),

@@ -14,12 +14,12 @@ pub struct Lines {
     /// Bytes that were read, but not returned yet.
     piece: bytes::Bytes,
     /// The beginning of a line whose end was not read yet.
-    begun: Vec<u8>,
+    line_start: Vec<u8>,
 }
 
 impl Lines {
     pub(super) fn new(reader: BlobReader) -> Self {
-        Self { reader, piece: bytes::Bytes::new(), begun: Vec::new() }
+        Self { reader, piece: bytes::Bytes::new(), line_start: Vec::new() }
     }
 
     /// Length of the whole blob in bytes.
@@ -36,10 +36,10 @@ impl Lines {
         loop {
             let end = self.piece.iter().position(|byte| *byte == b'\n');
             let part = end.unwrap_or(self.piece.len());
-            if self.begun.len() + part > LINE_BYTES_MAX {
+            if self.line_start.len() + part > LINE_BYTES_MAX {
                 return Err(BlobError::Line { max: LINE_BYTES_MAX });
             }
-            self.begun.extend_from_slice(&self.piece[..part]);
+            self.line_start.extend_from_slice(&self.piece[..part]);
             if end.is_some() {
                 self.piece.advance(part + 1);
                 return self.take().map(Some);
@@ -47,14 +47,14 @@ impl Lines {
             self.piece.clear();
             match self.reader.next().await? {
                 Some(piece) => self.piece = piece,
-                None if self.begun.is_empty() => return Ok(None),
+                None if self.line_start.is_empty() => return Ok(None),
                 None => return self.take().map(Some),
             }
         }
     }
 
     fn take(&mut self) -> Result<String, BlobError> {
-        let mut line = std::mem::take(&mut self.begun);
+        let mut line = std::mem::take(&mut self.line_start);
         if line.last() == Some(&b'\r') {
             line.pop();
         }

@@ -7,27 +7,27 @@ use ironhub_domain::blob::Conditions;
 use ironhub_domain::time::UnixMs;
 
 use super::url::ContainerUrl;
-use crate::checksum::Expected;
+use crate::checksum::ExpectedChecksums;
 use crate::containers::{self, ContainerName};
 use crate::error::BlobError;
 use crate::filesystem::NewBlob;
 use crate::name::BlobName;
 use crate::query::Query;
-use crate::reading::Reading;
-use crate::sas::{Grant, Permission, Resource, SasError, SasKey};
+use crate::reading::Download;
+use crate::sas::{Grant, Permission, Resource, SasError};
 use crate::service::BlobService;
 use crate::sink::Sink;
 
 /// Content type of blobs that the hub writes.
 const CONTENT_TYPE: &str = "application/octet-stream";
 
-pub(super) struct Container {
+pub(super) struct LocalContainer {
     service: Arc<BlobService>,
     name: ContainerName,
     token: Query,
 }
 
-impl Container {
+impl LocalContainer {
     pub(super) fn open(
         service: &Arc<BlobService>,
         url: &ContainerUrl,
@@ -37,16 +37,19 @@ impl Container {
         let token = Query::parse(&url.query);
         let container = Self { service: service.clone(), name, token };
         // Check only the signature and the expiry here. Each operation checks its own permission.
-        match container.grant(Permission::Look, now) {
+        match container.grant(Permission::ReadContainer, now) {
             Ok(_) | Err(SasError::Permission) => Ok(container),
             Err(error) => Err(error.into()),
         }
     }
 
     fn grant(&self, needed: Permission, now: UnixMs) -> Result<Grant, SasError> {
-        let asked = Resource::Container(&self.name);
-        let check = |key: &SasKey| key.check_query(&self.token, asked, needed, now);
-        self.service.key.check(now, check).map(|(grant, _)| grant)
+        let resource = Resource::Container(&self.name);
+        let (grant, _) = self
+            .service
+            .key
+            .check(now, |key| key.check_query(&self.token, resource, needed, now))?;
+        Ok(grant)
     }
 
     pub(super) async fn read(&self, name: &BlobName, now: UnixMs) -> Result<Reader, BlobError> {
@@ -55,7 +58,7 @@ impl Container {
         let slot = self.service.own_transfer().await?;
         let blob = container.read(name).await?.ok_or(BlobError::NotFound)?;
         let bytes = blob.bytes;
-        let reading = Reading::new(container, name.clone(), blob, 0..bytes, slot);
+        let reading = Download::new(container, name.clone(), blob, 0..bytes, slot);
         Ok(Reader { bytes, reading: Some(reading) })
     }
 
@@ -66,7 +69,7 @@ impl Container {
             found => found?,
         };
         let slot = self.service.own_transfer().await?;
-        let sink = Sink::begin(&self.service, &container, slot, Expected::default(), 0)?;
+        let sink = Sink::begin(&self.service, &container, slot, ExpectedChecksums::default(), 0)?;
         Ok(Writer { container, name: name.clone(), sink, create_only: grant.create_only })
     }
 
@@ -91,7 +94,7 @@ impl Container {
 pub(super) struct Reader {
     bytes: u64,
     /// `None` after an error.
-    reading: Option<Reading>,
+    reading: Option<Download>,
 }
 
 impl Reader {

@@ -29,8 +29,8 @@ use url::ContainerUrl;
 pub struct SasContainer(Location);
 
 enum Location {
-    Local(local::Container),
-    Azure(azure::Container),
+    Local(local::LocalContainer),
+    Azure(azure::AzureContainer),
 }
 
 impl SasContainer {
@@ -47,21 +47,21 @@ impl SasContainer {
         now: UnixMs,
     ) -> Result<Self, BlobError> {
         let url = ContainerUrl::parse(sas_url)?;
-        let location = if url.is_of(hostname) || url.is_of(account_host(hostname)) {
-            Location::Local(local::Container::open(service, &url, now)?)
+        let location = if url.belongs_to(hostname) || url.belongs_to(account_host(hostname)) {
+            Location::Local(local::LocalContainer::open(service, &url, now)?)
         } else {
-            Location::Azure(azure::Container::open(&url, outbound)?)
+            Location::Azure(azure::AzureContainer::open(&url, outbound)?)
         };
         Ok(Self(location))
     }
 
     /// Starts reading a blob. Needs the permission `r`. [`BlobError::NotFound`] if the blob does not exist.
     pub async fn read(&self, name: &BlobName, now: UnixMs) -> Result<BlobReader, BlobError> {
-        let source = match &self.0 {
-            Location::Local(container) => Source::Local(container.read(name, now).await?),
-            Location::Azure(container) => Source::Azure(container.read(name).await?),
+        let reader = match &self.0 {
+            Location::Local(container) => Reader::Local(container.read(name, now).await?),
+            Location::Azure(container) => Reader::Azure(container.read(name).await?),
         };
-        Ok(BlobReader(source))
+        Ok(BlobReader(reader))
     }
 
     /// Like [`SasContainer::read`], but line by line.
@@ -72,11 +72,11 @@ impl SasContainer {
     /// Starts writing a blob. Needs the permission `w`, or `c` for a new blob. Creates a missing container of this hub
     /// if the token has `c`.
     pub async fn write(&self, name: &BlobName, now: UnixMs) -> Result<BlobWriter, BlobError> {
-        let target = match &self.0 {
-            Location::Local(container) => Target::Local(container.write(name, now).await?),
-            Location::Azure(container) => Target::Azure(container.write(name)?),
+        let writer = match &self.0 {
+            Location::Local(container) => Writer::Local(container.write(name, now).await?),
+            Location::Azure(container) => Writer::Azure(container.write(name)?),
         };
-        Ok(BlobWriter { target, bytes: 0 })
+        Ok(BlobWriter { writer, bytes: 0 })
     }
 
     /// Deletes a blob. Needs the permission `d`. [`BlobError::NotFound`] if the blob does not exist. In an external
@@ -90,9 +90,9 @@ impl SasContainer {
 }
 
 /// Reads the content of a blob from its beginning.
-pub struct BlobReader(Source);
+pub struct BlobReader(Reader);
 
-enum Source {
+enum Reader {
     Local(local::Reader),
     Azure(azure::Reader),
 }
@@ -101,8 +101,8 @@ impl BlobReader {
     /// Length of the whole blob in bytes.
     pub fn bytes(&self) -> u64 {
         match &self.0 {
-            Source::Local(reader) => reader.bytes(),
-            Source::Azure(reader) => reader.bytes(),
+            Reader::Local(reader) => reader.bytes(),
+            Reader::Azure(reader) => reader.bytes(),
         }
     }
 
@@ -110,8 +110,8 @@ impl BlobReader {
     /// so that pieces of two versions are never mixed.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlobError> {
         match &mut self.0 {
-            Source::Local(reader) => reader.next().await,
-            Source::Azure(reader) => reader.next().await,
+            Reader::Local(reader) => reader.next().await,
+            Reader::Azure(reader) => reader.next().await,
         }
     }
 }
@@ -119,11 +119,11 @@ impl BlobReader {
 /// A blob that is being written. It becomes visible with [`BlobWriter::finish`]. If the writer is dropped earlier,
 /// nothing remains, except for uncommitted blocks in Azure, which Azure deletes after a week.
 pub struct BlobWriter {
-    target: Target,
+    writer: Writer,
     bytes: u64,
 }
 
-enum Target {
+enum Writer {
     Local(local::Writer),
     Azure(azure::Writer),
 }
@@ -132,17 +132,17 @@ impl BlobWriter {
     /// Appends data. Do not call this again after an error.
     pub async fn write(&mut self, data: &[u8]) -> Result<(), BlobError> {
         self.bytes += data.len() as u64;
-        match &mut self.target {
-            Target::Local(writer) => writer.write(data).await,
-            Target::Azure(writer) => writer.write(data).await,
+        match &mut self.writer {
+            Writer::Local(writer) => writer.write(data).await,
+            Writer::Azure(writer) => writer.write(data).await,
         }
     }
 
     /// Stores the written data as the blob, and returns its length in bytes. On disk when this returns.
     pub async fn finish(self, now: UnixMs) -> Result<u64, BlobError> {
-        match self.target {
-            Target::Local(writer) => writer.finish(now).await?,
-            Target::Azure(writer) => writer.finish().await?,
+        match self.writer {
+            Writer::Local(writer) => writer.finish(now).await?,
+            Writer::Azure(writer) => writer.finish().await?,
         }
         Ok(self.bytes)
     }

@@ -89,7 +89,7 @@ async fn read(container: &SasContainer) -> Result<Vec<String>, BlobError> {
 }
 
 #[tokio::test]
-async fn a_program_may_sign_the_url_itself() {
+async fn client_can_sign_the_url_with_the_account_key() {
     let hub = TestStorage::new();
     let key = STANDARD.decode(hub.service.key.current().account_key()).unwrap();
     let version = "2021-12-02";
@@ -112,7 +112,7 @@ async fn a_program_may_sign_the_url_itself() {
 }
 
 #[tokio::test]
-async fn what_is_written_is_read_back_line_by_line() {
+async fn written_blob_is_read_line_by_line() {
     let hub = TestStorage::new();
     let container = hub.open(ALL);
     for (text, lines) in [
@@ -131,7 +131,7 @@ async fn what_is_written_is_read_back_line_by_line() {
 }
 
 #[tokio::test]
-async fn many_pieces_are_one_blob_and_lines_do_not_care_where_they_are_cut() {
+async fn lines_can_span_several_pieces() {
     let hub = TestStorage::new();
     let container = hub.open(ALL);
     let lines: Vec<String> = (0..5000).map(|n| format!("{n:0>width$}", width = n % 997)).collect();
@@ -146,7 +146,7 @@ async fn many_pieces_are_one_blob_and_lines_do_not_care_where_they_are_cut() {
 }
 
 #[tokio::test]
-async fn a_writer_that_is_dropped_leaves_the_old_blob() {
+async fn dropped_writer_keeps_the_old_blob() {
     let hub = TestStorage::new();
     let container = hub.open(ALL);
     write(&container, "old").await.unwrap();
@@ -157,7 +157,7 @@ async fn a_writer_that_is_dropped_leaves_the_old_blob() {
 }
 
 #[tokio::test]
-async fn a_line_that_is_too_long_or_no_text_is_refused() {
+async fn too_long_lines_and_invalid_utf8_are_refused() {
     let hub = TestStorage::new();
     let container = hub.open(ALL);
     let longest = "x".repeat(LINE_BYTES_MAX);
@@ -172,7 +172,7 @@ async fn a_line_that_is_too_long_or_no_text_is_refused() {
 }
 
 #[tokio::test]
-async fn a_token_permits_what_it_says_and_for_as_long() {
+async fn token_is_limited_by_its_permissions_and_expiry() {
     let hub = TestStorage::new();
     // The container does not exist, and only a token with `c` may create it.
     let refused = write(&hub.open("rwdl"), "x").await;
@@ -229,7 +229,7 @@ async fn over_the_wire(hub: &TestStorage, permissions: &str) -> SasContainer {
 
 #[cfg(feature = "cloud-storage")]
 #[tokio::test]
-async fn a_container_elsewhere_is_read_and_written_over_the_wire() {
+async fn external_container_is_read_and_written_over_http() {
     let hub = TestStorage::new();
     let here = hub.open(ALL);
     let there = over_the_wire(&hub, ALL).await;

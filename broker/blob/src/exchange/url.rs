@@ -25,25 +25,26 @@ pub(super) struct ContainerUrl {
 impl ContainerUrl {
     /// Parses a URL.
     pub(super) fn parse(text: &str) -> Result<Self, BlobError> {
-        let bad = BlobError::ContainerUrl;
+        let invalid = BlobError::ContainerUrl;
         if text.len() > URL_BYTES_MAX {
-            return Err(bad("is too long"));
+            return Err(invalid("is too long"));
         }
         if !text.bytes().all(|b| b.is_ascii_graphic()) || text.contains('#') {
-            return Err(bad("contains an invalid character"));
+            return Err(invalid("contains an invalid character"));
         }
-        let (address, query) = text.split_once('?').ok_or(bad("has no signature"))?;
+        let (address, query) = text.split_once('?').ok_or(invalid("has no signature"))?;
         if !query.split('&').any(|part| part.starts_with("sig=")) {
-            return Err(bad("has no signature"));
+            return Err(invalid("has no signature"));
         }
         let (scheme, rest) =
-            address.split_once("://").ok_or(bad("does not begin with https://"))?;
+            address.split_once("://").ok_or(invalid("does not begin with https://"))?;
         if !["https", "http"].iter().any(|known| scheme.eq_ignore_ascii_case(known)) {
-            return Err(bad("does not begin with https://"));
+            return Err(invalid("does not begin with https://"));
         }
-        let (authority, path) = rest.split_once('/').ok_or(bad("contains no container name"))?;
+        let (authority, path) =
+            rest.split_once('/').ok_or(invalid("contains no container name"))?;
         if authority.is_empty() || authority.contains('@') {
-            return Err(bad("contains no host name"));
+            return Err(invalid("contains no host name"));
         }
         // The Java SDK writes a second slash if it considers the account name empty.
         let path = path.trim_start_matches('/');
@@ -52,15 +53,14 @@ impl ContainerUrl {
             Some((account, container)) => (Some(account), container),
             None => (None, path),
         };
-        let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'-';
-        if account.is_some_and(|account| account.is_empty() || !account.bytes().all(plain)) {
-            return Err(bad("contains no container name"));
+        if account.is_some_and(|account| !is_account_name(account)) {
+            return Err(invalid("contains no container name"));
         }
         Ok(Self {
             origin: format!("{}://{authority}", scheme.to_ascii_lowercase()),
             account: account.map(str::to_owned),
             container: ContainerName::new(container)
-                .map_err(|_| bad("contains no container name"))?,
+                .map_err(|_| invalid("contains no container name"))?,
             query: query.to_owned(),
         })
     }
@@ -75,10 +75,14 @@ impl ContainerUrl {
     }
 
     /// Returns whether the container belongs to the hub with this DNS name, on any port.
-    pub(super) fn is_of(&self, hostname: &str) -> bool {
+    pub(super) fn belongs_to(&self, hostname: &str) -> bool {
         matches!(self.account.as_deref(), None | Some(ACCOUNT))
             && is_same_host(self.host(), hostname)
     }
+}
+
+fn is_account_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
 }
 
 #[cfg(test)]
@@ -93,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_names_host_account_and_container() {
+    fn url_contains_host_account_and_container() {
         check(
             "https://acct.blob.core.windows.net/files?sv=1&sig=x%3D",
             Some(("https://acct.blob.core.windows.net", None, "files")),
@@ -107,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_such_url_is_refused() {
+    fn invalid_urls_are_refused() {
         for text in [
             "",
             "https://h/abc",
@@ -132,13 +136,15 @@ mod tests {
     }
 
     #[test]
-    fn a_hub_knows_its_own_containers() {
-        let of = |text: &str| ContainerUrl::parse(text).unwrap().is_of("hub.test");
+    fn urls_of_this_hub_are_recognized() {
+        let of = |text: &str| ContainerUrl::parse(text).unwrap().belongs_to("hub.test");
         assert!(of("https://hub.test/ironhub-storage/abc?sig=x"));
         assert!(of("https://Hub.Test:8443/ironhub-storage/abc?sig=x"));
         assert!(!of("https://hub.test.evil.test/ironhub-storage/abc?sig=x"));
         assert!(!of("https://hub.test:10000/devstoreaccount1/abc?sig=x"));
         assert!(of("https://hub.test/abc?sig=x"));
-        assert!(ContainerUrl::parse("https://127.0.0.1/abc?sig=x").unwrap().is_of("localhost"));
+        assert!(
+            ContainerUrl::parse("https://127.0.0.1/abc?sig=x").unwrap().belongs_to("localhost")
+        );
     }
 }

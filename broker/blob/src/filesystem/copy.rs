@@ -8,7 +8,7 @@ use ironhub_domain::blob::record::METADATA;
 use ironhub_domain::blob::{BlobRefusal, Conditions, Stamp};
 
 use super::manifest::Manifest;
-use super::{FileStore, Kept, NewBlob};
+use super::{FileStore, NewBlob, RetainedProperties};
 use crate::error::BlobError;
 use crate::name::BlobName;
 
@@ -50,10 +50,10 @@ impl FileStore {
         check_source(&blob, source_conditions)?;
         let digest = name.digest();
         let _lock = self.lock(&digest);
-        let old = Manifest::read_facts(&self.blob_dir(&digest))?;
+        let old = Manifest::read_properties(&self.blob_dir(&digest))?;
         new.conditions.check_write(old.as_ref().map(Manifest::current), stamp.lease_clock)?;
         let new = with_headers_of(&blob, new);
-        let kept = Kept::of(old.as_ref(), stamp);
+        let kept = RetainedProperties::of(old.as_ref(), stamp);
         let copied =
             self.replace(name, &digest, kept, new, blob.segments, stamp.now, |dir, segments| {
                 for segment in segments {

@@ -7,12 +7,12 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::FileStore;
-use super::pending::Recent;
+use super::pending::PendingCache;
 
 /// The folder of a container.
 pub struct Folder {
     dir: PathBuf,
-    recent: Arc<Recent>,
+    recent: Arc<PendingCache>,
     store: OnceLock<FileStore>,
     /// Held while the folder is being created.
     creating: Mutex<()>,
@@ -20,7 +20,7 @@ pub struct Folder {
 
 impl Folder {
     /// A folder that does not exist yet.
-    pub(crate) fn new(dir: PathBuf, recent: Arc<Recent>) -> Self {
+    pub(crate) fn new(dir: PathBuf, recent: Arc<PendingCache>) -> Self {
         Self { dir, recent, store: OnceLock::new(), creating: Mutex::new(()) }
     }
 

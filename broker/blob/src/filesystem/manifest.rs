@@ -47,7 +47,7 @@ pub struct Manifest {
     /// The lease, if one was acquired and not released.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "lease_json")]
     pub lease: Option<Lease>,
-    /// The content, in order. Empty after [`Manifest::read_facts`] if the segments are in `segment_file`.
+    /// The content, in order. Empty after [`Manifest::read_properties`] if the segments are in `segment_file`.
     pub segments: Vec<Segment>,
     /// The file in the blob's folder that contains the segments, if there are many.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -99,7 +99,7 @@ impl Manifest {
     /// 50,000 blocks.
     pub fn read(dir: &Path) -> io::Result<Option<Self>> {
         loop {
-            let Some(mut manifest) = Self::read_facts(dir)? else { return Ok(None) };
+            let Some(mut manifest) = Self::read_properties(dir)? else { return Ok(None) };
             let Some(file) = &manifest.segment_file else { return Ok(Some(manifest)) };
             match File::open(dir.join(file)) {
                 Ok(file) => {
@@ -107,7 +107,7 @@ impl Manifest {
                     return Ok(Some(manifest));
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    let newer = Self::read_facts(dir)?;
+                    let newer = Self::read_properties(dir)?;
                     if newer.is_some_and(|newer| newer.segment_file == manifest.segment_file) {
                         return Err(io::Error::new(io::ErrorKind::InvalidData, error));
                     }
@@ -119,7 +119,7 @@ impl Manifest {
     }
 
     /// Reads the manifest in `dir`, without segments that have their own file; `None` if it does not exist.
-    pub fn read_facts(dir: &Path) -> io::Result<Option<Self>> {
+    pub fn read_properties(dir: &Path) -> io::Result<Option<Self>> {
         match fs::read(dir.join(FILE)) {
             Ok(bytes) => serde_json::from_slice(&bytes)
                 .map(Some)
@@ -132,7 +132,7 @@ impl Manifest {
     /// Writes this manifest to `dir`. On disk when this returns.
     pub fn write(&mut self, dir: &Path) -> io::Result<()> {
         if self.segments.len() <= SEGMENTS_INLINE_MAX {
-            return self.write_facts(dir);
+            return self.write_properties(dir);
         }
         let name = new_segment_name();
         let mut file = BufWriter::new(File::create_new(dir.join(&name))?);
@@ -142,12 +142,12 @@ impl Manifest {
         self.disk_bytes += file.metadata()?.len();
         self.segment_file = Some(name);
         let segments = std::mem::take(&mut self.segments);
-        let written = self.write_facts(dir);
+        let written = self.write_properties(dir);
         self.segments = segments;
         written
     }
 
-    fn write_facts(&self, dir: &Path) -> io::Result<()> {
+    fn write_properties(&self, dir: &Path) -> io::Result<()> {
         let beside = dir.join(FILE_NEW);
         let mut file = File::create(&beside)?;
         file.write_all(&serde_json::to_vec(self)?)?;

@@ -18,13 +18,13 @@
 //! `sweep.rs`, `moving.rs`.
 
 mod copy;
-mod describe;
 pub mod folder;
 pub mod incoming;
 mod listing;
 pub mod manifest;
 mod moving;
 pub(crate) mod pending;
+mod properties;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -41,14 +41,14 @@ use ironhub_domain::blob::{Conditions, Stamp};
 use ironhub_domain::time::UnixMs;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::blocks::{BlockId, Listed, Origin};
+use super::blocks::{BlockId, ListedBlock, Origin};
 use super::containers::new_etag;
 use super::error::BlobError;
 use super::name::BlobName;
 pub(crate) use copy::{check_source, with_headers_of};
 use incoming::Incoming;
 use manifest::{Manifest, Segment};
-use pending::{Recent, file_name, pending_files};
+use pending::{PendingCache, file_name, pending_files};
 
 /// The file in a folder of uncommitted blocks that contains the name of their blob. Blocks never have such a name.
 const PENDING_NAME: &str = "name";
@@ -67,12 +67,12 @@ pub struct NewBlob {
 }
 
 /// Properties that stay the same when the content of a blob is replaced.
-struct Kept {
+struct RetainedProperties {
     created: u64,
     lease: Option<Lease>,
 }
 
-impl Kept {
+impl RetainedProperties {
     fn of(old: Option<&Manifest>, stamp: Stamp) -> Self {
         let lease = old.and_then(|old| old.lease.as_ref());
         Self {
@@ -89,13 +89,13 @@ pub struct FileStore {
     stored: PathBuf,
     locks: [Mutex<()>; LOCKS],
     /// A cache of the names in `pending`.
-    recent: Arc<Recent>,
+    recent: Arc<PendingCache>,
 }
 
 impl FileStore {
     /// Opens or creates the folder, and cleans up after a crash. Stores share `recent`, so that its limit applies to
     /// all of them.
-    fn open(dir: &Path, recent: Arc<Recent>) -> io::Result<Self> {
+    fn open(dir: &Path, recent: Arc<PendingCache>) -> io::Result<Self> {
         let store = Self {
             incoming: dir.join("incoming"),
             pending: dir.join("pending"),
@@ -117,8 +117,8 @@ impl FileStore {
     }
 
     /// Reads the manifest of a blob without a long list of segments. `None` if the blob does not exist.
-    pub fn read_facts(&self, name: &BlobName) -> io::Result<Option<Manifest>> {
-        Manifest::read_facts(&self.blob_dir(&name.digest()))
+    pub fn read_properties(&self, name: &BlobName) -> io::Result<Option<Manifest>> {
+        Manifest::read_properties(&self.blob_dir(&name.digest()))
     }
 
     /// Reads the manifest of a blob with all segments. `None` if the blob does not exist.
@@ -142,12 +142,13 @@ impl FileStore {
         content.sync()?;
         let digest = name.digest();
         let _lock = self.lock(&digest);
-        let old = Manifest::read_facts(&self.blob_dir(&digest))?;
+        let old = Manifest::read_properties(&self.blob_dir(&digest))?;
         new.conditions.check_write(old.as_ref().map(Manifest::current), stamp.lease_clock)?;
-        let segment = Segment { file: new_segment_name(), bytes: content.bytes(), block: None };
-        let place = |dir: &Path, segments: &[Segment]| content.place(&dir.join(&segments[0].file));
-        let kept = Kept::of(old.as_ref(), stamp);
-        self.replace(name, &digest, kept, new, vec![segment], stamp.now, place)
+        let segment = new_segment(None, content.bytes());
+        let kept = RetainedProperties::of(old.as_ref(), stamp);
+        self.replace(name, &digest, kept, new, vec![segment], stamp.now, |dir, segments| {
+            content.place(&dir.join(&segments[0].file))
+        })
     }
 
     /// Stores an uncommitted block, until a block list commits it or `until` passes. On disk when this returns.
@@ -206,31 +207,31 @@ impl FileStore {
         let mut linked: HashMap<&BlockId, Segment> = HashMap::new();
         let mut segments = Vec::with_capacity(list.len());
         for (origin, id) in list {
-            let from_waiting = || waiting.get(&id.hex()).filter(|_| *origin != Origin::Committed);
-            let from_stored =
-                || stored.get(id.base64().as_str()).filter(|_| *origin != Origin::Uncommitted);
             if let Some(segment) = linked.get(id).filter(|_| *origin != Origin::Committed) {
                 segments.push(segment.clone());
-            } else if let Some(file) = from_waiting() {
+            } else if let Some(file) = waiting.get(&id.hex())
+                && *origin != Origin::Committed
+            {
                 let bytes = fs::metadata(pending_dir.join(file))?.len();
-                let segment = Segment { file: new_segment_name(), bytes, block: Some(id.base64()) };
+                let segment = new_segment(Some(id.base64()), bytes);
                 linked.insert(id, segment.clone());
                 segments.push(segment);
-            } else if let Some(segment) = from_stored() {
+            } else if let Some(segment) = stored.get(id.base64().as_str())
+                && *origin != Origin::Uncommitted
+            {
                 segments.push((*segment).clone());
             } else {
                 return Err(BlobError::UnknownBlock);
             }
         }
-        let place = |dir: &Path, _: &[Segment]| {
+        let kept = RetainedProperties::of(old.as_ref(), stamp);
+        self.replace(name, &digest, kept, new, segments, stamp.now, |dir, _| {
             for (id, segment) in &linked {
                 let file = waiting.get(&id.hex()).ok_or(io::ErrorKind::NotFound)?;
                 fs::hard_link(pending_dir.join(file), dir.join(&segment.file))?;
             }
             Ok(())
-        };
-        let kept = Kept::of(old.as_ref(), stamp);
-        self.replace(name, &digest, kept, new, segments, stamp.now, place)
+        })
     }
 
     /// Deletes a blob and its uncommitted blocks.
@@ -243,14 +244,17 @@ impl FileStore {
         let digest = name.digest();
         let _lock = self.lock(&digest);
         let dir = self.blob_dir(&digest);
-        let old = Manifest::read_facts(&dir)?.ok_or(BlobError::NotFound)?;
+        let old = Manifest::read_properties(&dir)?.ok_or(BlobError::NotFound)?;
         conditions.check_write(Some(old.current()), lease_clock)?;
         self.remove_stored(&digest)?;
         Ok(self.remove_pending(&digest)?)
     }
 
     /// Returns the committed and the uncommitted blocks of a blob. `NotFound` if there are neither.
-    pub fn blocks(&self, name: &BlobName) -> Result<(Vec<Listed>, Vec<Listed>), BlobError> {
+    pub fn blocks(
+        &self,
+        name: &BlobName,
+    ) -> Result<(Vec<ListedBlock>, Vec<ListedBlock>), BlobError> {
         let digest = name.digest();
         let _lock = self.lock(&digest);
         let stored = Manifest::read(&self.blob_dir(&digest))?;
@@ -259,8 +263,9 @@ impl FileStore {
         if stored.is_none() && waiting.is_empty() {
             return Err(BlobError::NotFound);
         }
-        let listed = |segment: Segment| Some((BlockId::parse(&segment.block?)?, segment.bytes));
-        let committed = stored.into_iter().flat_map(|blob| blob.segments).filter_map(listed);
+        let segments = stored.into_iter().flat_map(|blob| blob.segments);
+        let committed =
+            segments.filter_map(|segment| Some((BlockId::parse(&segment.block?)?, segment.bytes)));
         let mut uncommitted = Vec::new();
         for block in waiting {
             let Some(id) = BlockId::from_hex(&block.hex) else { continue };
@@ -278,7 +283,7 @@ impl FileStore {
         &self,
         name: &BlobName,
         digest: &str,
-        kept: Kept,
+        kept: RetainedProperties,
         new: NewBlob,
         segments: Vec<Segment>,
         now: UnixMs,
@@ -356,6 +361,10 @@ impl FileStore {
 /// The file name of the segment with this number.
 pub(super) fn segment_name(number: u128) -> String {
     format!("{number:032x}")
+}
+
+fn new_segment(block: Option<String>, bytes: u64) -> Segment {
+    Segment { file: new_segment_name(), bytes, block }
 }
 
 fn new_segment_name() -> String {

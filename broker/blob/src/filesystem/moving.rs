@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ironhub_domain::blob::Blob;
 
 use super::manifest::{Manifest, Segment};
-use super::{FileStore, new_segment_name, remove_dir, sync_dir};
+use super::{FileStore, new_segment, remove_dir, sync_dir};
 use crate::name::BlobName;
 
 impl FileStore {
@@ -23,16 +23,12 @@ impl FileStore {
         let digest = name.digest();
         let _lock = self.lock(&digest);
         let mut manifest = Manifest::of_small(name, blob.clone());
-        let segment =
-            |block: Option<String>, bytes: u64| Segment { file: new_segment_name(), bytes, block };
         manifest.segments = match blob.blocks.as_slice() {
-            [] => vec![segment(None, manifest.bytes)],
-            blocks => {
-                let of_block = |block: &ironhub_domain::blob::Block| {
-                    segment(Some(block.id.clone()), block.bytes.into())
-                };
-                blocks.iter().map(of_block).collect()
-            }
+            [] => vec![new_segment(None, manifest.bytes)],
+            blocks => blocks
+                .iter()
+                .map(|block| new_segment(Some(block.id.clone()), block.bytes.into()))
+                .collect(),
         };
         self.install(&digest, &mut manifest, |dir, segments| write_segments(dir, segments, content))
     }

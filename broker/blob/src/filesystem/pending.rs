@@ -1,9 +1,9 @@
 //! Uploaded blocks that are not part of a blob yet, and a cache of their names.
 //!
-//! Each blob has a folder for such blocks. The cache [`Recent`] avoids reading the whole folder for every new block,
+//! Each blob has a folder for such blocks. The cache [`PendingCache`] avoids reading the whole folder for every new block,
 //! but only the folder is authoritative. A function that adds a block holds the lock of the blob, takes the folder's
 //! entry out of the cache, and puts it back after success. After an error there is no entry, and the next block reads
-//! the folder again. Functions that remove blocks call [`Recent::forget`] first. Entries of deleted containers leave
+//! the folder again. Functions that remove blocks call [`PendingCache::forget`] first. Entries of deleted containers leave
 //! the cache when it is full.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -19,19 +19,19 @@ use crate::error::BlobError;
 
 /// Most blocks in the cache, for all containers of a hub: two of the longest uploads, or thousands of usual ones. Each
 /// block takes up to 200 bytes.
-pub(crate) const REMEMBERED_MAX: usize = 2 * PENDING_BLOCKS_MAX;
+pub(crate) const CACHED_BLOCKS_MAX: usize = 2 * PENDING_BLOCKS_MAX;
 /// A folder counts as at least this many blocks, because its path and its entry take memory too.
 const FOLDER_MIN: usize = 16;
 
 /// An uncommitted block, parsed from its file name.
-pub(super) struct Pending {
+pub(super) struct PendingBlock {
     pub file: String,
     /// Expiry of the token, in milliseconds since 1970.
     pub until: u64,
     pub hex: String,
 }
 
-impl Pending {
+impl PendingBlock {
     fn parse(file: String) -> Option<Self> {
         let (until, hex) = file.split_once('-')?;
         let until = u64::from_str_radix(until, 16).ok()?;
@@ -46,23 +46,24 @@ pub(super) fn file_name(until: u64, hex: &str) -> String {
 }
 
 /// The uncommitted blocks in a folder, sorted by expiry. Empty if the folder does not exist.
-pub(super) fn pending_files(dir: &Path) -> io::Result<Vec<Pending>> {
-    let mut files: Vec<Pending> = names_in(dir)?.into_iter().filter_map(Pending::parse).collect();
+pub(super) fn pending_files(dir: &Path) -> io::Result<Vec<PendingBlock>> {
+    let mut files: Vec<PendingBlock> =
+        names_in(dir)?.into_iter().filter_map(PendingBlock::parse).collect();
     files.sort_by(|a, b| a.file.cmp(&b.file));
     Ok(files)
 }
 
 /// The blocks in one folder, to check new blocks: their number is limited, and all ids must have the same length.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Waiting {
+pub(super) struct PendingBlocks {
     /// Ids in hexadecimal digits, and their expiry. A crash can leave two files with the same id.
     blocks: BTreeSet<(String, u64)>,
 }
 
-impl Waiting {
+impl PendingBlocks {
     /// Reads a folder. A missing folder has no blocks.
     pub fn read(dir: &Path) -> io::Result<Self> {
-        let files = names_in(dir)?.into_iter().filter_map(Pending::parse);
+        let files = names_in(dir)?.into_iter().filter_map(PendingBlock::parse);
         Ok(Self { blocks: files.map(|block| (block.hex, block.until)).collect() })
     }
 
@@ -71,7 +72,7 @@ impl Waiting {
         if self.blocks.first().is_some_and(|(other, _)| other.len() != hex.len()) {
             return Err(BlobError::BlockId);
         }
-        if self.blocks.len() >= PENDING_BLOCKS_MAX && self.ends(hex).is_empty() {
+        if self.blocks.len() >= PENDING_BLOCKS_MAX && self.expiry_times(hex).is_empty() {
             return Err(BlobError::TooManyBlocks);
         }
         Ok(())
@@ -80,7 +81,7 @@ impl Waiting {
     /// Adds a block whose file is in its place. Returns the files of older blocks with the same id, which the caller
     /// must delete.
     pub fn add(&mut self, hex: String, until: u64) -> Vec<String> {
-        let mut older = self.ends(&hex);
+        let mut older = self.expiry_times(&hex);
         older.retain(|end| *end != until);
         for end in &older {
             self.blocks.remove(&(hex.clone(), *end));
@@ -91,7 +92,7 @@ impl Waiting {
     }
 
     /// The expiry times of the blocks with an id.
-    fn ends(&self, hex: &str) -> Vec<u64> {
+    fn expiry_times(&self, hex: &str) -> Vec<u64> {
         let all = (hex.to_owned(), 0)..=(hex.to_owned(), u64::MAX);
         self.blocks.range(all).map(|(_, until)| *until).collect()
     }
@@ -102,7 +103,7 @@ impl Waiting {
 }
 
 /// A cache of the uncommitted blocks of running uploads, in all containers.
-pub(crate) struct Recent {
+pub(crate) struct PendingCache {
     size_max: usize,
     folders: Mutex<Folders>,
 }
@@ -110,22 +111,22 @@ pub(crate) struct Recent {
 #[derive(Default)]
 struct Folders {
     /// The blocks of each folder, with the number of the folder's last use.
-    by_path: HashMap<Arc<Path>, (u64, Waiting)>,
+    by_path: HashMap<Arc<Path>, (u64, PendingBlocks)>,
     by_use: BTreeMap<u64, Arc<Path>>,
     uses: u64,
-    /// Sum of [`Waiting::size`].
+    /// Sum of [`PendingBlocks::size`].
     size: usize,
 }
 
 impl Folders {
-    fn remove(&mut self, dir: &Path) -> Option<Waiting> {
+    fn remove(&mut self, dir: &Path) -> Option<PendingBlocks> {
         let (last_use, waiting) = self.by_path.remove(dir)?;
         self.by_use.remove(&last_use);
         self.size -= waiting.size();
         Some(waiting)
     }
 
-    fn insert(&mut self, dir: Arc<Path>, waiting: Waiting) {
+    fn insert(&mut self, dir: Arc<Path>, waiting: PendingBlocks) {
         self.uses += 1;
         self.size += waiting.size();
         self.by_use.insert(self.uses, dir.clone());
@@ -133,42 +134,42 @@ impl Folders {
     }
 }
 
-impl Recent {
+impl PendingCache {
     /// Creates a cache for at most `size_max` blocks.
     pub fn new(size_max: usize) -> Arc<Self> {
         Arc::new(Self { size_max, folders: Mutex::default() })
     }
 
     /// Takes the blocks of a folder out of the cache. Reads the folder if they are not cached.
-    pub(super) fn take(&self, dir: &Path) -> io::Result<Waiting> {
-        let remembered = self.folders.lock().remove(dir);
-        remembered.map_or_else(|| Waiting::read(dir), Ok)
+    pub(super) fn take(&self, dir: &Path) -> io::Result<PendingBlocks> {
+        let cached = self.folders.lock().remove(dir);
+        cached.map_or_else(|| PendingBlocks::read(dir), Ok)
     }
 
     /// Puts the blocks of a folder into the cache. Evicts the least recently used folders if the cache is full.
-    pub(super) fn keep(&self, dir: PathBuf, waiting: Waiting) {
+    pub(super) fn keep(&self, dir: PathBuf, waiting: PendingBlocks) {
         // Freed after the lock is released, because freeing many blocks takes a while.
-        let mut gone = Vec::new();
+        let mut evicted = Vec::new();
         let mut folders = self.folders.lock();
-        gone.extend(folders.remove(&dir));
+        evicted.extend(folders.remove(&dir));
         folders.insert(dir.into(), waiting);
         while folders.size > self.size_max {
             let Some((_, oldest)) = folders.by_use.first_key_value() else { break };
             let oldest = oldest.clone();
-            gone.extend(folders.remove(&oldest));
+            evicted.extend(folders.remove(&oldest));
         }
     }
 
     /// Removes a folder from the cache. Call this before deleting blocks of the folder, while holding the lock of its
     /// blob.
     pub fn forget(&self, dir: &Path) {
-        let gone = self.folders.lock().remove(dir);
-        drop(gone);
+        let evicted = self.folders.lock().remove(dir);
+        drop(evicted);
     }
 
     /// The size of a folder's entry, as a number of blocks.
     #[cfg(test)]
-    pub fn remembers(&self, dir: &Path) -> Option<usize> {
+    pub fn cached_blocks(&self, dir: &Path) -> Option<usize> {
         self.folders.lock().by_path.get(dir).map(|(_, waiting)| waiting.blocks.len())
     }
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use ironhub_domain::time::UnixMs;
 
 use super::manifest::{FILE, Manifest};
-use super::pending::{Pending, pending_files};
+use super::pending::{PendingBlock, pending_files};
 use super::{FileStore, names_in, remove_dir};
 
 impl FileStore {
@@ -20,16 +20,17 @@ impl FileStore {
             let _lock = self.lock(&digest);
             let dir = self.pending.join(&digest);
             let blocks = pending_files(&dir)?;
-            let ended: Vec<&Pending> = blocks.iter().filter(|block| block.until <= now.0).collect();
-            if ended.len() == blocks.len() {
+            let expired: Vec<&PendingBlock> =
+                blocks.iter().filter(|block| block.until <= now.0).collect();
+            if expired.len() == blocks.len() {
                 self.remove_pending(&digest)?;
-            } else if !ended.is_empty() {
+            } else if !expired.is_empty() {
                 self.recent.forget(&dir);
-                for block in &ended {
+                for block in &expired {
                     fs::remove_file(dir.join(&block.file))?;
                 }
             }
-            dropped += ended.len();
+            dropped += expired.len();
         }
         Ok(dropped)
     }

@@ -1,11 +1,11 @@
 //! Tests the store in a real folder: its files after each operation, and after a crash during an operation.
 
-mod waiting;
+mod pending_blocks;
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use super::pending::REMEMBERED_MAX;
+use super::pending::CACHED_BLOCKS_MAX;
 use super::*;
 use hyper::HeaderMap;
 use ironhub_domain::blob::HeaderChange;
@@ -22,7 +22,7 @@ struct Folder {
 
 impl Folder {
     fn new() -> Self {
-        Self::remembering(REMEMBERED_MAX)
+        Self::remembering(CACHED_BLOCKS_MAX)
     }
 
     /// Creates a store that caches at most this many uncommitted blocks.
@@ -33,7 +33,7 @@ impl Folder {
             std::env::temp_dir().join(format!("ironhub-blobs-{}-{number}", std::process::id()));
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir_all(&dir).unwrap();
-        Self { store: FileStore::open(&dir, Recent::new(blocks)).unwrap(), dir }
+        Self { store: FileStore::open(&dir, PendingCache::new(blocks)).unwrap(), dir }
     }
 
     fn content(&self, text: &str) -> Incoming {
@@ -105,14 +105,15 @@ fn a_blob_is_replaced_as_a_whole_and_leaves_no_old_content() {
 }
 
 #[test]
-fn an_upload_that_is_refused_or_given_up_leaves_nothing() {
+fn refused_or_aborted_upload_leaves_no_files() {
     let folder = Folder::new();
     drop(folder.content("half of it"));
     assert_eq!(folder.files(), [0, 0, 0]);
     folder.put("d1/a", "one").unwrap();
     let headers: HeaderMap =
         [(hyper::header::IF_NONE_MATCH, "*".parse().unwrap())].into_iter().collect();
-    let new = NewBlob { conditions: crate::conditions::of(&headers), ..NewBlob::default() };
+    let new =
+        NewBlob { conditions: crate::conditions::from_headers(&headers), ..NewBlob::default() };
     let refused = folder.store.put(&name("d1/a"), folder.content("two"), new, STAMP);
     assert!(matches!(refused, Err(BlobError::AlreadyExists)));
     assert_eq!(folder.read("d1/a").as_deref(), Some("one"));
@@ -120,7 +121,7 @@ fn an_upload_that_is_refused_or_given_up_leaves_nothing() {
 }
 
 #[test]
-fn a_list_of_blocks_makes_the_blob_without_copying_one() {
+fn block_list_is_committed_without_copying_blocks() {
     let folder = Folder::new();
     folder.block("d1/a", "AAAA", "first,", UNTIL).unwrap();
     folder.block("d1/a", "BBBB", "second,", UNTIL).unwrap();
@@ -141,7 +142,7 @@ fn a_list_of_blocks_makes_the_blob_without_copying_one() {
 }
 
 #[test]
-fn a_list_may_keep_blocks_of_the_blob_and_each_place_is_searched_as_it_says() {
+fn block_list_selects_committed_and_uncommitted_blocks() {
     use Origin::{Committed, Latest, Uncommitted};
     let folder = Folder::new();
     for (block, text) in [("AAAA", "a"), ("BBBB", "b")] {
@@ -164,7 +165,7 @@ fn a_list_may_keep_blocks_of_the_blob_and_each_place_is_searched_as_it_says() {
 }
 
 #[test]
-fn the_last_block_of_an_id_counts_and_ids_have_one_length() {
+fn last_block_with_an_id_wins_and_ids_have_equal_length() {
     let folder = Folder::new();
     folder.block("d1/a", "AAAA", "old", UnixMs(UNTIL.0 + 5)).unwrap();
     folder.block("d1/a", "AAAA", "newer", UNTIL).unwrap();
@@ -181,7 +182,7 @@ fn the_last_block_of_an_id_counts_and_ids_have_one_length() {
 }
 
 #[test]
-fn blocks_are_dropped_when_their_ticket_ends_and_not_before() {
+fn blocks_are_deleted_when_their_token_expires() {
     let folder = Folder::new();
     folder.block("d1/a", "AAAA", "short", UNTIL).unwrap();
     folder.block("d1/a", "BBBB", "long", UnixMs(UNTIL.0 + 1)).unwrap();
@@ -194,7 +195,7 @@ fn blocks_are_dropped_when_their_ticket_ends_and_not_before() {
 }
 
 #[test]
-fn a_deleted_blob_is_gone_with_its_waiting_blocks() {
+fn deleting_a_blob_deletes_its_uncommitted_blocks() {
     let folder = Folder::new();
     folder.block("d1/a", "AAAA", "waits", UNTIL).unwrap();
     let any = Conditions::default();
@@ -207,7 +208,7 @@ fn a_deleted_blob_is_gone_with_its_waiting_blocks() {
 }
 
 #[test]
-fn a_start_clears_away_what_a_crash_left_and_keeps_the_rest() {
+fn start_deletes_only_the_leftovers_of_a_crash() {
     let folder = Folder::new();
     let store = &folder.store;
     folder.put("d1/a", "whole").unwrap();
@@ -227,7 +228,7 @@ fn a_start_clears_away_what_a_crash_left_and_keeps_the_rest() {
         fs::write(store.incoming.join(format!("{digest}.commit")), "").unwrap();
     }
     assert_eq!(folder.files(), [4, 1, 6]);
-    FileStore::open(&folder.dir, Recent::new(REMEMBERED_MAX)).unwrap();
+    FileStore::open(&folder.dir, PendingCache::new(CACHED_BLOCKS_MAX)).unwrap();
     assert_eq!(folder.files(), [0, 1, 2]);
     assert_eq!(folder.read("d1/a").as_deref(), Some("whole"));
     assert!(!store.blob_dir(&name("d1/new").digest()).exists());
@@ -236,7 +237,7 @@ fn a_start_clears_away_what_a_crash_left_and_keeps_the_rest() {
 }
 
 #[test]
-fn the_longest_name_and_the_longest_block_id_have_room_in_a_file_system() {
+fn longest_name_and_block_id_fit_in_file_names() {
     let folder = Folder::new();
     let longest = "é".repeat(crate::name::NAME_CHARS_MAX);
     // 84 characters for 63 bytes, and one byte more.
@@ -249,7 +250,7 @@ fn the_longest_name_and_the_longest_block_id_have_room_in_a_file_system() {
 }
 
 #[test]
-fn a_long_list_of_blocks_stands_apart_from_the_facts_of_the_blob() {
+fn long_block_list_is_stored_in_a_separate_file() {
     let folder = Folder::new();
     folder.block("d1/a", "AAAA", "x", UNTIL).unwrap();
     let list = vec![(Origin::Latest, "AAAA"); 1000];
@@ -259,13 +260,13 @@ fn a_long_list_of_blocks_stands_apart_from_the_facts_of_the_blob() {
     assert_eq!((blob.bytes, blob.disk_bytes), (1000, 1 + list_bytes));
     // The manifest, the list of segments, and the one block.
     assert_eq!(folder.files(), [0, 0, 3]);
-    let facts = folder.store.read_facts(&name("d1/a")).unwrap().unwrap();
-    assert_eq!((facts.bytes, facts.segments.len()), (1000, 0));
-    assert_eq!(facts.disk_bytes, 1 + list_bytes);
+    let properties = folder.store.read_properties(&name("d1/a")).unwrap().unwrap();
+    assert_eq!((properties.bytes, properties.segments.len()), (1000, 0));
+    assert_eq!(properties.disk_bytes, 1 + list_bytes);
     assert_eq!(folder.read("d1/a"), Some("x".repeat(1000)));
 
     let change = HeaderChange::Metadata([("x-ms-meta-a".into(), "b".into())].into());
-    folder.store.describe(&name("d1/a"), change, &Conditions::default(), STAMP).unwrap();
+    folder.store.set_headers(&name("d1/a"), change, &Conditions::default(), STAMP).unwrap();
     assert_eq!(folder.read("d1/a"), Some("x".repeat(1000)));
     folder.commit("d1/a", &[(Origin::Committed, "AAAA")]).unwrap();
     assert_eq!(folder.read("d1/a").as_deref(), Some("x"));
@@ -273,7 +274,7 @@ fn a_long_list_of_blocks_stands_apart_from_the_facts_of_the_blob() {
 }
 
 #[test]
-fn a_walk_sees_every_blob_and_whose_blocks_wait() {
+fn scan_finds_all_blobs_and_uncommitted_blocks() {
     let folder = Folder::new();
     folder.put("d1/a", "one").unwrap();
     folder.put("d2/b", "three").unwrap();

@@ -14,7 +14,7 @@ impl FileStore {
         for bits in names_in(&self.stored)? {
             let dir = self.stored.join(bits);
             for digest in names_in(&dir)? {
-                if let Some(blob) = Manifest::read_facts(&dir.join(digest))? {
+                if let Some(blob) = Manifest::read_properties(&dir.join(digest))? {
                     each(blob);
                 }
             }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderName};
-use ironhub_domain::blob::{Claim, Container};
+use ironhub_domain::blob::Claim;
 
 use super::reply::{XML, with_body};
-use super::upload::{changed, set};
+use super::upload::{change_reply, set_header};
 use super::{Call, Reply, headers, lease, listing};
 use crate::conditions;
 use crate::containers::ContainerName;
-use crate::containers::listing::{PAGE_ENTRIES_MAX, Wanted};
+use crate::containers::listing::{PAGE_ENTRIES_MAX, PageRequest};
 use crate::error::BlobError;
 use crate::service::BlobService;
 
@@ -25,8 +25,8 @@ pub(super) async fn create(
     // signature.
     service.check_room(0)?;
     let metadata = headers::metadata(&call.head)?;
-    let made = service.containers.create(name, metadata, call.now()).await?;
-    Ok(changed(StatusCode::CREATED, &made.etag, made.modified.0))
+    let created = service.containers.create(name, metadata, call.now()).await?;
+    Ok(change_reply(StatusCode::CREATED, &created.etag, created.modified.0))
 }
 
 /// `GET|HEAD {container}?restype=container[&comp=metadata]`.
@@ -35,22 +35,22 @@ pub(super) fn properties(
     name: &ContainerName,
     service: &BlobService,
 ) -> Result<Reply, BlobError> {
-    let facts = service.containers.facts(name)?;
-    service.containers.check_lease(&facts, lease::shown(&call.head.headers))?;
-    let mut reply = changed(StatusCode::OK, &facts.etag, facts.modified.0);
+    let properties = service.containers.properties(name)?;
+    service.containers.check_lease(&properties, lease::lease_id(&call.head.headers))?;
+    let mut reply = change_reply(StatusCode::OK, &properties.etag, properties.modified.0);
     let headers = reply.headers_mut();
     headers.remove("x-ms-request-server-encrypted");
     let clock = service.containers.uploads().stamp(call.now()).lease_clock;
-    lease::show(headers, service.containers.lease_of(&facts)?.as_ref(), clock);
+    lease::add_headers(headers, service.containers.lease_of(&properties)?.as_ref(), clock);
     for (name, value) in [
         ("x-ms-has-immutability-policy", "false"),
         ("x-ms-has-legal-hold", "false"),
         ("x-ms-default-encryption-scope", "$account-encryption-key"),
         ("x-ms-deny-encryption-scope-override", "false"),
     ] {
-        set(headers, HeaderName::from_static(name), value);
+        set_header(headers, HeaderName::from_static(name), value);
     }
-    headers::show(&mut reply, &facts.metadata);
+    headers::add_headers(&mut reply, &properties.metadata);
     Ok(reply)
 }
 
@@ -61,11 +61,12 @@ pub(super) async fn set_metadata(
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let metadata = headers::metadata(&call.head)?;
-    let conditions = conditions::of(&call.head.headers);
-    let current = service.containers.facts(name)?;
-    service.containers.check_lease(&current, lease::shown(&call.head.headers))?;
-    let facts = service.containers.set_metadata(name, metadata, conditions, call.now()).await?;
-    Ok(changed(StatusCode::OK, &facts.etag, facts.modified.0))
+    let conditions = conditions::from_headers(&call.head.headers);
+    let current = service.containers.properties(name)?;
+    service.containers.check_lease(&current, lease::lease_id(&call.head.headers))?;
+    let properties =
+        service.containers.set_metadata(name, metadata, conditions, call.now()).await?;
+    Ok(change_reply(StatusCode::OK, &properties.etag, properties.modified.0))
 }
 
 /// `DELETE {container}?restype=container`.
@@ -74,8 +75,8 @@ pub(super) async fn delete(
     name: &ContainerName,
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
-    let mut conditions = conditions::of(&call.head.headers);
-    conditions.claim = Some(Claim(lease::shown(&call.head.headers).map(str::to_owned)));
+    let mut conditions = conditions::from_headers(&call.head.headers);
+    conditions.claim = Some(Claim(lease::lease_id(&call.head.headers).map(str::to_owned)));
     if let Some(gone) = service.containers.delete(name, conditions, call.now()).await? {
         // Deleting a million files takes long, so the client does not wait. The next start deletes remaining files.
         tokio::task::spawn_blocking(move || std::fs::remove_dir_all(gone));
@@ -90,30 +91,33 @@ pub(super) async fn list_blobs(
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let container = service.containers.get(name)?;
-    let asked = listing::Asked::of(&call.query, PAGE_ENTRIES_MAX)?;
-    let wanted = Wanted {
-        prefix: asked.prefix.clone(),
-        delimiter: asked.delimiter.clone(),
-        from: asked.from()?,
-        max: asked.max,
+    let options = listing::ListOptions::parse(&call.query, PAGE_ENTRIES_MAX)?;
+    let request = PageRequest {
+        prefix: options.prefix.clone(),
+        delimiter: options.delimiter.clone(),
+        from: options.start_name()?,
+        max: options.max,
     };
     // A whole page is in memory, so the number of simultaneous lists is limited.
-    let _turn = service.blob_lists.turn().await?;
+    let _permit = service.blob_lists.acquire().await?;
     let account = listing::account_url(&call.head);
-    let page = container.list(wanted).await?;
+    let page = container.list(request).await?;
     let lease_clock = container.stamp(call.now()).lease_clock;
-    Ok(xml_reply(listing::blobs(&account, name, &asked, &page, lease_clock)))
+    Ok(xml_reply(listing::blobs(&account, name, &options, &page, lease_clock)))
 }
 
 /// `GET /?comp=list[&prefix=&marker=&maxresults=&include=metadata]`.
 pub(super) fn list(call: &Call, service: &BlobService) -> Result<Reply, BlobError> {
-    let asked = listing::Asked::of(&call.query, PAGE_ENTRIES_MAX)?;
-    let (page, next) = service.containers.list(&asked.prefix, &asked.from()?, asked.max)?;
-    let lease = |facts: Container| Ok((service.containers.lease_of(&facts)?, facts));
-    let page = page.into_iter().map(lease).collect::<Result<Vec<_>, BlobError>>()?;
+    let options = listing::ListOptions::parse(&call.query, PAGE_ENTRIES_MAX)?;
+    let (containers, next) =
+        service.containers.list(&options.prefix, &options.start_name()?, options.max)?;
+    let mut page = Vec::new();
+    for container in containers {
+        page.push((service.containers.lease_of(&container)?, container));
+    }
     let account = listing::account_url(&call.head);
     let lease_clock = service.containers.uploads().stamp(call.now()).lease_clock;
-    let xml = listing::containers(&account, &asked, &page, next.as_deref(), lease_clock);
+    let xml = listing::containers(&account, &options, &page, next.as_deref(), lease_clock);
     Ok(xml_reply(xml))
 }
 

@@ -6,7 +6,7 @@ use hyper::header::{HOST, HeaderName};
 use hyper::http::Uri;
 use hyper::{HeaderMap, StatusCode};
 
-use super::upload::{changed, conditions, set};
+use super::upload::{change_reply, conditions, set_header};
 use super::{BlobCall, Operation, Reply, Target, download, headers, range};
 use crate::conditions::{self as requested, http_date};
 use crate::containers::Container;
@@ -15,8 +15,8 @@ use crate::filesystem::{NewBlob, check_source};
 use crate::name::BlobName;
 use crate::query::Query;
 use crate::quota::Charge;
-use crate::reading::Reading;
-use crate::sas::{Resource, SasKey};
+use crate::reading::Download;
+use crate::sas::Resource;
 use crate::service::BlobService;
 use crate::sink::Sink;
 
@@ -28,11 +28,11 @@ const STATUS: HeaderName = HeaderName::from_static("x-ms-copy-status");
 /// `PUT {blob}` with [`SOURCE`]. The copy is complete when the request is answered, because it shares the source's
 /// files.
 pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<Reply, BlobError> {
-    let asked = &call.head.headers;
-    headers::check_refused(asked)?;
-    let source = source_url(asked)?;
+    let request = &call.head.headers;
+    headers::check_refused(request)?;
+    let source = source_url(request)?;
     let (from, from_name) = source_blob(call, &source, service)?;
-    let upload_type = headers::text(asked, "x-ms-blob-type")?;
+    let upload_type = headers::text(request, "x-ms-blob-type")?;
     if upload_type.is_some_and(|kind| !kind.eq_ignore_ascii_case("BlockBlob")) {
         return Err(BlobError::HeaderValue("x-ms-blob-type".into()));
     }
@@ -44,7 +44,7 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
     };
     let id = super::reply::request_id();
     if upload_type.is_some() {
-        new.headers.extend(headers::given_properties(asked, false)?);
+        new.headers.extend(headers::explicit_properties(request, false)?);
     } else {
         // Remove the query, because it may contain a signature.
         let url = source.to_string();
@@ -58,8 +58,8 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
             new.headers.insert(name.to_owned(), value.to_owned());
         }
     }
-    let from_conditions = requested::of_source(asked);
-    let _turn = service.block_lists.turn().await?;
+    let from_conditions = requested::from_source_headers(request);
+    let _permit = service.block_lists.acquire().await?;
     service.check_room(0)?;
     let charge = match &call.device {
         Some(device) => Some(charge(service, device, &from, &from_name).await?),
@@ -71,11 +71,11 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
         charge.keep();
     }
     if upload_type.is_some() {
-        return Ok(changed(StatusCode::CREATED, &blob.etag, blob.modified));
+        return Ok(change_reply(StatusCode::CREATED, &blob.etag, blob.modified));
     }
-    let mut reply = changed(StatusCode::ACCEPTED, &blob.etag, blob.modified);
-    set(reply.headers_mut(), ID, &id);
-    set(reply.headers_mut(), STATUS, "success");
+    let mut reply = change_reply(StatusCode::ACCEPTED, &blob.etag, blob.modified);
+    set_header(reply.headers_mut(), ID, &id);
+    set_header(reply.headers_mut(), STATUS, "success");
     Ok(reply)
 }
 
@@ -85,21 +85,21 @@ pub(super) async fn to_sink(
     service: &Arc<BlobService>,
     max: u64,
 ) -> Result<Sink, BlobError> {
-    let asked = &call.head.headers;
-    let (from, name) = source_blob(call, &source_url(asked)?, service)?;
+    let request = &call.head.headers;
+    let (from, name) = source_blob(call, &source_url(request)?, service)?;
     let blob = from.find_content(&name).await?.ok_or(BlobError::NotFound)?;
-    check_source(&blob, &requested::of_source(asked))?;
-    let wanted = range::of_source(asked, blob.bytes)?.unwrap_or(0..blob.bytes);
-    let length = wanted.end - wanted.start;
+    check_source(&blob, &requested::from_source_headers(request))?;
+    let range = range::from_source_headers(request, blob.bytes)?.unwrap_or(0..blob.bytes);
+    let length = range.end - range.start;
     if length > max {
         return Err(BlobError::TooLarge { max });
     }
     let reading = call.slot(service)?;
     let writing = call.slot(service)?;
     let blob = download::with_segments(blob, &from, &name, service).await?;
-    let expected = headers::expected_of_source(asked)?;
+    let expected = headers::source_checksums(request)?;
     let mut sink = Sink::begin(service, &call.container, writing, expected, length)?;
-    let mut reading = Reading::new(from, name, blob, wanted, reading);
+    let mut reading = Download::new(from, name, blob, range, reading);
     while let (Some(content), rest) = reading.next_off_thread().await? {
         sink.write(&content).await?;
         reading = rest;
@@ -120,9 +120,13 @@ async fn charge(
     Ok(charge)
 }
 
-fn source_url(asked: &HeaderMap) -> Result<Uri, BlobError> {
-    let url = headers::text(asked, SOURCE)?.and_then(|url| url.parse().ok());
-    url.ok_or_else(|| BlobError::HeaderValue(SOURCE.into()))
+fn source_url(request: &HeaderMap) -> Result<Uri, BlobError> {
+    let url = headers::text(request, SOURCE)?.and_then(|url| url.parse().ok());
+    url.ok_or_else(invalid_source)
+}
+
+fn invalid_source() -> BlobError {
+    BlobError::HeaderValue(SOURCE.into())
 }
 
 /// Finds the source of a copy, if the request may read it. It must be in this storage: the hub downloads nothing for
@@ -132,33 +136,38 @@ fn source_blob(
     source: &Uri,
     service: &BlobService,
 ) -> Result<(Arc<Container>, BlobName), BlobError> {
-    let wrong = || BlobError::HeaderValue(SOURCE.into());
     let head = &call.head;
     let host = head.uri.authority().map(|authority| authority.as_str());
     let host = host.or(head.headers.get(HOST).and_then(|host| host.to_str().ok()));
-    let (Some(authority), Some(host)) = (source.authority(), host) else { return Err(wrong()) };
-    let without_port = |host: &str| host.strip_suffix(":443").unwrap_or(host).to_ascii_lowercase();
-    if without_port(authority.as_str()) != without_port(host) {
-        return Err(wrong());
-    }
-    let Target::Blob(container, name) = Target::of(source.path(), true)? else {
-        return Err(wrong());
+    let (Some(authority), Some(host)) = (source.authority(), host) else {
+        return Err(invalid_source());
     };
-    let asked = Resource::Blob(&container, name.as_str());
+    if !strip_default_port(authority.as_str()).eq_ignore_ascii_case(strip_default_port(host)) {
+        return Err(invalid_source());
+    }
+    let Target::Blob(container, name) = Target::parse(source.path(), true)? else {
+        return Err(invalid_source());
+    };
+    let resource = Resource::Blob(&container, name.as_str());
+    let now = call.now();
     let needed = Operation::GetBlob.permission();
     // Either the URL of the source has its own signature, or the signature of the request must permit reading the
     // source.
     match source.query().map(Query::parse).filter(|query| query.has("sig")) {
         Some(query) => {
-            let check = |key: &SasKey| key.check_query(&query, asked, needed, call.now());
-            let (_, key) = service.key.check(call.now(), check)?;
+            let (_, key) =
+                service.key.check(now, |key| key.check_query(&query, resource, needed, now))?;
             service.bearer(&key, &name, &query)?;
         }
         None => {
-            let check =
-                |key: &SasKey| key.check_request(head, &call.query, asked, needed, call.now());
-            service.key.check(call.now(), check)?;
+            service
+                .key
+                .check(now, |key| key.check_request(head, &call.query, resource, needed, now))?;
         }
     }
     Ok((service.containers.get(&container)?, name))
+}
+
+fn strip_default_port(host: &str) -> &str {
+    host.strip_suffix(":443").unwrap_or(host)
 }

@@ -16,7 +16,7 @@ use ironhub_domain::blob::lease::check_read;
 use ironhub_domain::time::UnixMs;
 
 use super::reply::{XML, empty, with_body};
-use super::upload::set;
+use super::upload::set_header;
 use super::{BlobCall, Reply, headers, lease, range};
 use crate::blocks::write_lists;
 use crate::conditions::{self, http_date};
@@ -24,7 +24,7 @@ use crate::containers::Container;
 use crate::error::BlobError;
 use crate::filesystem::manifest::Manifest;
 use crate::name::BlobName;
-use crate::reading::Reading;
+use crate::reading::Download;
 use crate::service::BlobService;
 use crate::structured::{ADDED_BYTES, Encoder, FORMAT};
 
@@ -34,34 +34,34 @@ const RANGE_MD5_BYTES_MAX: u64 = 4 << 20;
 /// `GET {blob}`: the content or a range of it.
 pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<Reply, BlobError> {
     let blob = call.container.find_content(&call.name).await?;
-    let blob = permitted(call, blob)?;
-    let asked = &call.head.headers;
-    let wanted = range::asked(asked, blob.bytes)?;
-    let part = wanted.is_some();
-    let wanted = wanted.unwrap_or(0..blob.bytes);
-    let length = wanted.end - wanted.start;
-    let is_structured = headers::is_structured(asked)?;
+    let blob = check_conditions(call, blob)?;
+    let request = &call.head.headers;
+    let range = range::from_headers(request, blob.bytes)?;
+    let is_partial = range.is_some();
+    let range = range.unwrap_or(0..blob.bytes);
+    let length = range.end - range.start;
+    let is_structured = headers::is_structured(request)?;
     let slot = call.slot(service)?;
     let blob = with_segments(blob, &call.container, &call.name, service).await?;
-    let mut reply = described(call, &blob, part);
-    if part {
+    let mut reply = properties_reply(call, &blob, is_partial);
+    if is_partial {
         *reply.status_mut() = StatusCode::PARTIAL_CONTENT;
-        let shown = format!("bytes {}-{}/{}", wanted.start, wanted.end - 1, blob.bytes);
-        set(reply.headers_mut(), CONTENT_RANGE, &shown);
+        let content_range = format!("bytes {}-{}/{}", range.start, range.end - 1, blob.bytes);
+        set_header(reply.headers_mut(), CONTENT_RANGE, &content_range);
     }
     let mut sent = length;
     if is_structured {
         sent += ADDED_BYTES;
-        set(reply.headers_mut(), headers::STRUCTURED, FORMAT);
+        set_header(reply.headers_mut(), headers::STRUCTURED, FORMAT);
         let name = HeaderName::from_static("x-ms-structured-content-length");
-        set(reply.headers_mut(), name, &length.to_string());
+        set_header(reply.headers_mut(), name, &length.to_string());
     }
-    set(reply.headers_mut(), CONTENT_LENGTH, &sent.to_string());
-    let range_md5 = headers::text(asked, "x-ms-range-get-content-md5")?;
+    set_header(reply.headers_mut(), CONTENT_LENGTH, &sent.to_string());
+    let range_md5 = headers::text(request, "x-ms-range-get-content-md5")?;
     let container = call.container.clone();
     let name = call.name.clone();
-    let mut reading = Reading::new(container, name, blob, wanted, slot);
-    if part && range_md5.is_some_and(|wish| wish.eq_ignore_ascii_case("true")) {
+    let mut reading = Download::new(container, name, blob, range, slot);
+    if is_partial && range_md5.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         if length > RANGE_MD5_BYTES_MAX {
             return Err(BlobError::HeaderValue("x-ms-range-get-content-md5".into()));
         }
@@ -69,7 +69,7 @@ pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<R
         let (again, md5) =
             service.blocking(move |_| reading.md5().map_err(BlobError::from)).await?;
         reading = again;
-        set(reply.headers_mut(), HeaderName::from_static("content-md5"), &md5);
+        set_header(reply.headers_mut(), HeaderName::from_static("content-md5"), &md5);
     }
     let (head, _) = reply.into_parts();
     let begin = is_structured.then(|| Ok(Frame::data(Encoder::begin(length))));
@@ -96,7 +96,7 @@ pub(super) async fn with_segments(
     if blob.segment_file.is_none() {
         return Ok(blob);
     }
-    let _turn = service.block_lists.turn().await?;
+    let _permit = service.block_lists.acquire().await?;
     let read = container.read(name).await?;
     // It may have been replaced since it was found. Clients retry after this error.
     read.filter(|read| read.etag == blob.etag).ok_or(BlobError::Busy)
@@ -104,9 +104,9 @@ pub(super) async fn with_segments(
 
 /// `HEAD {blob}`.
 pub(super) async fn properties(call: &BlobCall) -> Result<Reply, BlobError> {
-    let blob = permitted(call, call.container.find(&call.name).await?)?;
-    let mut reply = described(call, &blob, false);
-    set(reply.headers_mut(), CONTENT_LENGTH, &blob.bytes.to_string());
+    let blob = check_conditions(call, call.container.find(&call.name).await?)?;
+    let mut reply = properties_reply(call, &blob, false);
+    set_header(reply.headers_mut(), CONTENT_LENGTH, &blob.bytes.to_string());
     Ok(reply)
 }
 
@@ -116,58 +116,58 @@ pub(super) async fn block_list(
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let kind = call.query.only("blocklisttype").unwrap_or("committed").to_ascii_lowercase();
-    let (with_committed, with_waiting) = match kind.as_str() {
+    let (with_committed, with_uncommitted) = match kind.as_str() {
         "committed" => (true, false),
         "uncommitted" => (false, true),
         "all" => (true, true),
         _ => return Err(BlobError::QueryValue("blocklisttype")),
     };
     let _slot = call.slot(service)?;
-    let _turn = service.block_lists.turn().await?;
-    let (committed, waiting) = call.container.blocks(&call.name).await?;
+    let _permit = service.block_lists.acquire().await?;
+    let (committed, uncommitted) = call.container.blocks(&call.name).await?;
     let bytes: u64 = committed.iter().map(|(_, bytes)| bytes).sum();
     let xml = write_lists(
         with_committed.then_some(committed.as_slice()),
-        with_waiting.then_some(waiting.as_slice()),
+        with_uncommitted.then_some(uncommitted.as_slice()),
     );
     let mut reply = with_body(StatusCode::OK, xml);
     reply.headers_mut().insert(CONTENT_TYPE, XML);
     let name = HeaderName::from_static("x-ms-blob-content-length");
-    set(reply.headers_mut(), name, &bytes.to_string());
+    set_header(reply.headers_mut(), name, &bytes.to_string());
     Ok(reply)
 }
 
 /// Checks the conditions of a request for the blob that was found.
-fn permitted(call: &BlobCall, found: Option<Manifest>) -> Result<Manifest, BlobError> {
+fn check_conditions(call: &BlobCall, found: Option<Manifest>) -> Result<Manifest, BlobError> {
     let blob = found.ok_or(BlobError::NotFound)?;
-    let asked = &call.head.headers;
-    conditions::of(asked).check_read(Some(blob.current()))?;
-    check_read(blob.lease.as_ref(), lease::shown(asked), call.stamp().lease_clock)?;
+    let request = &call.head.headers;
+    conditions::from_headers(request).check_read(Some(blob.current()))?;
+    check_read(blob.lease.as_ref(), lease::lease_id(request), call.stamp().lease_clock)?;
     Ok(blob)
 }
 
 /// Returns whether a browser would show the blob as a document that can run scripts: HTML, SVG or other XML, unless it
 /// is an attachment.
 fn is_document(headers: &BTreeMap<String, String>) -> bool {
-    let header = |name| headers.get(name).map_or("", String::as_str).to_ascii_lowercase();
-    let content_type = header("content-type");
+    let [content_type, disposition] = ["content-type", "content-disposition"]
+        .map(|name| headers.get(name).map_or("", String::as_str).to_ascii_lowercase());
     let is_active = ["html", "xml"].iter().any(|kind| content_type.contains(kind));
-    is_active && !header("content-disposition").starts_with("attachment")
+    is_active && !disposition.starts_with("attachment")
 }
 
 /// The headers that describe a blob. For a range, the MD5 of the whole blob has another header name.
-fn described(call: &BlobCall, blob: &Manifest, part: bool) -> Reply {
+fn properties_reply(call: &BlobCall, blob: &Manifest, is_partial: bool) -> Reply {
     let mut reply = empty(StatusCode::OK);
-    let mut shown = blob.headers.clone();
-    headers::replace_signed(call, &mut shown);
-    headers::show(&mut reply, &shown);
+    let mut stored = blob.headers.clone();
+    headers::replace_signed(call, &mut stored);
+    headers::add_headers(&mut reply, &stored);
     let headers: &mut HeaderMap = reply.headers_mut();
-    set(headers, ETAG, &blob.etag);
-    set(headers, LAST_MODIFIED, &http_date(UnixMs(blob.modified)));
-    set(headers, ACCEPT_RANGES, "bytes");
+    set_header(headers, ETAG, &blob.etag);
+    set_header(headers, LAST_MODIFIED, &http_date(UnixMs(blob.modified)));
+    set_header(headers, ACCEPT_RANGES, "bytes");
     if let Some(md5) = &blob.md5 {
-        let name = if part { "x-ms-blob-content-md5" } else { "content-md5" };
-        set(headers, HeaderName::from_static(name), md5);
+        let name = if is_partial { "x-ms-blob-content-md5" } else { "content-md5" };
+        set_header(headers, HeaderName::from_static(name), md5);
     }
     for (name, value) in [
         ("x-ms-blob-type", "BlockBlob"),
@@ -177,17 +177,17 @@ fn described(call: &BlobCall, blob: &Manifest, part: bool) -> Reply {
         // The blob has the same origin as the hub's API, so a document that a browser shows must not run scripts.
         ("content-security-policy", "sandbox"),
     ] {
-        set(headers, HeaderName::from_static(name), value);
+        set_header(headers, HeaderName::from_static(name), value);
     }
     if blob.headers.contains_key("x-ms-copy-status") {
         let progress = format!("{0}/{0}", blob.bytes);
-        set(headers, HeaderName::from_static("x-ms-copy-progress"), &progress);
+        set_header(headers, HeaderName::from_static("x-ms-copy-progress"), &progress);
     }
-    lease::show(headers, blob.lease.as_ref(), call.stamp().lease_clock);
-    if is_document(&shown) {
-        set(headers, CONTENT_DISPOSITION, "attachment");
+    lease::add_headers(headers, blob.lease.as_ref(), call.stamp().lease_clock);
+    if is_document(&stored) {
+        set_header(headers, CONTENT_DISPOSITION, "attachment");
     }
     let created = http_date(UnixMs(blob.created));
-    set(headers, HeaderName::from_static("x-ms-creation-time"), &created);
+    set_header(headers, HeaderName::from_static("x-ms-creation-time"), &created);
     reply
 }

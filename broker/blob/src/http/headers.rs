@@ -8,9 +8,9 @@ use hyper::header::HeaderName;
 use ironhub_domain::blob::record::METADATA;
 use ironhub_net::header_case::{AnswerNames, RequestHead};
 
-use super::upload::set;
+use super::upload::set_header;
 use super::{Call, Reply};
-use crate::checksum::Expected;
+use crate::checksum::ExpectedChecksums;
 use crate::error::BlobError;
 use crate::structured::FORMAT;
 
@@ -56,41 +56,41 @@ pub(super) fn text<'h>(headers: &'h HeaderMap, name: &str) -> Result<Option<&'h 
     value.to_str().map(Some).map_err(|_| BlobError::HeaderValue(name.to_owned()))
 }
 
-/// The properties that a request sets. `plain_too` also accepts the standard HTTP headers: Put Blob permits them, but
+/// The properties that a request sets. `with_standard_headers` also accepts the standard HTTP headers: Put Blob permits them, but
 /// in Put Block List they describe the list itself. The size is limited by the longest request head.
 pub(super) fn properties(
     headers: &HeaderMap,
-    plain_too: bool,
+    with_standard_headers: bool,
 ) -> Result<BTreeMap<String, String>, BlobError> {
-    let mut kept = given_properties(headers, plain_too)?;
-    kept.entry("content-type".into()).or_insert_with(|| CONTENT_TYPE_DEFAULT.into());
-    Ok(kept)
+    let mut found = explicit_properties(headers, with_standard_headers)?;
+    found.entry("content-type".into()).or_insert_with(|| CONTENT_TYPE_DEFAULT.into());
+    Ok(found)
 }
 
 /// The properties that a request sets, without defaults.
-pub(super) fn given_properties(
+pub(super) fn explicit_properties(
     headers: &HeaderMap,
-    plain_too: bool,
+    with_standard_headers: bool,
 ) -> Result<BTreeMap<String, String>, BlobError> {
-    let mut kept = BTreeMap::new();
-    for (set_by, shown_as, _) in PROPERTIES {
-        let mut value = text(headers, set_by)?;
-        if value.is_none() && plain_too {
-            value = text(headers, shown_as)?;
+    let mut found = BTreeMap::new();
+    for (request_name, response_name, _) in PROPERTIES {
+        let mut value = text(headers, request_name)?;
+        if value.is_none() && with_standard_headers {
+            value = text(headers, response_name)?;
         }
         if let Some(value) = value.filter(|value| !value.is_empty()) {
-            kept.insert((*shown_as).to_owned(), value.to_owned());
+            found.insert((*response_name).to_owned(), value.to_owned());
         }
     }
-    Ok(kept)
+    Ok(found)
 }
 
 /// Replaces stored headers by those that the client signed into its URL ("Create a service SAS" on learn.microsoft.com).
 pub(super) fn replace_signed(call: &Call, stored: &mut BTreeMap<String, String>) {
     let fields = PROPERTIES.iter().filter(|_| call.grant.sets_headers);
-    for (_, shown_as, field) in fields {
+    for (_, response_name, field) in fields {
         if let Some(value) = call.query.only(field).filter(|value| !value.is_empty()) {
-            stored.insert((*shown_as).to_owned(), value.to_owned());
+            stored.insert((*response_name).to_owned(), value.to_owned());
         }
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn replace_signed(call: &Call, stored: &mut BTreeMap<String, String>)
 /// head.
 pub(super) fn metadata(head: &Parts) -> Result<BTreeMap<String, String>, BlobError> {
     let written = head.extensions.get::<RequestHead>();
-    let mut kept = BTreeMap::new();
+    let mut found = BTreeMap::new();
     for name in head.headers.keys().filter(|name| name.as_str().starts_with(METADATA)) {
         let own =
             written.map_or(name.as_str(), |written| written.name(name)).split_at(METADATA.len()).1;
@@ -107,37 +107,41 @@ pub(super) fn metadata(head: &Parts) -> Result<BTreeMap<String, String>, BlobErr
             return Err(BlobError::EmptyMetadataName);
         }
         if let Some(value) = text(&head.headers, name.as_str())? {
-            kept.insert(format!("{METADATA}{own}"), value.to_owned());
+            found.insert(format!("{METADATA}{own}"), value.to_owned());
         }
     }
-    Ok(kept)
+    Ok(found)
 }
 
 /// Adds stored headers to a reply. Keeps the letter case of metadata names, because older event processors need it.
-pub(super) fn show(reply: &mut Reply, stored: &BTreeMap<String, String>) {
+pub(super) fn add_headers(reply: &mut Reply, stored: &BTreeMap<String, String>) {
     for (name, value) in stored {
         if let Ok(name) = HeaderName::try_from(name.as_str()) {
-            set(reply.headers_mut(), name, value);
+            set_header(reply.headers_mut(), name, value);
         }
     }
-    let has_capitals = |name: &&String| name.bytes().any(|byte| byte.is_ascii_uppercase());
-    let names: Vec<String> = stored.keys().filter(has_capitals).cloned().collect();
+    let names = stored.keys().filter(|name| name.bytes().any(|byte| byte.is_ascii_uppercase()));
+    let names: Vec<String> = names.cloned().collect();
     if !names.is_empty() {
         reply.extensions_mut().insert(AnswerNames(names));
     }
 }
 
 /// The checksums that the client announced for the body.
-pub(super) fn expected(headers: &HeaderMap) -> Result<Expected, BlobError> {
-    checksums(headers, ["content-md5", "x-ms-content-crc64"])
+pub(super) fn checksums(headers: &HeaderMap) -> Result<ExpectedChecksums, BlobError> {
+    read_checksums(headers, ["content-md5", "x-ms-content-crc64"])
 }
 
 /// The checksums that the client announced for the source of a copy.
-pub(super) fn expected_of_source(headers: &HeaderMap) -> Result<Expected, BlobError> {
-    checksums(headers, ["x-ms-source-content-md5", "x-ms-source-content-crc64"])
+pub(super) fn source_checksums(headers: &HeaderMap) -> Result<ExpectedChecksums, BlobError> {
+    read_checksums(headers, ["x-ms-source-content-md5", "x-ms-source-content-crc64"])
 }
 
-fn checksums(headers: &HeaderMap, [md5, crc64]: [&str; 2]) -> Result<Expected, BlobError> {
-    let owned = |name| Ok::<_, BlobError>(text(headers, name)?.map(str::to_owned));
-    Ok(Expected { md5: owned(md5)?, crc64: owned(crc64)? })
+fn read_checksums(
+    headers: &HeaderMap,
+    [md5, crc64]: [&str; 2],
+) -> Result<ExpectedChecksums, BlobError> {
+    let md5 = text(headers, md5)?.map(str::to_owned);
+    let crc64 = text(headers, crc64)?.map(str::to_owned);
+    Ok(ExpectedChecksums { md5, crc64 })
 }

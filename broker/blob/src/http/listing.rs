@@ -39,7 +39,7 @@ const INCLUDED: &[&str] = &[
 ];
 
 /// The parameters of a list.
-pub(super) struct Asked {
+pub(super) struct ListOptions {
     pub prefix: String,
     pub delimiter: Option<String>,
     pub max: usize,
@@ -48,46 +48,47 @@ pub(super) struct Asked {
     copies: bool,
 }
 
-impl Asked {
+impl ListOptions {
     /// Parses the parameters. Requests for more than `max` entries get pages with `max` entries.
-    pub(super) fn of(query: &Query, max: usize) -> Result<Self, BlobError> {
-        let text = |key: &'static str| match query.only(key) {
-            None if query.has(key) => Err(BlobError::QueryValue(key)),
-            value => Ok(value.filter(|value| !value.is_empty()).map(str::to_owned)),
-        };
-        let prefix = text("prefix")?.unwrap_or_default();
+    pub(super) fn parse(query: &Query, max: usize) -> Result<Self, BlobError> {
+        let prefix = parameter(query, "prefix")?.unwrap_or_default();
         if prefix.chars().nth(NAME_CHARS_MAX).is_some() {
             return Err(BlobError::QueryValue("prefix"));
         }
-        let wished = match text("maxresults")? {
+        let page_size = match parameter(query, "maxresults")? {
             None => max,
             Some(number) => match number.parse() {
                 Ok(0) | Err(_) => return Err(BlobError::QueryValue("maxresults")),
                 Ok(number) => max.min(number),
             },
         };
-        let include = text("include")?.unwrap_or_default().to_ascii_lowercase();
+        let include = parameter(query, "include")?.unwrap_or_default().to_ascii_lowercase();
         let included: Vec<&str> = include.split(',').filter(|one| !one.is_empty()).collect();
         if included.iter().any(|one| !INCLUDED.contains(one)) {
             return Err(BlobError::QueryValue("include"));
         }
         Ok(Self {
             prefix,
-            delimiter: text("delimiter")?,
-            max: wished,
-            marker: text("marker")?,
+            delimiter: parameter(query, "delimiter")?,
+            max: page_size,
+            marker: parameter(query, "marker")?,
             metadata: included.contains(&"metadata"),
             copies: included.contains(&"copy"),
         })
     }
 
     /// The name at which the page begins.
-    pub(super) fn from(&self) -> Result<String, BlobError> {
+    pub(super) fn start_name(&self) -> Result<String, BlobError> {
         let Some(marker) = &self.marker else { return Ok(String::new()) };
         let name =
             URL_SAFE_NO_PAD.decode(marker).ok().and_then(|name| String::from_utf8(name).ok());
         name.ok_or(BlobError::QueryValue("marker"))
     }
+}
+
+/// An empty parameter counts as absent.
+fn parameter(query: &Query, key: &'static str) -> Result<Option<String>, BlobError> {
+    Ok(query.single(key)?.filter(|value| !value.is_empty()).map(str::to_owned))
 }
 
 /// The URL of the account, with the host that the client used.
@@ -101,11 +102,11 @@ pub(super) fn account_url(head: &Parts) -> String {
 pub(super) fn blobs(
     account: &str,
     container: &ContainerName,
-    asked: &Asked,
+    options: &ListOptions,
     page: &Page,
     now: UnixMs,
 ) -> String {
-    let mut xml = Xml::begin(account, Some(container), asked);
+    let mut xml = Xml::begin(account, Some(container), options);
     xml.text("<Blobs>");
     for entry in &page.entries {
         match entry {
@@ -114,7 +115,7 @@ pub(super) fn blobs(
                 xml.name(prefix);
                 xml.end("BlobPrefix");
             }
-            Entry::Blob(blob) => xml.blob(blob, asked, now),
+            Entry::Blob(blob) => xml.blob(blob, options, now),
         }
     }
     xml.end("Blobs");
@@ -124,25 +125,25 @@ pub(super) fn blobs(
 /// A page of containers with their leases. `now` is a time of the lease clock.
 pub(super) fn containers(
     account: &str,
-    asked: &Asked,
+    options: &ListOptions,
     page: &[(Option<Lease>, Container)],
     next: Option<&str>,
     now: UnixMs,
 ) -> String {
-    let mut xml = Xml::begin(account, None, asked);
+    let mut xml = Xml::begin(account, None, options);
     xml.text("<Containers>");
-    for (lease, facts) in page {
+    for (lease, properties) in page {
         xml.text("<Container>");
-        xml.element("Name", &facts.id.name);
+        xml.element("Name", &properties.id.name);
         xml.text("<Properties>");
-        xml.element("Last-Modified", &http_date(facts.modified));
-        xml.element("Etag", &facts.etag);
+        xml.element("Last-Modified", &http_date(properties.modified));
+        xml.element("Etag", &properties.etag);
         xml.lease(lease.as_ref(), now);
         xml.element("HasImmutabilityPolicy", "false");
         xml.element("HasLegalHold", "false");
         xml.end("Properties");
-        if asked.metadata {
-            xml.metadata(&facts.metadata);
+        if options.metadata {
+            xml.metadata(&properties.metadata);
         }
         xml.end("Container");
     }
@@ -153,21 +154,21 @@ pub(super) fn containers(
 struct Xml(String);
 
 impl Xml {
-    fn begin(account: &str, container: Option<&ContainerName>, asked: &Asked) -> Self {
+    fn begin(account: &str, container: Option<&ContainerName>, options: &ListOptions) -> Self {
         let mut xml = Self("<?xml version=\"1.0\" encoding=\"utf-8\"?><EnumerationResults".into());
         xml.text(&format!(" ServiceEndpoint=\"{}\"", escape(account)));
         if let Some(container) = container {
             xml.text(&format!(" ContainerName=\"{container}\""));
         }
         xml.text(">");
-        if !asked.prefix.is_empty() {
-            xml.element("Prefix", &asked.prefix);
+        if !options.prefix.is_empty() {
+            xml.element("Prefix", &options.prefix);
         }
-        if let Some(marker) = &asked.marker {
+        if let Some(marker) = &options.marker {
             xml.element("Marker", marker);
         }
-        xml.element("MaxResults", &asked.max.to_string());
-        if let Some(delimiter) = &asked.delimiter {
+        xml.element("MaxResults", &options.max.to_string());
+        if let Some(delimiter) = &options.delimiter {
             xml.element("Delimiter", delimiter);
         }
         xml
@@ -204,7 +205,7 @@ impl Xml {
         }
     }
 
-    fn blob(&mut self, blob: &Manifest, asked: &Asked, now: UnixMs) {
+    fn blob(&mut self, blob: &Manifest, options: &ListOptions, now: UnixMs) {
         self.text("<Blob>");
         self.name(&blob.name);
         self.text("<Properties>");
@@ -234,14 +235,14 @@ impl Xml {
             ("x-ms-copy-source", "CopySource"),
             ("x-ms-copy-completion-time", "CopyCompletionTime"),
         ] {
-            if let Some(value) = blob.headers.get(header).filter(|_| asked.copies) {
+            if let Some(value) = blob.headers.get(header).filter(|_| options.copies) {
                 self.element(name, value);
             }
         }
         self.lease(blob.lease.as_ref(), now);
         self.element("ServerEncrypted", "true");
         self.end("Properties");
-        if asked.metadata {
+        if options.metadata {
             self.metadata(&blob.headers);
         }
         self.end("Blob");
@@ -249,7 +250,7 @@ impl Xml {
 
     fn lease(&mut self, lease: Option<&Lease>, now: UnixMs) {
         let names = ["LeaseStatus", "LeaseState", "LeaseDuration"];
-        for (name, (_, value)) in names.iter().zip(lease::described(lease, now)) {
+        for (name, (_, value)) in names.iter().zip(lease::properties(lease, now)) {
             if let Some(value) = value {
                 self.element(name, value);
             }
@@ -260,7 +261,8 @@ impl Xml {
         self.text("<Metadata>");
         for (name, value) in headers {
             // Not every header name is a valid name of an XML element.
-            let Some(name) = name.strip_prefix(METADATA).filter(|name| element_name(name)) else {
+            let Some(name) = name.strip_prefix(METADATA).filter(|name| is_element_name(name))
+            else {
                 continue;
             };
             self.element(name, value);
@@ -269,8 +271,7 @@ impl Xml {
     }
 }
 
-fn element_name(name: &str) -> bool {
-    let first = |c: char| c.is_ascii_alphabetic() || c == '_';
-    name.starts_with(first)
-        && name.chars().all(|c| first(c) || c.is_ascii_digit() || "-.".contains(c))
+fn is_element_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c))
 }

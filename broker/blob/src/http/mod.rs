@@ -8,12 +8,12 @@
 
 mod containers;
 mod copy;
-mod describe;
 mod download;
 mod headers;
 mod lease;
 mod listing;
 mod operation;
+mod properties;
 mod range;
 mod receive;
 mod reply;
@@ -45,7 +45,7 @@ use super::containers::Container;
 use super::error::BlobError;
 use super::name::BlobName;
 use super::query::Query;
-use super::sas::{Grant, SasError, SasKey};
+use super::sas::{Grant, SasError};
 use super::service::BlobService;
 use super::transfer_slots::TransferSlot;
 use operation::Operation;
@@ -68,7 +68,7 @@ struct Call {
     query: Query,
     grant: Grant,
     now: UnixMs,
-    begun: Instant,
+    started: Instant,
 }
 
 /// An authorized request for a blob in an existing container.
@@ -83,10 +83,10 @@ struct BlobCall {
 impl BlobCall {
     /// Takes a slot for the transfer of a large blob, or returns `Busy`.
     fn slot(&self, service: &BlobService) -> Result<TransferSlot, BlobError> {
-        self.slot_of(service, false)
+        self.take_slot(service, false)
     }
 
-    fn slot_of(&self, service: &BlobService, is_small: bool) -> Result<TransferSlot, BlobError> {
+    fn take_slot(&self, service: &BlobService, is_small: bool) -> Result<TransferSlot, BlobError> {
         let connection = self.head.extensions.get::<Abort>().cloned();
         match &self.device {
             Some(device) => service.slots.take_for(device, is_small, connection),
@@ -112,15 +112,18 @@ impl BlobCall {
 
 impl Call {
     /// The headers that are stored with an uploaded blob. See [`headers::properties`].
-    fn described(&self, plain_too: bool) -> Result<BTreeMap<String, String>, BlobError> {
-        let mut headers = headers::properties(&self.head.headers, plain_too)?;
+    fn blob_headers(
+        &self,
+        with_standard_headers: bool,
+    ) -> Result<BTreeMap<String, String>, BlobError> {
+        let mut headers = headers::properties(&self.head.headers, with_standard_headers)?;
         headers.extend(headers::metadata(&self.head)?);
         Ok(headers)
     }
 
     /// The current time: the time of the request's arrival, plus the time since then. A long body takes hours.
     fn now(&self) -> UnixMs {
-        let passed = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let passed = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         UnixMs(self.now.0.saturating_add(passed))
     }
 }
@@ -133,22 +136,22 @@ where
     let (head, body) = request.into_parts();
     let mut body = pin!(body);
     let query = Query::parse(head.uri.query().unwrap_or_default());
-    let operation = Operation::of(&head.method, &query);
+    let operation = Operation::parse(&head.method, &query);
     let label = operation.as_ref().map_or("blob_none", |operation| operation.label());
-    let asked = reply::Asked::of(&head);
+    let responder = reply::Responder::new(&head);
     // With `Expect: 100-continue` the client has not sent its body yet, so there is nothing to discard.
-    let waits = head.headers.contains_key(EXPECT);
+    let expects_continue = head.headers.contains_key(EXPECT);
     let connection = head.extensions.get::<Abort>().cloned();
     let mut revoked = false;
     // Created before the token is checked, so that a renewal of the key in between is noticed.
-    let mut lease = service.key.lease();
+    let mut authorization = service.key.watch();
     let outcome = match admit(head, query, operation, service, now) {
         Ok((operation, target, call, bearer)) => {
-            lease.bearer = bearer;
+            authorization.bearer = bearer;
             tokio::select! {
                 biased;
-                outcome = act(operation, target, call, body.as_mut(), service) => outcome,
-                () = lease.ended() => {
+                outcome = dispatch(operation, target, call, body.as_mut(), service) => outcome,
+                () = authorization.wait_for_end() => {
                     revoked = true;
                     Err(SasError::Signature.into())
                 }
@@ -156,13 +159,15 @@ where
         }
         Err(error) => Err(error),
     };
-    let gone = matches!(outcome, Err(BlobError::TooSlow | BlobError::Incomplete));
-    if !waits && !gone && !revoked {
+    let is_broken = matches!(outcome, Err(BlobError::TooSlow | BlobError::Incomplete));
+    if !expects_continue && !is_broken && !revoked {
         receive::discard(body).await;
     }
     let reply = match outcome {
-        Ok(reply) => asked.answer(reply).map(|body| lease.of_body(body, connection).boxed_unsync()),
-        Err(error) => asked.refuse(&error, now),
+        Ok(reply) => responder
+            .answer(reply)
+            .map(|body| authorization.guard_body(body, connection).boxed_unsync()),
+        Err(error) => responder.refuse(&error, now),
     };
     count_response(label, reply.status().as_u16());
     reply
@@ -177,11 +182,11 @@ fn admit(
     now: UnixMs,
 ) -> Result<(Operation, Target, Call, Option<Bearer>), BlobError> {
     let operation = operation?;
-    let target = Target::of(head.uri.path(), operation.of_blob())?;
-    let asked = target.resource();
+    let target = Target::parse(head.uri.path(), operation.is_for_blob())?;
+    let resource = target.resource();
     let needed = operation.permission();
-    let check = |key: &SasKey| key.check_request(&head, &query, asked, needed, now);
-    let (grant, key) = service.key.check(now, check)?;
+    let (grant, key) =
+        service.key.check(now, |key| key.check_request(&head, &query, resource, needed, now))?;
     let bearer = match &target {
         Target::Blob(_, name) => service.bearer(&key, name, &query)?,
         Target::Account | Target::Container(_) => None,
@@ -189,10 +194,10 @@ fn admit(
     if let Some(login) = head.extensions.get::<Login>() {
         login.complete(target.identity()).map_err(|_| BlobError::Busy)?;
     }
-    Ok((operation, target, Call { head, query, grant, now, begun: Instant::now() }, bearer))
+    Ok((operation, target, Call { head, query, grant, now, started: Instant::now() }, bearer))
 }
 
-async fn act<B>(
+async fn dispatch<B>(
     operation: Operation,
     target: Target,
     call: Call,
@@ -218,7 +223,7 @@ where
             Operation::SetContainerMetadata => {
                 containers::set_metadata(&call, &name, service).await
             }
-            Operation::LeaseContainer => lease::of_container(&call, &name, service).await,
+            Operation::LeaseContainer => lease::lease_container(&call, &name, service).await,
             Operation::DeleteContainer => containers::delete(&call, &name, service).await,
             Operation::ListBlobs => containers::list_blobs(&call, &name, service).await,
             _ => Err(BlobError::Unsupported),
@@ -228,12 +233,12 @@ where
             let is_upload = call.grant.one_blob && container == *service.containers.uploads_name();
             let device = is_upload.then(|| name.device().into());
             let call = BlobCall { call, container: files, name, device };
-            let outcome = act_on_blob(operation, &call, body, service).await;
+            let outcome = dispatch_blob(operation, &call, body, service).await;
             // The container was deleted during the request, including the files in use.
             let lost =
                 matches!(&outcome, Err(BlobError::Io(e)) if e.kind() == io::ErrorKind::NotFound);
-            let there = service.containers.get(&container);
-            if lost && !there.is_ok_and(|there| Arc::ptr_eq(&there, &call.container)) {
+            let current = service.containers.get(&container);
+            if lost && !current.is_ok_and(|current| Arc::ptr_eq(&current, &call.container)) {
                 return Err(BlobError::ContainerNotFound);
             }
             outcome
@@ -241,7 +246,7 @@ where
     }
 }
 
-async fn act_on_blob<B>(
+async fn dispatch_blob<B>(
     operation: Operation,
     call: &BlobCall,
     body: Pin<&mut B>,
@@ -257,9 +262,9 @@ where
         Operation::PutBlob => upload::put_blob(call, body, service).await,
         Operation::PutBlock => upload::put_block(call, body, service).await,
         Operation::PutBlockList => upload::put_block_list(call, body, service).await,
-        Operation::SetMetadata => describe::set_metadata(call).await,
-        Operation::SetProperties => describe::set_properties(call).await,
-        Operation::LeaseBlob => lease::act(call).await,
+        Operation::SetMetadata => properties::set_metadata(call).await,
+        Operation::SetProperties => properties::set_properties(call).await,
+        Operation::LeaseBlob => lease::lease_blob(call).await,
         Operation::GetBlob => download::get(call, service).await,
         Operation::GetProperties => download::properties(call).await,
         Operation::GetBlockList => download::block_list(call, service).await,

@@ -31,21 +31,13 @@ pub(super) enum Operation {
 impl Operation {
     /// Parses method and query. Refuses requests that are another operation in Azure, such as those for snapshots and
     /// tags.
-    pub(super) fn of(method: &Method, query: &Query) -> Result<Self, BlobError> {
+    pub(super) fn parse(method: &Method, query: &Query) -> Result<Self, BlobError> {
         // An older version of a blob.
         if let Some(key) = ["snapshot", "versionid"].iter().find(|key| query.has(key)) {
             return Err(BlobError::QueryValue(key));
         }
-        let one = |key: &'static str| {
-            let value = query.only(key).map(str::to_ascii_lowercase);
-            if value.is_none() && query.has(key) {
-                Err(BlobError::QueryValue(key))
-            } else {
-                Ok(value)
-            }
-        };
-        let restype = one("restype")?;
-        let comp = one("comp")?;
+        let restype = query.single("restype")?.map(str::to_ascii_lowercase);
+        let comp = query.single("comp")?.map(str::to_ascii_lowercase);
         let found = match (method.as_str(), restype.as_deref(), comp.as_deref()) {
             ("PUT", None, None) => Self::PutBlob,
             ("PUT", None, Some("block")) => Self::PutBlock,
@@ -87,7 +79,7 @@ impl Operation {
             Self::GetBlob | Self::GetProperties | Self::GetBlockList => Permission::Read,
             Self::DeleteBlob => Permission::Delete,
             Self::CreateContainer => Permission::CreateContainer,
-            Self::GetContainer => Permission::Look,
+            Self::GetContainer => Permission::ReadContainer,
             Self::SetContainerMetadata | Self::LeaseContainer => Permission::WriteContainer,
             Self::DeleteContainer => Permission::DeleteContainer,
             Self::ListBlobs | Self::ListContainers => Permission::List,
@@ -96,11 +88,11 @@ impl Operation {
 
     /// Returns whether the operation changes nothing.
     pub(super) fn is_read(self) -> bool {
-        matches!(self.permission(), Permission::Read | Permission::Look | Permission::List)
+        matches!(self.permission(), Permission::Read | Permission::ReadContainer | Permission::List)
     }
 
     /// Returns whether the path must name a blob.
-    pub(super) fn of_blob(self) -> bool {
+    pub(super) fn is_for_blob(self) -> bool {
         match self {
             Self::PutBlob
             | Self::PutBlock

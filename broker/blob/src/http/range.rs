@@ -9,16 +9,22 @@ use crate::error::BlobError;
 
 /// The requested range of a blob with `size` bytes; `None` for the whole blob. `x-ms-range` has precedence over
 /// `Range`. Values other than a single range of bytes are ignored (RFC 9110 14.2).
-pub(super) fn asked(headers: &HeaderMap, size: u64) -> Result<Option<Range<u64>>, BlobError> {
-    of_header(headers.get("x-ms-range").or_else(|| headers.get(RANGE)), size)
+pub(super) fn from_headers(
+    headers: &HeaderMap,
+    size: u64,
+) -> Result<Option<Range<u64>>, BlobError> {
+    parse_header(headers.get("x-ms-range").or_else(|| headers.get(RANGE)), size)
 }
 
-/// The range of the source that a new block is to have. See [`asked`].
-pub(super) fn of_source(headers: &HeaderMap, size: u64) -> Result<Option<Range<u64>>, BlobError> {
-    of_header(headers.get("x-ms-source-range"), size)
+/// The range of the source that a new block is to have. See [`from_headers`].
+pub(super) fn from_source_headers(
+    headers: &HeaderMap,
+    size: u64,
+) -> Result<Option<Range<u64>>, BlobError> {
+    parse_header(headers.get("x-ms-source-range"), size)
 }
 
-fn of_header(header: Option<&HeaderValue>, size: u64) -> Result<Option<Range<u64>>, BlobError> {
+fn parse_header(header: Option<&HeaderValue>, size: u64) -> Result<Option<Range<u64>>, BlobError> {
     let Some(text) = header.and_then(|value| value.to_str().ok()) else { return Ok(None) };
     parse(text, size)
 }
@@ -28,20 +34,21 @@ fn parse(text: &str, size: u64) -> Result<Option<Range<u64>>, BlobError> {
     else {
         return Ok(None);
     };
-    let number = |digits: &str| {
-        let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-        // A number that is too large for a u64 is after the end of every blob.
-        plain.then(|| digits.parse::<u64>().unwrap_or(u64::MAX))
-    };
     let first = first.trim();
     let last = last.trim();
-    let range = match (number(first), number(last)) {
+    let range = match (parse_number(first), parse_number(last)) {
         (Some(start), Some(end)) if start <= end => start..end.saturating_add(1).min(size),
         (Some(start), None) if last.is_empty() => start..size,
         (None, Some(length)) if first.is_empty() => size.saturating_sub(length)..size,
         _ => return Ok(None),
     };
     if range.start >= size { Err(BlobError::Range { size }) } else { Ok(Some(range)) }
+}
+
+fn parse_number(digits: &str) -> Option<u64> {
+    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    // A number that is too large for a u64 is after the end of every blob.
+    is_number.then(|| digits.parse().unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
@@ -53,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_cut_to_the_blob() {
+    fn range_is_limited_to_the_size_of_the_blob() {
         check("bytes=0-0", 10, Some(Some(0..1)));
         check("bytes=2-5", 10, Some(Some(2..6)));
         check("bytes=2-500", 10, Some(Some(2..10)));
@@ -64,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_behind_the_end_is_refused() {
+    fn range_after_the_end_is_refused() {
         for text in ["bytes=10-", "bytes=10-20", "bytes=99999999999999999999999-", "bytes=-0"] {
             check(text, 10, None);
         }
@@ -73,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_one_range_of_bytes_is_ignored() {
+    fn values_other_than_one_byte_range_are_ignored() {
         for text in [
             "",
             "bytes",

@@ -11,7 +11,7 @@ use ironhub_domain::blob::record::SMALL_BLOB_BYTES_MAX;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{BlobCall, headers};
-use crate::checksum::{Checksums, Expected};
+use crate::checksum::{Checksums, ExpectedChecksums};
 use crate::error::BlobError;
 use crate::service::BlobService;
 use crate::sink::Sink;
@@ -38,7 +38,7 @@ const DISCARD_TIME_MAX: Duration = Duration::from_secs(60);
 pub(super) async fn to_sink<B>(
     mut body: Pin<&mut B>,
     max: u64,
-    expected: Expected,
+    expected: ExpectedChecksums,
     service: &Arc<BlobService>,
     call: &BlobCall,
 ) -> Result<Sink, BlobError>
@@ -50,18 +50,18 @@ where
         return Err(BlobError::TooLarge { max });
     }
     let is_small = body.size_hint().upper().is_some_and(|bytes| bytes <= SMALL_BYTES);
-    let slot = call.slot_of(service, is_small)?;
+    let slot = call.take_slot(service, is_small)?;
     let mut sink = Sink::begin(service, &call.container, slot, expected, announced)?;
     let mut decoder = headers::is_structured(&call.head.headers)?.then(Decoder::default);
     let mut deadline = Instant::now() + PROGRESS_TIME;
-    let mut taken = 0u64;
+    let mut received = 0u64;
     let mut progress = 0;
     loop {
         let frame = timeout_at(deadline, body.frame()).await.map_err(|_| BlobError::TooSlow)?;
         let Some(frame) = frame else { break };
-        let Some(data) = data(frame)? else { continue };
-        taken += data.len() as u64;
-        if taken > max {
+        let Some(data) = frame_data(frame)? else { continue };
+        received += data.len() as u64;
+        if received > max {
             return Err(BlobError::TooLarge { max });
         }
         progress += data.len();
@@ -88,22 +88,21 @@ where
 pub(super) async fn to_memory<B>(
     mut body: Pin<&mut B>,
     max: usize,
-    expected: Expected,
+    expected: ExpectedChecksums,
 ) -> Result<Vec<u8>, BlobError>
 where
     B: Body<Data = Bytes>,
 {
-    let too_large = || BlobError::TooLarge { max: max as u64 };
     if body.size_hint().lower() > max as u64 {
-        return Err(too_large());
+        return Err(BlobError::TooLarge { max: max as u64 });
     }
     let mut sums = Checksums::new(expected);
     let mut whole = Vec::new();
     let all = async {
         while let Some(frame) = body.frame().await {
-            let Some(data) = data(frame)? else { continue };
+            let Some(data) = frame_data(frame)? else { continue };
             if whole.len() + data.len() > max {
-                return Err(too_large());
+                return Err(BlobError::TooLarge { max: max as u64 });
             }
             sums.update(&data);
             whole.extend_from_slice(&data);
@@ -125,11 +124,11 @@ where
     if body.is_end_stream() || body.size_hint().lower() > DISCARD_BYTES_MAX {
         return;
     }
-    let mut taken = 0;
+    let mut received = 0;
     let all = async {
         while let Some(Ok(frame)) = body.frame().await {
-            taken += frame.data_ref().map_or(0, |data| data.len() as u64);
-            if taken > DISCARD_BYTES_MAX {
+            received += frame.data_ref().map_or(0, |data| data.len() as u64);
+            if received > DISCARD_BYTES_MAX {
                 return;
             }
         }
@@ -139,7 +138,7 @@ where
 }
 
 /// The bytes of a frame; `None` for trailers, which the protocol does not use.
-fn data<E>(frame: Result<Frame<Bytes>, E>) -> Result<Option<Bytes>, BlobError> {
+fn frame_data<E>(frame: Result<Frame<Bytes>, E>) -> Result<Option<Bytes>, BlobError> {
     let frame = frame.map_err(|_| BlobError::Incomplete)?;
     Ok(frame.into_data().ok())
 }

@@ -43,7 +43,7 @@ pub(super) fn empty(status: StatusCode) -> Reply {
 }
 
 /// The HTTP status and the error code of an error.
-pub(super) fn face(error: &BlobError) -> (StatusCode, &'static str) {
+pub(super) fn status_and_code(error: &BlobError) -> (StatusCode, &'static str) {
     match error {
         BlobError::Name(_) => (StatusCode::BAD_REQUEST, "InvalidUri"),
         BlobError::Sas(SasError::Signature | SasError::Expired) => {
@@ -113,13 +113,13 @@ pub(super) fn face(error: &BlobError) -> (StatusCode, &'static str) {
 }
 
 /// The parts of a request that its response depends on.
-pub(super) struct Asked {
+pub(super) struct Responder {
     version: HeaderValue,
     client_request_id: Option<HeaderValue>,
 }
 
-impl Asked {
-    pub fn of(head: &Parts) -> Self {
+impl Responder {
+    pub fn new(head: &Parts) -> Self {
         let version =
             head.headers.get(&MS_VERSION).filter(|version| version.len() <= VERSION.len());
         let id = head.headers.get(&CLIENT_REQUEST_ID);
@@ -131,7 +131,7 @@ impl Asked {
 
     /// Adds the headers that every response has.
     pub fn answer(self, reply: Reply) -> Reply {
-        self.identified(reply, &request_id())
+        self.add_ids(reply, &request_id())
     }
 
     /// The response to a failed request. Its request id is also logged, so that a client's report can be matched with
@@ -144,7 +144,7 @@ impl Asked {
             }
             _ => debug!(request = id, %error, "blob request refused"),
         }
-        let (status, code) = face(error);
+        let (status, code) = status_and_code(error);
         // Only the log may contain the hub's file paths.
         let text = match error {
             BlobError::Io(_) | BlobError::Remote(_) => "the storage failed".to_owned(),
@@ -172,10 +172,10 @@ impl Asked {
         if status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        self.identified(reply, &id)
+        self.add_ids(reply, &id)
     }
 
-    fn identified(self, mut reply: Reply, id: &str) -> Reply {
+    fn add_ids(self, mut reply: Reply, id: &str) -> Reply {
         let headers = reply.headers_mut();
         if let Ok(id) = HeaderValue::from_str(id) {
             headers.insert(REQUEST_ID, id);

@@ -26,7 +26,7 @@ pub fn handles<B>(request: &Request<B>) -> bool {
 }
 
 pub(super) fn is_below_account(path: &str) -> bool {
-    below(path, CONTAINER).or_else(|| below(path, ACCOUNT)).is_some()
+    strip_segment(path, CONTAINER).or_else(|| strip_segment(path, ACCOUNT)).is_some()
 }
 
 /// Returns whether a query has a signature of the storage protocol.
@@ -35,7 +35,7 @@ fn has_signature(query: &str) -> bool {
 }
 
 /// The rest of the path after its first segment, still encoded. `None` if the first segment is not `first`.
-fn below<'p>(path: &'p str, first: &str) -> Option<&'p str> {
+fn strip_segment<'p>(path: &'p str, first: &str) -> Option<&'p str> {
     let rest = path.strip_prefix('/')?.strip_prefix(first)?;
     if rest.is_empty() { Some("") } else { rest.strip_prefix('/') }
 }
@@ -49,23 +49,23 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// Parses the path of a request. `of_blob` says whether the operation is for a blob, which depends on the query's
+    /// Parses the path of a request. `is_for_blob` says whether the operation is for a blob, which depends on the query's
     /// `restype`: without it, a path that ends after the container names a blob with an empty name.
-    pub(super) fn of(path: &str, of_blob: bool) -> Result<Self, BlobError> {
-        if let Some(blob) = below(path, CONTAINER) {
-            return Self::inside(CONTAINER, blob, of_blob);
+    pub(super) fn parse(path: &str, is_for_blob: bool) -> Result<Self, BlobError> {
+        if let Some(blob) = strip_segment(path, CONTAINER) {
+            return Self::parse_names(CONTAINER, blob, is_for_blob);
         }
         // The Java SDK writes a second slash if it considers the account name empty.
-        let rest = below(path, ACCOUNT).unwrap_or_else(|| path.trim_start_matches('/'));
+        let rest = strip_segment(path, ACCOUNT).unwrap_or_else(|| path.trim_start_matches('/'));
         let (container, blob) = rest.split_once('/').unwrap_or((rest, ""));
-        if rest.is_empty() && !of_blob {
+        if rest.is_empty() && !is_for_blob {
             return Ok(Self::Account);
         }
-        Self::inside(container, blob, of_blob)
+        Self::parse_names(container, blob, is_for_blob)
     }
 
-    fn inside(container: &str, blob: &str, of_blob: bool) -> Result<Self, BlobError> {
-        if of_blob {
+    fn parse_names(container: &str, blob: &str, is_for_blob: bool) -> Result<Self, BlobError> {
+        if is_for_blob {
             let blob = BlobName::from_url(blob)?;
             return Ok(Self::Blob(ContainerName::new(container)?, blob));
         }
@@ -101,14 +101,14 @@ impl Target {
 mod tests {
     use super::*;
 
-    fn check(path: &str, of_blob: bool, expected: Option<&str>) {
+    fn check(path: &str, is_for_blob: bool, expected: Option<&str>) {
         assert!(is_below_account(path));
-        let target = Target::of(path, of_blob).ok().map(|target| match target {
+        let target = Target::parse(path, is_for_blob).ok().map(|target| match target {
             Target::Account => "account".to_owned(),
             Target::Container(container) => container.to_string(),
             Target::Blob(container, blob) => format!("{container}: {blob}"),
         });
-        assert_eq!(target.as_deref(), expected, "{path} {of_blob}");
+        assert_eq!(target.as_deref(), expected, "{path} {is_for_blob}");
     }
 
     #[test]
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_the_kind_that_the_operation_is_for_is_refused() {
+    fn path_must_match_the_operation() {
         for path in ["/ironhub-storage", "/ironhub-storage/abc", "/ironhub-uploads"] {
             check(path, true, None);
         }
@@ -149,7 +149,7 @@ mod tests {
         for path in ["/devices/d?api-version=1", "/abc/d", "/abc?sig=x"] {
             assert!(!handled(path, "accept"), "{path}");
         }
-        let target = |path, of_blob| Target::of(path, of_blob).unwrap();
+        let target = |path, is_for_blob| Target::parse(path, is_for_blob).unwrap();
         let container = || ContainerName::new("abc").unwrap();
         let blob = BlobName::new("d/e".into()).unwrap();
         assert_eq!(target("/abc/d/e", true), Target::Blob(container(), blob.clone()));

@@ -24,7 +24,7 @@ pub const PUT_BLOB_BYTES_MAX: u64 = 5000 << 20;
 /// Largest block (likewise).
 pub const BLOCK_BYTES_MAX: u64 = 4000 << 20;
 /// Longest time for which an uncommitted block is kept, in milliseconds (Azure: a week after the last one).
-pub(crate) const BLOCK_WAITS_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
+pub(crate) const PENDING_BLOCK_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
 
 const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
 
@@ -34,27 +34,28 @@ pub(super) async fn put_blob<B: Body<Data = Bytes>>(
     body: Pin<&mut B>,
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
-    let asked = &call.head.headers;
-    headers::check_refused(asked)?;
-    match headers::text(asked, "x-ms-blob-type")? {
+    let request = &call.head.headers;
+    headers::check_refused(request)?;
+    match headers::text(request, "x-ms-blob-type")? {
         None => return Err(BlobError::HeaderMissing("x-ms-blob-type")),
         Some(kind) if kind.eq_ignore_ascii_case("BlockBlob") => {}
         Some(_) => return Err(BlobError::HeaderValue("x-ms-blob-type".into())),
     }
-    let new = NewBlob { headers: call.described(true)?, md5: None, conditions: conditions(call) };
+    let new =
+        NewBlob { headers: call.blob_headers(true)?, md5: None, conditions: conditions(call) };
     check_early(call, &new.conditions).await?;
-    let mut expected = headers::expected(asked)?;
+    let mut expected = headers::checksums(request)?;
     if expected.md5.is_none() {
-        expected.md5 = headers::text(asked, "x-ms-blob-content-md5")?.map(str::to_owned);
+        expected.md5 = headers::text(request, "x-ms-blob-content-md5")?.map(str::to_owned);
     }
     let max = PUT_BLOB_BYTES_MAX;
     let sink = receive::to_sink(body, max, expected, service, call).await?;
     let stored = sink.store(&call.name, new, call.stamp()).await?;
-    let mut reply = written(&stored);
+    let mut reply = write_reply(&stored);
     if let Some(md5) = &stored.md5 {
-        set(reply.headers_mut(), CONTENT_MD5, md5);
+        set_header(reply.headers_mut(), CONTENT_MD5, md5);
     }
-    acknowledge_structure(asked, reply.headers_mut());
+    acknowledge_structure(request, reply.headers_mut());
     Ok(reply)
 }
 
@@ -65,30 +66,30 @@ pub(super) async fn put_block<B: Body<Data = Bytes>>(
     body: Pin<&mut B>,
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
-    let asked = &call.head.headers;
-    headers::check_refused(asked)?;
+    let request = &call.head.headers;
+    headers::check_refused(request)?;
     let id = call.query.only("blockid").ok_or(BlobError::QueryValue("blockid"))?;
     let id = BlockId::parse(id).ok_or(BlobError::QueryValue("blockid"))?;
     // A block does not change the blob yet, but for a leased blob it needs the lease id.
     check_early(call, &conditions(call).lease_only()).await?;
-    let sink = if asked.contains_key(copy::SOURCE) {
+    let sink = if request.contains_key(copy::SOURCE) {
         copy::to_sink(call, service, BLOCK_BYTES_MAX).await?
     } else {
-        let expected = headers::expected(asked)?;
+        let expected = headers::checksums(request)?;
         receive::to_sink(body, BLOCK_BYTES_MAX, expected, service, call).await?
     };
     let (file, md5) = sink.finish().await?;
     let container = call.container.clone();
     let name = call.name.clone();
     // Blocks are kept for a week at most, even if the token is valid for longer.
-    let until = call.grant.expires.min(UnixMs(call.now().0.saturating_add(BLOCK_WAITS_MS_MAX)));
+    let until = call.grant.expires.min(UnixMs(call.now().0.saturating_add(PENDING_BLOCK_MS_MAX)));
     service
         .blocking(move |_| container.folder().create()?.put_block(&name, &id, file, until))
         .await?;
     let mut reply = empty(StatusCode::CREATED);
-    encrypted(reply.headers_mut());
-    set(reply.headers_mut(), CONTENT_MD5, &md5);
-    acknowledge_structure(asked, reply.headers_mut());
+    set_encrypted(reply.headers_mut());
+    set_header(reply.headers_mut(), CONTENT_MD5, &md5);
+    acknowledge_structure(request, reply.headers_mut());
     Ok(reply)
 }
 
@@ -98,15 +99,15 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
     body: Pin<&mut B>,
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
-    let asked = &call.head.headers;
-    headers::check_refused(asked)?;
-    if headers::is_structured(asked)? {
+    let request = &call.head.headers;
+    headers::check_refused(request)?;
+    if headers::is_structured(request)? {
         return Err(BlobError::HeaderValue(headers::STRUCTURED.to_string()));
     }
-    let md5 = headers::text(asked, "x-ms-blob-content-md5")?.map(str::to_owned);
-    let new = NewBlob { headers: call.described(false)?, md5, conditions: conditions(call) };
+    let md5 = headers::text(request, "x-ms-blob-content-md5")?.map(str::to_owned);
+    let new = NewBlob { headers: call.blob_headers(false)?, md5, conditions: conditions(call) };
     check_early(call, &new.conditions).await?;
-    let expected = headers::expected(asked)?;
+    let expected = headers::checksums(request)?;
     // A list of unknown length is treated as a long one.
     let (short, long) = if body.size_hint().upper().is_some_and(|bytes| bytes <= SHORT_LIST_BYTES) {
         (receive::to_memory(body, LIST_BYTES_MAX, expected).await?, None)
@@ -114,8 +115,8 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
         let sink = receive::to_sink(body, LIST_BYTES_MAX as u64, expected, service, call).await?;
         (Vec::new(), Some(sink.finish().await?.0))
     };
-    // Wait for a turn only after the list was received, so that a slow client does not block others.
-    let _turn = service.block_lists.turn().await?;
+    // Wait for a permit only after the list was received, so that a slow client does not block others.
+    let _permit = service.block_lists.acquire().await?;
     let list = service
         .blocking(move |service| {
             service.check_room(0)?;
@@ -124,7 +125,7 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
         })
         .await?;
     let stored = call.container.commit(&call.name, list, new, call.stamp()).await?;
-    Ok(written(&stored))
+    Ok(write_reply(&stored))
 }
 
 /// `DELETE {blob}`.
@@ -140,9 +141,9 @@ pub(super) async fn delete(call: &BlobCall) -> Result<Reply, BlobError> {
 
 /// The conditions of the request for the current blob.
 pub(super) fn conditions(call: &BlobCall) -> Conditions {
-    let mut conditions = conditions::of(&call.head.headers);
+    let mut conditions = conditions::from_headers(&call.head.headers);
     conditions.must_be_new |= call.grant.create_only;
-    let lease = lease::shown(&call.head.headers).map(str::to_owned);
+    let lease = lease::lease_id(&call.head.headers).map(str::to_owned);
     // The service ignores `If-None-Match: *` in the requests of the lease holder. The SDK for Python sends both for
     // `upload_blob(data, lease=lease)`.
     if lease.is_some() && conditions.none_matches.as_deref() == Some("*") {
@@ -162,35 +163,35 @@ async fn check_early(call: &BlobCall, conditions: &Conditions) -> Result<(), Blo
     Ok(conditions.check_write(current, now)?)
 }
 
-fn written(blob: &Manifest) -> Reply {
-    changed(StatusCode::CREATED, &blob.etag, blob.modified)
+fn write_reply(blob: &Manifest) -> Reply {
+    change_reply(StatusCode::CREATED, &blob.etag, blob.modified)
 }
 
 /// The response to a change of a blob or container.
-pub(super) fn changed(status: StatusCode, etag: &str, modified: u64) -> Reply {
+pub(super) fn change_reply(status: StatusCode, etag: &str, modified: u64) -> Reply {
     let mut reply = empty(status);
     let headers = reply.headers_mut();
-    set(headers, ETAG, etag);
-    set(headers, LAST_MODIFIED, &http_date(UnixMs(modified)));
-    encrypted(headers);
+    set_header(headers, ETAG, etag);
+    set_header(headers, LAST_MODIFIED, &http_date(UnixMs(modified)));
+    set_encrypted(headers);
     reply
 }
 
 /// Clients that sent a structured message expect its header in the answer.
-fn acknowledge_structure(asked: &HeaderMap, headers: &mut HeaderMap) {
-    if let Some(format) = asked.get(headers::STRUCTURED) {
+fn acknowledge_structure(request: &HeaderMap, headers: &mut HeaderMap) {
+    if let Some(format) = request.get(headers::STRUCTURED) {
         headers.insert(headers::STRUCTURED, format.clone());
     }
 }
 
 /// Clients parse this from the answer to every write (service-protocols.md 6.4).
-fn encrypted(headers: &mut HeaderMap) {
+fn set_encrypted(headers: &mut HeaderMap) {
     let name = HeaderName::from_static("x-ms-request-server-encrypted");
     headers.insert(name, HeaderValue::from_static("true"));
 }
 
 /// Sets a header. The value must come from the hub itself or from another header, so it is valid.
-pub(super) fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) {
+pub(super) fn set_header(headers: &mut HeaderMap, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);
     }

@@ -4,7 +4,7 @@ use super::*;
 use crate::checksum::md5_of;
 
 #[test]
-fn only_paths_below_the_container_are_taken() {
+fn only_storage_paths_are_handled() {
     for (path, taken) in [
         ("/ironhub-uploads", true),
         ("/ironhub-uploads/", true),
@@ -21,7 +21,7 @@ fn only_paths_below_the_container_are_taken() {
 }
 
 #[tokio::test]
-async fn a_browser_runs_nothing_of_a_blob() {
+async fn browsers_cannot_run_scripts_in_blobs() {
     let endpoint = Endpoint::new();
     for (name, headers, disposition) in [
         ("d1/a.html", "x-ms-blob-content-type: text/html; charset=utf-8", "attachment"),
@@ -53,7 +53,7 @@ async fn a_browser_runs_nothing_of_a_blob() {
 }
 
 #[tokio::test]
-async fn a_blob_is_put_read_looked_at_and_deleted() {
+async fn blob_is_written_read_inspected_and_deleted() {
     let endpoint = Endpoint::new();
     let url = endpoint.url("d1/my file.txt", "");
     let put = endpoint
@@ -102,7 +102,7 @@ async fn a_blob_is_put_read_looked_at_and_deleted() {
 }
 
 #[tokio::test]
-async fn an_encoded_slash_is_a_slash() {
+async fn encoded_slash_equals_a_slash() {
     let endpoint = Endpoint::new();
     let url = endpoint.url("d1/a b/c", "").replacen("d1/a%20b/c", "d1%2Fa%20b%2fc", 1);
     let put = endpoint.ask(&format!("PUT {url}\nx-ms-blob-type: BlockBlob"), "x").await;
@@ -111,7 +111,7 @@ async fn an_encoded_slash_is_a_slash() {
 }
 
 #[tokio::test]
-async fn a_name_is_taken_only_once_by_who_asks_for_that() {
+async fn if_none_match_refuses_an_existing_blob() {
     let endpoint = Endpoint::new();
     assert_eq!(endpoint.put("d1/a", "first").await.summary(), "201");
     let url = endpoint.url("d1/a", "");
@@ -137,7 +137,7 @@ async fn a_name_is_taken_only_once_by_who_asks_for_that() {
 }
 
 #[tokio::test]
-async fn blocks_and_a_list_make_a_blob() {
+async fn block_list_commits_blocks_as_a_blob() {
     let endpoint = Endpoint::new();
     // Block ids as the Python, Node and C clients create them: long, with padding, short.
     for (blob, ids) in [
@@ -182,7 +182,7 @@ async fn blocks_and_a_list_make_a_blob() {
 }
 
 #[tokio::test]
-async fn ranges_cross_the_borders_of_blocks() {
+async fn ranges_can_span_several_blocks() {
     let endpoint = Endpoint::new();
     // Longer than one read.
     let parts = ["a", "b", "c"].map(|letter| letter.repeat(CHUNK * 3 / 2));
@@ -222,7 +222,7 @@ async fn ranges_cross_the_borders_of_blocks() {
 const CHUNK: usize = crate::CHUNK_BYTES;
 
 #[tokio::test]
-async fn content_can_have_checksums_in_between() {
+async fn content_can_be_a_structured_message() {
     let endpoint = Endpoint::new();
     let structured = "\nx-ms-structured-body: XSM/1.0; properties=crc64";
     // "123456789" in one segment, in the format of azure-storage-blob 12.31.1 (Python).
@@ -250,7 +250,7 @@ async fn content_can_have_checksums_in_between() {
 }
 
 #[tokio::test]
-async fn an_empty_blob_is_a_blob() {
+async fn blob_can_be_empty() {
     let endpoint = Endpoint::new();
     assert_eq!(endpoint.put("d1/empty", "").await.summary(), "201");
     let get = endpoint.get("d1/empty", "").await;

@@ -31,7 +31,7 @@ async fn check(endpoint: &Endpoint, request: &str, expected: &str) -> Answer {
 const TYPED: &str = "\nx-ms-blob-type: BlockBlob";
 
 #[tokio::test]
-async fn a_container_is_made_looked_at_changed_and_deleted() {
+async fn container_is_created_read_updated_and_deleted() {
     let endpoint = Endpoint::new();
     let here = "/abc?restype=container";
     check(&endpoint, &format!("HEAD {here}"), "404 ContainerNotFound").await;
@@ -59,7 +59,7 @@ async fn a_container_is_made_looked_at_changed_and_deleted() {
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_of_a_container_is_refused() {
+async fn invalid_container_requests_are_refused() {
     let endpoint = Endpoint::new();
     check(&endpoint, "PUT /abc?restype=container", "201").await;
     let own = format!("DELETE /{CONTAINER}?restype=container");
@@ -109,7 +109,7 @@ async fn elements_without_content_are_written_as_older_clients_expect() {
 }
 
 #[tokio::test]
-async fn lists_are_paged_by_name_and_cut_at_a_delimiter() {
+async fn lists_are_paged_by_name_and_grouped_by_a_delimiter() {
     let endpoint = Endpoint::new();
     check(&endpoint, "PUT /abc?restype=container", "201").await;
     for name in ["b", "a/2", "a%261", "a/1/x", "a/1/y"] {
@@ -172,12 +172,12 @@ async fn one_of_two_writers_with_the_same_etag_wins() {
     check(&endpoint, &format!("{claim}\nx-ms-meta-ownerid: two"), "412 ConditionNotMet").await;
     let again = "PUT /abc/a?comp=metadata\nIf-None-Match: *";
     check(&endpoint, again, "409 BlobAlreadyExists").await;
-    let facts = check(&endpoint, "HEAD /abc/a", "200").await;
-    assert_eq!(facts.header("x-ms-meta-ownerid"), "one");
+    let properties = check(&endpoint, "HEAD /abc/a", "200").await;
+    assert_eq!(properties.header("x-ms-meta-ownerid"), "one");
 }
 
 #[tokio::test]
-async fn a_containers_token_makes_it_and_does_not_end_it() {
+async fn container_token_can_create_but_not_delete_its_container() {
     let endpoint = Endpoint::new();
     let name = ContainerName::new("abc").unwrap();
     let token = endpoint.service.key.current().token(Resource::Container(&name), ALL, UNTIL);

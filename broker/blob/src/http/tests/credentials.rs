@@ -30,7 +30,7 @@ fn url(endpoint: &Endpoint, blob: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_url_is_good_as_long_as_the_credential() {
+async fn upload_url_is_valid_as_long_as_the_credential() {
     let (endpoint, good) = endpoint();
     let url = url(&endpoint, "d1/a");
     let put = format!("PUT {url}\nx-ms-blob-type: BlockBlob");
@@ -46,7 +46,7 @@ async fn the_url_is_good_as_long_as_the_credential() {
 }
 
 #[tokio::test]
-async fn a_transfer_under_way_ends_with_the_credential() {
+async fn running_transfer_ends_when_the_credential_is_removed() {
     let (endpoint, good) = endpoint();
     let mut client = connect(&endpoint);
     let head = format!(

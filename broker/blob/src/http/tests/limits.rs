@@ -13,7 +13,7 @@ use crate::transfer_slots::TRANSFERS_PER_DEVICE_MAX;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test]
-async fn requests_that_send_nothing_keep_neither_lists_nor_other_devices_waiting() {
+async fn stalled_requests_do_not_block_lists_or_other_devices() {
     let endpoint = Endpoint::new();
     // The hub answers `100 Continue` to a request that got a slot, so no request of this test has to guess the order.
     let mut idle = Vec::new();
@@ -58,7 +58,7 @@ async fn requests_that_send_nothing_keep_neither_lists_nor_other_devices_waiting
 }
 
 #[tokio::test]
-async fn a_device_stores_its_quota_and_gets_room_by_deleting() {
+async fn deleting_blobs_frees_the_quota_of_a_device() {
     let quota = Quota::new(Some(2 * FILE_BYTES + 100));
     let endpoint = Endpoint::with(|service| service.quota = quota);
     let full = "403 UploadQuotaExceeded";
@@ -99,7 +99,7 @@ async fn copies_and_lists_of_blocks_have_the_limits_of_uploads() {
 }
 
 #[tokio::test]
-async fn files_expire_a_while_after_their_last_write() {
+async fn files_expire_after_the_retention_time() {
     let endpoint = Endpoint::with(|service| service.retention_ms = Some(1000).into());
     assert_eq!(endpoint.put("d1/a", "x").await.summary(), "201");
     endpoint.service.sweep(NOW).await.unwrap();

@@ -4,7 +4,7 @@ use super::*;
 use crate::name::NAME_CHARS_MAX;
 
 #[tokio::test]
-async fn nothing_opens_without_a_token_for_this_blob_and_operation() {
+async fn token_must_cover_the_blob_and_the_operation() {
     let endpoint = Endpoint::new();
     endpoint.put("d1/a", "secret").await;
     let files = endpoint.files();
@@ -42,7 +42,7 @@ async fn nothing_opens_without_a_token_for_this_blob_and_operation() {
 }
 
 #[tokio::test]
-async fn path_tricks_are_refused_whatever_token_they_bring() {
+async fn path_traversal_is_refused_with_any_token() {
     let endpoint = Endpoint::new();
     let token = endpoint.url("d1/a", "").split_once('?').unwrap().1.to_owned();
     let long = "a".repeat(NAME_CHARS_MAX);
@@ -75,7 +75,7 @@ async fn path_tricks_are_refused_whatever_token_they_bring() {
 }
 
 #[tokio::test]
-async fn requests_that_make_no_sense_are_refused_and_leave_nothing() {
+async fn invalid_requests_are_refused_and_leave_no_files() {
     let endpoint = Endpoint::new();
     let plain = endpoint.url("d1/a", "");
     let with = |extra: &str| endpoint.url("d1/a", extra);
@@ -166,7 +166,7 @@ async fn requests_that_make_no_sense_are_refused_and_leave_nothing() {
 }
 
 #[tokio::test]
-async fn an_id_of_another_length_is_refused_and_the_waiting_blocks_stay() {
+async fn block_id_of_another_length_is_refused_and_other_blocks_stay() {
     let endpoint = Endpoint::new();
     assert_eq!(endpoint.put_block("d1/a", "AAAA", "x").await.summary(), "201");
     assert_eq!(
@@ -179,7 +179,7 @@ async fn an_id_of_another_length_is_refused_and_the_waiting_blocks_stay() {
 }
 
 #[tokio::test]
-async fn a_full_disk_takes_no_upload_and_keeps_what_it_has() {
+async fn full_disk_refuses_uploads_and_keeps_existing_blobs() {
     let endpoint = Endpoint::new();
     assert_eq!(endpoint.put("d1/a", "kept").await.summary(), "201");
     let files = endpoint.files();

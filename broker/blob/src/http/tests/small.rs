@@ -26,7 +26,7 @@ async fn a_small_blob_is_one_command_and_a_larger_one_is_a_file() {
 }
 
 #[tokio::test]
-async fn a_lease_ends_when_the_lease_clock_says_so() {
+async fn lease_expires_by_the_lease_clock() {
     let endpoint = Endpoint::new();
     endpoint.put("d1/a", "").await;
     let url = endpoint.url("d1/a", "comp=lease&");

@@ -71,7 +71,7 @@ async fn bodies_may_be_chunked() {
 }
 
 #[tokio::test]
-async fn who_asks_before_sending_hears_yes_or_why_not() {
+async fn expect_100_continue_gets_continue_or_an_error() {
     let endpoint = Endpoint::new();
     let mut client = connect(&endpoint);
     let request = put(&endpoint, "Content-Length: 5\r\nExpect: 100-continue\r\nConnection: close");
@@ -90,7 +90,7 @@ async fn who_asks_before_sending_hears_yes_or_why_not() {
 }
 
 #[tokio::test]
-async fn a_body_that_ends_before_its_announced_length_leaves_nothing() {
+async fn incomplete_body_leaves_no_files() {
     let endpoint = Endpoint::new();
     let answer = exchange(&endpoint, put(&endpoint, "Content-Length: 10") + "short").await;
     assert!(!answer.starts_with("HTTP/1.1 201"), "{answer}");
@@ -108,7 +108,7 @@ async fn a_body_that_ends_before_its_announced_length_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_length_over_the_limit_is_refused_before_a_byte_is_taken() {
+async fn too_large_content_length_is_refused_before_the_body_is_read() {
     let endpoint = Endpoint::new();
     let answer = exchange(&endpoint, put(&endpoint, "Content-Length: 5242880001")).await;
     assert!(answer.contains("x-ms-error-code: RequestBodyTooLarge"), "{answer}");
@@ -123,7 +123,7 @@ async fn a_length_over_the_limit_is_refused_before_a_byte_is_taken() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sender_that_stops_or_drips_is_let_go_and_one_that_is_merely_slow_is_not() {
+async fn only_senders_below_the_minimum_speed_time_out() {
     let endpoint = Endpoint::new();
     let mut client = connect(&endpoint);
     client.write_all((put(&endpoint, "Content-Length: 10") + "half").as_bytes()).await.unwrap();
@@ -152,7 +152,7 @@ async fn a_sender_that_stops_or_drips_is_let_go_and_one_that_is_merely_slow_is_n
 }
 
 #[tokio::test]
-async fn a_disk_that_fills_up_meanwhile_ends_the_upload_and_leaves_nothing() {
+async fn upload_fails_and_leaves_no_files_if_the_disk_fills_up() {
     let endpoint = Endpoint::new();
     let mut client = connect(&endpoint);
     client.write_all(put(&endpoint, "Transfer-Encoding: chunked").as_bytes()).await.unwrap();
@@ -172,7 +172,7 @@ async fn a_disk_that_fills_up_meanwhile_ends_the_upload_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn one_connection_carries_many_requests_and_a_head_has_no_body() {
+async fn connection_is_reused_and_head_responses_have_no_body() {
     let endpoint = Endpoint::new();
     let url = endpoint.url("d1/a", "");
     let head = format!("HEAD {url} HTTP/1.1\r\nHost: hub.test\r\n\r\n");

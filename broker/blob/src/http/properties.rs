@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use ironhub_domain::blob::HeaderChange;
 
-use super::upload::{changed, conditions};
+use super::upload::{change_reply, conditions};
 use super::{BlobCall, Reply, headers};
 use crate::error::BlobError;
 
@@ -15,14 +15,15 @@ pub(super) async fn set_metadata(call: &BlobCall) -> Result<Reply, BlobError> {
 
 /// `PUT {blob}?comp=properties`: replaces all properties, such as the content type.
 pub(super) async fn set_properties(call: &BlobCall) -> Result<Reply, BlobError> {
-    let asked = &call.head.headers;
-    let md5 = headers::text(asked, "x-ms-blob-content-md5")?.map(str::to_owned);
-    describe(call, HeaderChange::Properties(headers::properties(asked, false)?, md5)).await
+    let request = &call.head.headers;
+    let md5 = headers::text(request, "x-ms-blob-content-md5")?.map(str::to_owned);
+    describe(call, HeaderChange::Properties(headers::properties(request, false)?, md5)).await
 }
 
 async fn describe(call: &BlobCall, change: HeaderChange) -> Result<Reply, BlobError> {
     headers::check_refused(&call.head.headers)?;
     // These conditions also refuse tokens that may only create blobs.
-    let blob = call.container.describe(&call.name, change, conditions(call), call.stamp()).await?;
-    Ok(changed(StatusCode::OK, &blob.etag, blob.modified))
+    let blob =
+        call.container.set_headers(&call.name, change, conditions(call), call.stamp()).await?;
+    Ok(change_reply(StatusCode::OK, &blob.etag, blob.modified))
 }

@@ -1,6 +1,6 @@
 //! Tests that the cache of uncommitted blocks changes no result and always matches the folder.
 
-use super::super::pending::Waiting;
+use super::super::pending::PendingBlocks;
 use super::*;
 use crate::blocks::PENDING_BLOCKS_MAX;
 
@@ -20,9 +20,9 @@ impl Folder {
     /// The number of cached blocks of a blob, if they are cached. Checks that they match the folder.
     fn remembered(&self, blob: &str) -> Option<usize> {
         let dir = self.pending_dir(blob);
-        let count = self.store.recent.remembers(&dir)?;
+        let count = self.store.recent.cached_blocks(&dir)?;
         let waiting = self.store.recent.take(&dir).unwrap();
-        assert_eq!(waiting, Waiting::read(&dir).unwrap());
+        assert_eq!(waiting, PendingBlocks::read(&dir).unwrap());
         self.store.recent.keep(dir, waiting);
         Some(count)
     }
@@ -33,7 +33,7 @@ fn shown<T>(result: Result<T, BlobError>) -> String {
 }
 
 #[test]
-fn results_are_the_same_whether_blocks_are_remembered_or_not() {
+fn results_are_the_same_with_and_without_the_cache() {
     use Origin::Latest;
     type Step = fn(&Folder) -> String;
     let steps: &[(Step, &str)] = &[
@@ -76,7 +76,7 @@ fn results_are_the_same_whether_blocks_are_remembered_or_not() {
 }
 
 #[test]
-fn blocks_are_remembered_until_their_folder_changes_in_another_way() {
+fn other_changes_of_a_folder_invalidate_the_cache() {
     let folder = Folder::new();
     folder.block("d1/a", "AAAA", "x", UNTIL).unwrap();
     folder.block("d1/a", "BBBB", "x", LATER).unwrap();
@@ -97,10 +97,10 @@ fn blocks_are_remembered_until_their_folder_changes_in_another_way() {
 }
 
 #[test]
-fn blocks_from_before_a_start_count() {
+fn uncommitted_blocks_survive_a_restart() {
     let folder = Folder::new();
     folder.block("d1/a", "AAAA", "x", UNTIL).unwrap();
-    let store = FileStore::open(&folder.dir, Recent::new(REMEMBERED_MAX)).unwrap();
+    let store = FileStore::open(&folder.dir, PendingCache::new(CACHED_BLOCKS_MAX)).unwrap();
     let put = |block, until| store.put_block(&name("d1/a"), &id(block), folder.content("y"), until);
     assert!(matches!(put("AAAAAAAA", UNTIL), Err(BlobError::BlockId)));
     put("AAAA", LATER).unwrap();
@@ -108,7 +108,7 @@ fn blocks_from_before_a_start_count() {
 }
 
 #[test]
-fn a_crash_may_leave_two_files_of_an_id_and_the_next_block_replaces_both() {
+fn next_block_replaces_duplicate_files_after_a_crash() {
     let folder = Folder::remembering(0);
     folder.block("d1/a", "AAAA", "x", UNTIL).unwrap();
     let hex = id("AAAA").hex();
@@ -118,7 +118,7 @@ fn a_crash_may_leave_two_files_of_an_id_and_the_next_block_replaces_both() {
 }
 
 #[test]
-fn after_an_error_the_folder_is_read_again() {
+fn folder_is_read_again_after_an_error() {
     let folder = Folder::new();
     folder.block("d1/a", "AAAA", "x", UNTIL).unwrap();
     let file = folder.waiting("d1/a").remove(0);
@@ -130,7 +130,7 @@ fn after_an_error_the_folder_is_read_again() {
 }
 
 #[test]
-fn what_was_not_used_for_the_longest_time_is_forgotten_first() {
+fn least_recently_used_folder_is_evicted_first() {
     // Each of these folders counts as 16 blocks.
     let folder = Folder::remembering(32);
     for blob in ["d1/a", "d1/b", "d1/a", "d1/c"] {
@@ -138,7 +138,7 @@ fn what_was_not_used_for_the_longest_time_is_forgotten_first() {
     }
     let remembered = || {
         ["d1/a", "d1/b", "d1/c"]
-            .map(|blob| folder.store.recent.remembers(&folder.pending_dir(blob)))
+            .map(|blob| folder.store.recent.cached_blocks(&folder.pending_dir(blob)))
     };
     assert_eq!(remembered(), [Some(1), None, Some(1)]);
     // The seventeenth block evicts the other folder from the cache.
@@ -149,8 +149,8 @@ fn what_was_not_used_for_the_longest_time_is_forgotten_first() {
 }
 
 #[test]
-fn as_many_blocks_wait_as_a_list_can_name_and_those_can_be_replaced() {
-    let mut waiting = Waiting::read(Path::new("/nonexistent")).unwrap();
+fn uncommitted_blocks_are_limited_but_can_be_replaced() {
+    let mut waiting = PendingBlocks::read(Path::new("/nonexistent")).unwrap();
     for number in 0..PENDING_BLOCKS_MAX {
         let hex = format!("{number:08x}");
         waiting.check(&hex).unwrap();

@@ -12,24 +12,20 @@ use crate::name::BlobName;
 impl FileStore {
     /// Changes the headers of a blob. On disk when this returns. The blob gets a new ETag and a new time of the last
     /// write.
-    pub fn describe(
+    pub fn set_headers(
         &self,
         name: &BlobName,
         change: HeaderChange,
         conditions: &Conditions,
         stamp: Stamp,
     ) -> Result<Manifest, BlobError> {
-        let digest = name.digest();
-        let _lock = self.lock(&digest);
-        let dir = self.blob_dir(&digest);
-        let mut blob = Manifest::read_facts(&dir)?.ok_or(BlobError::NotFound)?;
-        conditions.check_write(Some(blob.current()), stamp.lease_clock)?;
-        change.apply(&mut blob.headers, &mut blob.md5);
-        blob.lease = lease::after_write(blob.lease.as_ref(), stamp.lease_clock);
-        blob.etag = new_etag();
-        blob.modified = stamp.now.0;
-        blob.write(&dir)?;
-        Ok(blob)
+        self.update_manifest(name, conditions, stamp, |blob| {
+            change.apply(&mut blob.headers, &mut blob.md5);
+            blob.lease = lease::after_write(blob.lease.as_ref(), stamp.lease_clock);
+            blob.etag = new_etag();
+            blob.modified = stamp.now.0;
+            Ok(())
+        })
     }
 
     /// Acquires, renews, changes, releases or breaks the lease of a blob. On disk when this returns. The ETag and the
@@ -41,12 +37,25 @@ impl FileStore {
         conditions: &Conditions,
         stamp: Stamp,
     ) -> Result<Manifest, BlobError> {
+        self.update_manifest(name, conditions, stamp, |blob| {
+            blob.lease = lease::act(blob.lease.take(), action, stamp.lease_clock)?;
+            Ok(())
+        })
+    }
+
+    fn update_manifest(
+        &self,
+        name: &BlobName,
+        conditions: &Conditions,
+        stamp: Stamp,
+        update: impl FnOnce(&mut Manifest) -> Result<(), BlobError>,
+    ) -> Result<Manifest, BlobError> {
         let digest = name.digest();
         let _lock = self.lock(&digest);
         let dir = self.blob_dir(&digest);
-        let mut blob = Manifest::read_facts(&dir)?.ok_or(BlobError::NotFound)?;
+        let mut blob = Manifest::read_properties(&dir)?.ok_or(BlobError::NotFound)?;
         conditions.check_write(Some(blob.current()), stamp.lease_clock)?;
-        blob.lease = lease::act(blob.lease.take(), action, stamp.lease_clock)?;
+        update(&mut blob)?;
         blob.write(&dir)?;
         Ok(blob)
     }
