@@ -48,6 +48,16 @@ struct Span {
     wrong_since: Option<u64>,
 }
 
+impl Span {
+    fn from_json(span: &Value) -> Option<Self> {
+        Some(Self {
+            from: span[0].as_u64()?,
+            offset: span[1].as_i64()?,
+            wrong_since: span[2].as_u64(),
+        })
+    }
+}
+
 /// A start after a stop of unknown duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Start {
@@ -55,12 +65,12 @@ struct Start {
     at: u64,
     /// The offset before the stop.
     offset: i64,
-    source: Source,
+    source: TimeSource,
 }
 
-/// Where the machine had its time from when the hub started.
+/// The source of the machine's time when the hub started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
+enum TimeSource {
     /// A clock, which may be wrong.
     Clock = 0,
     /// It has none yet, and shows a time long ago.
@@ -91,21 +101,21 @@ impl ClockHistory {
 
     /// Reads a stored history. Returns an empty one if there is none.
     pub fn from_json(stored: &Value) -> Self {
-        let span = |span: &Value| {
-            let from = span[0].as_u64()?;
-            let offset = span[1].as_i64()?;
-            Some(Span { from, offset, wrong_since: span[2].as_u64() })
-        };
         let start = &stored["unconfirmed"];
         let source = match start[2].as_u64() {
-            Some(1) => Source::None,
-            Some(2) => Source::LastStop,
-            _ => Source::Clock,
+            Some(1) => TimeSource::None,
+            Some(2) => TimeSource::LastStop,
+            _ => TimeSource::Clock,
         };
         let start = start[0].as_u64().zip(start[1].as_i64());
         Self {
             running: stored["running"].as_u64().unwrap_or(0),
-            spans: stored["spans"].as_array().into_iter().flatten().filter_map(span).collect(),
+            spans: stored["spans"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Span::from_json)
+                .collect(),
             unconfirmed: start.map(|(at, offset)| Start { at, offset, source }),
         }
     }
@@ -122,14 +132,14 @@ impl ClockHistory {
         let up_since = UnixMs(now.0.saturating_sub(facts.machine_up) + BOOT_MS);
         let ran_since_boot = up_since <= before && before.0 <= now.0 + CLOCKS_DIFFER_MS;
         let (now, source) = if now < EARLIEST && now < before {
-            (before, Source::None)
+            (before, TimeSource::None)
         } else if facts.has_no_time
             && facts.machine_up < SHORT_STOP_MS
             && !(is_new || ran_since_boot)
         {
-            (now, Source::LastStop)
+            (now, TimeSource::LastStop)
         } else {
-            (now, Source::Clock)
+            (now, TimeSource::Clock)
         };
         let offset = self.expected_offset();
         let has_jumped = !self.adjust(now);
@@ -140,10 +150,10 @@ impl ClockHistory {
         } else if has_jumped {
             self.push(now, None);
         }
-        if before >= EARLIEST && (source != Source::Clock || has_jumped && now > before) {
+        if before >= EARLIEST && (source != TimeSource::Clock || has_jumped && now > before) {
             self.unconfirmed = Some(Start { at: self.running, offset, source });
         }
-        if source == Source::Clock {
+        if source == TimeSource::Clock {
             self.note_plausible_time();
         }
         now
@@ -153,12 +163,13 @@ impl ClockHistory {
     pub fn note_plausible_time(&mut self) {
         let stopped = self.expected_now().0.abs_diff(self.now().0);
         if let Some(start) = &mut self.unconfirmed
-            && start.source == Source::None
+            && start.source == TimeSource::None
         {
-            start.source = Source::Clock;
+            start.source = TimeSource::Clock;
         }
         // The clock continues the last run.
-        self.unconfirmed.take_if(|start| start.source == Source::Clock && stopped <= SHORT_STOP_MS);
+        self.unconfirmed
+            .take_if(|start| start.source == TimeSource::Clock && stopped <= SHORT_STOP_MS);
     }
 
     /// Notes that the hub has run for this time since the last call.
@@ -173,7 +184,7 @@ impl ClockHistory {
             self.push(now, Some(self.unconfirmed.map_or(0, |start| start.at)));
         }
         if let Some(start) = &mut self.unconfirmed {
-            start.source = Source::Clock;
+            start.source = TimeSource::Clock;
         }
         self.note_plausible_time();
     }
@@ -193,7 +204,7 @@ impl ClockHistory {
         self.spans == other.spans && self.unconfirmed == other.unconfirmed
     }
 
-    /// Whether all messages expire at the time that their queue says.
+    /// Whether all messages expire exactly at their stored expiry time, because the clock was never corrected or in doubt.
     pub fn has_exact_deadlines(&self) -> bool {
         self.unconfirmed.is_none() && self.spans.iter().all(|span| span.wrong_since.is_none())
     }
@@ -246,7 +257,7 @@ impl ClockHistory {
         if let Some(start) = self.unconfirmed.filter(|start| stored <= start.at) {
             let stopped = self.now().0.saturating_sub(self.expected_now().0);
             latest.0 = latest.0.saturating_add(stopped);
-            if start.source != Source::Clock {
+            if start.source != TimeSource::Clock {
                 earliest = UnixMs(0);
             }
         }
@@ -274,7 +285,8 @@ impl ClockHistory {
         self.unconfirmed.map_or(last, |start| start.offset)
     }
 
-    /// Takes over a small difference without a new span. A difference ahead counts as running time.
+    /// Absorbs a small difference without a new span. A step forward counts as running time. Returns false if the
+    /// difference is too large.
     fn adjust(&mut self, now: UnixMs) -> bool {
         let before = self.now();
         let is_small = before.0.abs_diff(now.0) <= SHORT_STOP_MS;

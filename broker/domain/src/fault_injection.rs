@@ -137,25 +137,27 @@ impl FaultRequest {
     /// Reads the properties of a message. Returns `None` for telemetry and unknown types. Letter case is ignored,
     /// because HTTP header names have none, and because one SDK spells a type differently.
     pub fn read(properties: &[AppProperty]) -> Option<Self> {
-        let value = |name: &str| {
-            let property = properties.iter().find(|p| p.name.eq_ignore_ascii_case(name))?;
-            property.value.as_deref()
-        };
-        let name = value(TYPE)?;
+        let name = find_property(properties, TYPE)?;
         let kind = TYPES.iter().find(|kind| kind.name.eq_ignore_ascii_case(name))?;
         Some(Self {
             kind,
-            delay: value(DELAY).and_then(time).unwrap_or_default(),
-            duration: value(DURATION).and_then(time).unwrap_or(FAULT_DURATION_DEFAULT),
+            delay: find_property(properties, DELAY).and_then(parse_seconds).unwrap_or_default(),
+            duration: find_property(properties, DURATION)
+                .and_then(parse_seconds)
+                .unwrap_or(FAULT_DURATION_DEFAULT),
         })
     }
 }
 
 /// A time in seconds, limited to the valid range. Returns `None` if the text is not a number.
-fn time(text: &str) -> Option<Duration> {
+fn parse_seconds(text: &str) -> Option<Duration> {
     let seconds: f64 = text.trim().parse().ok()?;
     let bounded = seconds.clamp(0.0, FAULT_TIME_MAX.as_secs_f64());
     Duration::try_from_secs_f64(bounded).ok()
+}
+
+fn find_property<'a>(properties: &'a [AppProperty], name: &str) -> Option<&'a str> {
+    properties.iter().find(|property| property.name.eq_ignore_ascii_case(name))?.value.as_deref()
 }
 
 #[cfg(test)]

@@ -4,9 +4,13 @@
 //! and zero bytes at the end, which C programs send with a string. Microsoft's tutorials use it. This hub accepts the
 //! same input and converts it to valid JSON, because most receivers accept nothing else.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+
+use crate::error::{HubError, invalid};
 
 /// Parses JSON. If `parse` fails, converts the text to valid JSON and tries again. Errors refer to the original
 /// text.
@@ -32,12 +36,40 @@ pub fn member<'a, V: 'a>(
         .map(|(_, value)| value)
 }
 
+/// The members of a request body. Their values stay JSON text, so that payloads are not reformatted.
+pub(crate) struct Members(pub BTreeMap<String, Box<RawValue>>);
+
+impl Members {
+    /// The JSON text of a member, which may be `null`.
+    pub fn raw(&self, name: &str) -> Option<&str> {
+        member(self.0.iter(), name).map(|value| value.get())
+    }
+
+    /// The JSON text of a member. Null means absent.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.raw(name).filter(|value| *value != "null")
+    }
+
+    pub fn require(&self, name: &str) -> Result<&str, HubError> {
+        self.get(name).ok_or_else(|| invalid(format!("{name} is required")))
+    }
+
+    pub fn text(&self, name: &str) -> Result<Option<String>, HubError> {
+        let text = self.get(name).map(serde_json::from_str).transpose();
+        text.map_err(|_| invalid(format!("{name} must be a string")))
+    }
+
+    pub fn seconds(&self, name: &str) -> Result<Option<u64>, HubError> {
+        let seconds = self.get(name).map(serde_json::from_str).transpose();
+        seconds.map_err(|_| invalid(format!("{name} must be an integer number of seconds")))
+    }
+}
+
 /// Renames members that differ from one of `names` only in letter case.
 pub fn normalize_names(object: &mut Map<String, Value>, names: &[&str]) {
     for name in names {
-        let is_alike = |key: &&String| key.eq_ignore_ascii_case(name);
         if !object.contains_key(*name)
-            && let Some(key) = object.keys().find(is_alike).cloned()
+            && let Some(key) = object.keys().find(|key| key.eq_ignore_ascii_case(name)).cloned()
             && let Some(value) = object.remove(&key)
         {
             object.insert((*name).to_owned(), value);
@@ -77,35 +109,35 @@ fn to_valid_json(text: &[u8]) -> Option<String> {
     let mut rest = text.trim_end_matches(|c: char| c == '\0' || c.is_ascii_whitespace());
     let mut out = String::with_capacity(rest.len() + 16);
     while let Some(first) = rest.chars().next() {
-        let behind = &rest[first.len_utf8()..];
+        let after = &rest[first.len_utf8()..];
         rest = match first {
-            '"' | '\'' => quote(first, behind, &mut out)?,
+            '"' | '\'' => copy_string(first, after, &mut out)?,
             ',' => {
-                if !behind.trim_start().starts_with(['}', ']']) {
+                if !after.trim_start().starts_with(['}', ']']) {
                     out.push(',');
                 }
-                behind
+                after
             }
             '0'..='9' | '+' | '-' | '.' => {
-                let is_number = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
-                let (number, behind) = split(rest, is_number);
+                let (number, after) =
+                    split(rest, |c| c.is_ascii_alphanumeric() || "+-.".contains(c));
                 out.push_str(number);
-                behind
+                after
             }
             first if is_word(first) => {
-                let (word, behind) = split(rest, is_word);
-                if behind.trim_start().starts_with(':') {
+                let (word, after) = split(rest, is_word);
+                if after.trim_start().starts_with(':') {
                     out.extend(["\"", word, "\""]);
                 } else if matches!(word, "true" | "false" | "null") {
                     out.push_str(word);
                 } else {
                     return None;
                 }
-                behind
+                after
             }
             first => {
                 out.push(first);
-                behind
+                after
             }
         };
     }
@@ -113,7 +145,7 @@ fn to_valid_json(text: &[u8]) -> Option<String> {
 }
 
 /// Copies a string whose opening quote was `end`, and returns the text after it.
-fn quote<'a>(end: char, text: &'a str, out: &mut String) -> Option<&'a str> {
+fn copy_string<'a>(end: char, text: &'a str, out: &mut String) -> Option<&'a str> {
     out.push('"');
     let mut chars = text.char_indices();
     loop {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::verification::Verification;
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::limits::{AUTHORITY_BYTES_MAX, RECORD_TEXT_BYTES_MAX};
 use crate::time::UnixMs;
 
@@ -54,14 +54,13 @@ impl Authority {
 
     /// Checks the length of the name and the size of the certificate. The caller has already parsed the certificate.
     pub fn validate(&self) -> Result<(), HubError> {
-        let invalid = |why: String| Err(HubError::InvalidArgument(why));
         if self.name.is_empty() || self.name.len() > RECORD_TEXT_BYTES_MAX {
-            return invalid(format!(
+            return refuse(format!(
                 "the name of a certificate must have 1 to {RECORD_TEXT_BYTES_MAX} characters"
             ));
         }
         if self.certificate.len().max(self.subject.len()) > AUTHORITY_BYTES_MAX {
-            return invalid(format!(
+            return refuse(format!(
                 "certificate too large, the maximum is {AUTHORITY_BYTES_MAX} bytes"
             ));
         }

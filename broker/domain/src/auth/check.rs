@@ -7,7 +7,7 @@ use crate::auth::policy::PolicySet;
 use crate::auth::principal::Principal;
 use crate::auth::resource::{AnyId, RegisteredIds, Resource};
 use crate::auth::sas_token::{SasError, SasToken};
-use crate::auth::signature::{KeyUse, signing_key};
+use crate::auth::signature::{KeyUse, find_signing_key};
 use crate::auth::symmetric_keys::SymmetricKeys;
 use crate::event::{AuthMethod, AuthScope, AuthType};
 use crate::ids::{DeviceId, ModuleId};
@@ -53,19 +53,13 @@ pub fn authenticate_device(
     if let Some(module) = module {
         path.extend(["modules", module.as_str()]);
     }
-    let scope = scope_on(token, hub_host)?;
-    let not_covered = || {
-        HubError::Unauthorized(format!(
-            "token scope {:?} does not cover this device",
-            token.resource_raw()
-        ))
-    };
+    let scope = parse_scope(token, hub_host)?;
     // The key of a device is valid only for this device, so the scope may omit the word `devices`: amenzhinsky's Go SDK
     // signs `{host}/{device id}` over HTTPS.
     if !scope.covers(&path, &AnyId)? && !scope.covers(&path[1..], &AnyId)? {
-        return Err(not_covered());
+        return Err(scope_error(token));
     }
-    if let Some(key) = signing_key(token, keys, &[KeyUse::Decoded]) {
+    if let Some(key) = find_signing_key(token, keys, &[KeyUse::Decoded]) {
         let scope = if module.is_some() { AuthScope::Module } else { AuthScope::Device };
         return Ok(Authenticated {
             method: AuthMethod { scope, kind: AuthType::SymmetricKey },
@@ -73,8 +67,9 @@ pub fn authenticate_device(
             expires: token.expires(),
         });
     }
-    let policy = token.key_name().and_then(|name| policies.get(name)).ok_or_else(bad_signature)?;
-    let key = signing_key(token, &policy.keys, key_uses(token)).ok_or_else(bad_signature)?;
+    let policy =
+        token.key_name().and_then(|name| policies.get(name)).ok_or_else(signature_error)?;
+    let key = find_signing_key(token, &policy.keys, key_uses(token)).ok_or_else(signature_error)?;
     if !policy.permissions.contains(Permissions::DEVICE_CONNECT) {
         return Err(HubError::Unauthorized(format!(
             "policy {:?} does not have the permission {}",
@@ -83,7 +78,7 @@ pub fn authenticate_device(
         )));
     }
     if !scope.covers(&path, registered)? {
-        return Err(not_covered());
+        return Err(scope_error(token));
     }
     Ok(Authenticated {
         method: AuthMethod { scope: AuthScope::Hub, kind: AuthType::Sas },
@@ -101,13 +96,13 @@ pub fn authenticate_policy(
     now: UnixMs,
 ) -> Result<Principal, HubError> {
     check_expiry(token, now)?;
-    let scope = scope_on(token, hub_host)?;
+    let scope = parse_scope(token, hub_host)?;
     let name = token.key_name().ok_or_else(|| {
         HubError::Unauthorized("token without shared access policy (field skn)".into())
     })?;
     // The same error for an unknown policy and a wrong key, so that clients cannot find out which policies exist.
-    let policy = policies.get(name).ok_or_else(bad_signature)?;
-    let key = signing_key(token, &policy.keys, key_uses(token)).ok_or_else(bad_signature)?;
+    let policy = policies.get(name).ok_or_else(signature_error)?;
+    let key = find_signing_key(token, &policy.keys, key_uses(token)).ok_or_else(signature_error)?;
     Ok(Principal {
         policy: policy.name.clone(),
         key: policy.mark(key),
@@ -121,7 +116,7 @@ pub fn authenticate_policy(
 pub fn check_token(text: &str, hub_host: &str, now: UnixMs) -> Result<SasToken, HubError> {
     let token = SasToken::parse(text)?;
     check_expiry(&token, now)?;
-    scope_on(&token, hub_host)?;
+    parse_scope(&token, hub_host)?;
     Ok(token)
 }
 
@@ -132,7 +127,7 @@ fn check_expiry(token: &SasToken, now: UnixMs) -> Result<(), HubError> {
     Ok(())
 }
 
-fn scope_on(token: &SasToken, hub_host: &str) -> Result<Resource, HubError> {
+fn parse_scope(token: &SasToken, hub_host: &str) -> Result<Resource, HubError> {
     let scope = Resource::parse(token.resource_raw());
     if !scope.is_on(hub_host) {
         return Err(HubError::Unauthorized(format!(
@@ -153,6 +148,11 @@ fn key_uses(token: &SasToken) -> &'static [KeyUse] {
     }
 }
 
-fn bad_signature() -> HubError {
+fn signature_error() -> HubError {
     HubError::Unauthorized("invalid token signature".into())
+}
+
+fn scope_error(token: &SasToken) -> HubError {
+    let scope = token.resource_raw();
+    HubError::Unauthorized(format!("token scope {scope:?} does not cover this device"))
 }

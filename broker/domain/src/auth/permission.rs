@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::BitOr;
 
-use crate::HubError;
+use crate::error::{HubError, truncate};
 
 /// A set of permissions.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -46,10 +46,10 @@ impl Permissions {
     pub fn parse(text: &str) -> Result<Self, HubError> {
         text.split(',').map(str::trim).try_fold(Self::NONE, |all, name| {
             let known = Self::NAMES.iter().find(|(_, known)| known.eq_ignore_ascii_case(name));
-            let shown: String = name.chars().take(64).collect();
+            let excerpt = truncate(name, 64);
             let (flag, _) = known.ok_or_else(|| {
                 HubError::InvalidArgument(format!(
-                    "permission {shown:?} must be one of: RegistryRead, RegistryWrite, ServiceConnect, DeviceConnect, \
+                    "permission {excerpt:?} must be one of: RegistryRead, RegistryWrite, ServiceConnect, DeviceConnect, \
                      GatewayConnect"
                 ))
             })?;

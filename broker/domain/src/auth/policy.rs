@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use crate::HubError;
 use crate::auth::key_mark::KeyMark;
 use crate::auth::permission::Permissions;
 use crate::auth::symmetric_keys::SymmetricKeys;
+use crate::error::{HubError, refuse};
 use crate::limits::POLICY_NAME_CHARS_MAX;
 
 /// A shared access policy. Its keys are stored as text, because Event Hubs SDKs use the text itself as HMAC key.
@@ -26,23 +26,18 @@ impl Policy {
     /// Checks the name (1 to 64 letters, digits and `- . _`), the permissions, and the size of the keys
     /// (service-protocols.md 1.1).
     pub fn validate(&self) -> Result<(), HubError> {
-        let name_is_good = (1..=POLICY_NAME_CHARS_MAX).contains(&self.name.len())
+        let is_valid_name = (1..=POLICY_NAME_CHARS_MAX).contains(&self.name.len())
             && self.name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-        if !name_is_good {
-            return Err(HubError::InvalidArgument(format!(
+        if !is_valid_name {
+            return refuse(format!(
                 "the name of a policy must have 1 to {POLICY_NAME_CHARS_MAX} letters, digits and - . _"
-            )));
-        }
-        if self.permissions == Permissions::NONE {
-            return Err(HubError::InvalidArgument(
-                "a policy must have at least one permission".into(),
             ));
         }
+        if self.permissions == Permissions::NONE {
+            return refuse("a policy must have at least one permission");
+        }
         if self.name == Self::OWNER && !self.permissions.contains(Permissions::ALL) {
-            return Err(HubError::InvalidArgument(format!(
-                "policy {:?} must have all permissions",
-                Self::OWNER
-            )));
+            return refuse(format!("policy {:?} must have all permissions", Self::OWNER));
         }
         self.keys.validate()
     }
@@ -51,6 +46,10 @@ impl Policy {
     /// again, the mark changes only if the keys do.
     pub fn mark(&self, key: &str) -> KeyMark {
         KeyMark::new(&[&self.name, key])
+    }
+
+    fn has_key(&self, mark: KeyMark) -> bool {
+        [&self.keys.primary, &self.keys.secondary].into_iter().any(|key| self.mark(key) == mark)
     }
 }
 
@@ -86,12 +85,12 @@ impl PolicySet {
 
     /// The policies of a new hub. `new_key` returns a new random key in base64.
     pub fn defaults(mut new_key: impl FnMut() -> String) -> Self {
-        let policy = |(name, permissions): (&str, Permissions)| Policy {
+        let policies = DEFAULT_POLICIES.map(|(name, permissions)| Policy {
             name: name.to_owned(),
             keys: SymmetricKeys { primary: new_key(), secondary: new_key() },
             permissions,
-        };
-        Self(DEFAULT_POLICIES.into_iter().map(policy).collect())
+        });
+        Self(policies.into())
     }
 
     /// The policy with this name.
@@ -101,11 +100,8 @@ impl PolicySet {
 
     /// The current permissions of tokens that were signed with this key. Empty if the key or the policy was removed.
     pub fn permissions_of(&self, mark: KeyMark) -> Permissions {
-        let signed = |policy: &&Policy| {
-            let keys = [&policy.keys.primary, &policy.keys.secondary];
-            keys.into_iter().any(|key| policy.mark(key) == mark)
-        };
-        self.0.iter().find(signed).map_or(Permissions::NONE, |policy| policy.permissions)
+        let signer = self.0.iter().find(|policy| policy.has_key(mark));
+        signer.map_or(Permissions::NONE, |policy| policy.permissions)
     }
 
     /// Adds or replaces a policy.

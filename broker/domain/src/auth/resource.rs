@@ -56,10 +56,10 @@ impl Resource {
         let once = percent::decode(sr_raw);
         let twice = percent::decode(&once);
         // Ids contain no slashes. So the first form with slashes is the one in which ids are as they were signed.
-        let has_path = |text: &&str| after_scheme(text).contains('/');
-        let text = [sr_raw, &*once].into_iter().find(has_path).unwrap_or(&*twice);
+        let text = [sr_raw, &*once].into_iter().find(|text| strip_scheme(text).contains('/'));
+        let text = text.unwrap_or(&*twice);
         let (authority, path) =
-            after_scheme(text).split_once('/').unwrap_or((after_scheme(text), ""));
+            strip_scheme(text).split_once('/').unwrap_or((strip_scheme(text), ""));
         let mut segments: Vec<String> =
             path.split('/').filter(|segment| !segment.is_empty()).map(str::to_owned).collect();
         let last = segments.len().wrapping_sub(1);
@@ -70,7 +70,7 @@ impl Resource {
                 segments.pop();
             }
         }
-        Self { host: host_of(authority), segments }
+        Self { host: parse_host(authority), segments }
     }
 
     /// In lower case, without port.
@@ -106,7 +106,10 @@ impl Resource {
                 None => return Ok(false),
             }
         }
-        if !ids.iter().all(|(_, own, wanted)| id_readings(own).any(|id| is_like(&id, wanted))) {
+        if !ids
+            .iter()
+            .all(|(_, own, wanted)| id_readings(own).any(|id| id.eq_ignore_ascii_case(wanted)))
+        {
             return Ok(false);
         }
         for (space, own, wanted) in ids {
@@ -123,53 +126,50 @@ impl Resource {
 /// The ids that a segment can mean: the text itself, and the text decoded once or twice if it is a valid id. The REST
 /// requests of `$edgeHub` have ids that were encoded twice (EDGE.md 3).
 pub fn id_readings(segment: &str) -> impl Iterator<Item = Cow<'_, str>> {
-    let decode = |text: &str| is_encoded(text).then(|| percent::decode(text).into_owned());
     // The text that was encoded twice can be longer than an id, so only the results are checked.
-    let decoded = std::iter::successors(decode(segment), move |text| decode(text)).take(2);
+    let decoded = std::iter::successors(decode_id(segment), |text| decode_id(text)).take(2);
     let decoded = decoded.filter(|id| DeviceId::new(id).is_ok()).map(Cow::Owned);
     std::iter::once(Cow::Borrowed(segment)).chain(decoded)
 }
 
+fn decode_id(text: &str) -> Option<String> {
+    is_encoded(text).then(|| percent::decode(text).into_owned())
+}
+
 /// Whether this can be the output of an encoder, which escapes `%`, `#` and `?`, but not letters, digits and `-._`.
 fn is_encoded(text: &str) -> bool {
-    let mut pieces = text.split('%');
-    let is_plain = |piece: &str| !piece.contains(['#', '?']);
-    let is_escape = |piece: &str| {
-        let byte = piece.get(..2).filter(|digits| digits.bytes().all(|d| d.is_ascii_hexdigit()));
-        let byte = byte.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        byte.is_some_and(|byte| !byte.is_ascii_alphanumeric() && !b"-._".contains(&byte))
-    };
-    text.contains('%')
-        && pieces.next().is_some_and(is_plain)
-        && pieces.all(|piece| is_escape(piece) && is_plain(piece))
+    text.contains('%') && !text.contains(['#', '?']) && text.split('%').skip(1).all(is_escape)
+}
+
+/// Whether the text after a `%` starts with the code of a character that encoders escape.
+fn is_escape(text: &str) -> bool {
+    let digits = text.get(..2).filter(|digits| digits.bytes().all(|d| d.is_ascii_hexdigit()));
+    let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+    byte.is_some_and(|byte| !byte.is_ascii_alphanumeric() && !b"-._".contains(&byte))
 }
 
 /// The type of the id at this position of a path, if there is one: `devices/{id}/modules/{id}`,
 /// `twins/{id}/modules/{id}`, `digitaltwins/{id}`, `configurations/{id}` (service-protocols.md 2.3).
 fn id_space<'a, S: AsRef<str>>(path: &'a [S], at: usize) -> Option<IdSpace<'a>> {
-    let is = |at: usize, words: &[&str]| {
-        let word = path[at].as_ref();
-        words.iter().any(|known| known.eq_ignore_ascii_case(word))
-    };
     match at {
-        1 if is(0, &["devices", "twins", "digitaltwins"]) => Some(IdSpace::Devices),
-        1 if is(0, &["configurations"]) => Some(IdSpace::Configurations),
-        3 if is(0, &["devices", "twins"]) && is(2, &["modules"]) => {
+        1 if is_one_of(&path[0], &["devices", "twins", "digitaltwins"]) => Some(IdSpace::Devices),
+        1 if is_one_of(&path[0], &["configurations"]) => Some(IdSpace::Configurations),
+        3 if is_one_of(&path[0], &["devices", "twins"]) && is_one_of(&path[2], &["modules"]) => {
             Some(IdSpace::Modules(path[1].as_ref()))
         }
         _ => None,
     }
 }
 
+fn is_one_of(segment: &impl AsRef<str>, words: &[&str]) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(segment.as_ref()))
+}
+
 fn is_word(own: &str, wanted: &str) -> bool {
-    is_like(own, wanted) || is_like(&percent::decode(own), wanted)
+    own.eq_ignore_ascii_case(wanted) || percent::decode(own).eq_ignore_ascii_case(wanted)
 }
 
-fn is_like(one: &str, other: &str) -> bool {
-    one.eq_ignore_ascii_case(other)
-}
-
-fn after_scheme(text: &str) -> &str {
+fn strip_scheme(text: &str) -> &str {
     text.split_once("://").map_or(text, |(_, rest)| rest)
 }
 
@@ -191,15 +191,16 @@ pub fn further_names() -> &'static [String] {
 /// `127.0.0.1` equals `localhost`: the connection strings of a hub named `localhost` contain the address, because
 /// several SDKs do not accept a host name without a dot.
 pub fn is_same_host(one: &str, other: &str) -> bool {
-    let name = |host| match host_of(host) {
-        address if address == "127.0.0.1" => "localhost".to_owned(),
-        name => name,
-    };
-    name(one) == name(other) || further_names().contains(&host_of(one))
+    canonical_host(one) == canonical_host(other) || further_names().contains(&parse_host(one))
+}
+
+fn canonical_host(authority: &str) -> String {
+    let host = parse_host(authority);
+    if host == "127.0.0.1" { "localhost".to_owned() } else { host }
 }
 
 /// In lower case and without the port, which some clients include in the signed text.
-fn host_of(authority: &str) -> String {
+fn parse_host(authority: &str) -> String {
     let host = match authority.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
         _ => authority,

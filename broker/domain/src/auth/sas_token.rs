@@ -77,14 +77,12 @@ impl SasToken {
                 return Err(SasError::Repeated(name));
             }
         }
-        let required =
-            |field: Option<&str>, name| field.map(str::to_owned).ok_or(SasError::Missing(name));
-        let resource_raw = required(sr, "sr")?;
-        let sig = required(sig, "sig")?;
-        let expiry_raw = required(se, "se")?;
+        let resource_raw = sr.ok_or(SasError::Missing("sr"))?.to_owned();
+        let sig = sig.ok_or(SasError::Missing("sig"))?;
+        let expiry_raw = se.ok_or(SasError::Missing("se"))?.to_owned();
         Ok(Self {
-            signature: signature(&sig)?,
-            expires: expiry(&expiry_raw)?,
+            signature: parse_signature(sig)?,
+            expires: parse_expiry(&expiry_raw)?,
             key_name: skn.map(|name| percent::decode(name).into_owned()).filter(|n| !n.is_empty()),
             resource_raw,
             expiry_raw,
@@ -121,13 +119,13 @@ impl SasToken {
 }
 
 /// Only percent-decoded: a `+` is a base64 digit, not a space.
-fn signature(raw: &str) -> Result<[u8; SIGNATURE_BYTES], SasError> {
+fn parse_signature(raw: &str) -> Result<[u8; SIGNATURE_BYTES], SasError> {
     let bytes = BASE64.decode(percent::decode(raw).as_bytes()).map_err(|_| SasError::Signature)?;
     bytes.try_into().map_err(|_| SasError::Signature)
 }
 
 /// If the number is too large, the token never expires.
-fn expiry(raw: &str) -> Result<UnixMs, SasError> {
+fn parse_expiry(raw: &str) -> Result<UnixMs, SasError> {
     if raw.is_empty() || !raw.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(SasError::Expiry);
     }

@@ -20,7 +20,7 @@ pub(crate) enum KeyUse {
 
 /// Finds the key that signed the token. `uses` starts with the most likely one, so that a valid token usually needs one
 /// HMAC.
-pub(crate) fn signing_key<'k>(
+pub(crate) fn find_signing_key<'k>(
     token: &SasToken,
     keys: &'k SymmetricKeys,
     uses: &[KeyUse],
@@ -29,7 +29,7 @@ pub(crate) fn signing_key<'k>(
     texts.iter().find_map(|resource| {
         uses.iter().find_map(|&key_use| {
             [&*keys.primary, &*keys.secondary].into_iter().find(|key| {
-                expected(key, key_use, resource, token.expiry_raw())
+                sign(key, key_use, resource, token.expiry_raw())
                     .is_some_and(|mac| mac.ct_eq(token.signature()).into())
             })
         })
@@ -53,12 +53,7 @@ fn signed_texts(raw: &str) -> Vec<String> {
 }
 
 /// Returns `None` for an empty key. Otherwise everyone could sign tokens for an identity without keys.
-fn expected(
-    key: &str,
-    key_use: KeyUse,
-    resource: &str,
-    expiry: &str,
-) -> Option<[u8; SIGNATURE_BYTES]> {
+fn sign(key: &str, key_use: KeyUse, resource: &str, expiry: &str) -> Option<[u8; SIGNATURE_BYTES]> {
     let key = match key_use {
         KeyUse::Decoded => BASE64.decode(key).ok()?,
         KeyUse::Text => key.as_bytes().to_vec(),

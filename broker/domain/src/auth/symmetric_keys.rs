@@ -5,8 +5,8 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
-use crate::HubError;
 use crate::auth::key_mark::KeyMark;
+use crate::error::{HubError, refuse};
 use crate::limits::{SYMMETRIC_KEY_BYTES_MAX, SYMMETRIC_KEY_BYTES_MIN};
 
 /// The standard alphabet. Padding is optional, because some users remove it from their keys.
@@ -39,22 +39,21 @@ impl SymmetricKeys {
 
     /// Checks that a key is the base64 encoding of 16 to 64 bytes (service-protocols.md 2.4).
     pub fn check_key(text: &str) -> Result<(), HubError> {
-        let invalid = |why: String| Err(HubError::InvalidArgument(why));
         // Four characters encode three bytes, so a longer text is refused without decoding it.
         if text.len() > SYMMETRIC_KEY_BYTES_MAX.div_ceil(3) * 4 {
-            return invalid(format!(
+            return refuse(format!(
                 "symmetric key too long, the maximum is {SYMMETRIC_KEY_BYTES_MAX} bytes"
             ));
         }
         match BASE64.decode(text) {
-            Ok(key) if key.len() < SYMMETRIC_KEY_BYTES_MIN => invalid(format!(
+            Ok(key) if key.len() < SYMMETRIC_KEY_BYTES_MIN => refuse(format!(
                 "symmetric key too short, the minimum is {SYMMETRIC_KEY_BYTES_MIN} bytes"
             )),
-            Ok(key) if key.len() > SYMMETRIC_KEY_BYTES_MAX => invalid(format!(
+            Ok(key) if key.len() > SYMMETRIC_KEY_BYTES_MAX => refuse(format!(
                 "symmetric key too long, the maximum is {SYMMETRIC_KEY_BYTES_MAX} bytes"
             )),
             Ok(_) => Ok(()),
-            Err(_) => invalid("symmetric key must be valid base64".into()),
+            Err(_) => refuse("symmetric key must be valid base64"),
         }
     }
 }

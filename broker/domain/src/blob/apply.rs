@@ -54,10 +54,13 @@ pub trait BlobRecords {
     fn delete_blob(&mut self, container: &ContainerId, name: &str);
 }
 
-type Applied<E> = Result<Result<BlobOutcome, BlobRefusal>, E>;
+type ApplyResult<E> = Result<Result<BlobOutcome, BlobRefusal>, E>;
 
 /// Applies a command.
-pub fn apply<R: BlobRecords + ?Sized>(command: BlobCommand, records: &mut R) -> Applied<R::Error> {
+pub fn apply<R: BlobRecords + ?Sized>(
+    command: BlobCommand,
+    records: &mut R,
+) -> ApplyResult<R::Error> {
     let BlobCommand { container: id, mut stamp, action } = command;
     // The clock never runs backward, not even if a new leader starts with an earlier time.
     let clock = records.lease_clock()?;
@@ -66,40 +69,48 @@ pub fn apply<R: BlobRecords + ?Sized>(command: BlobCommand, records: &mut R) -> 
         records.put_lease_clock(stamp.lease_clock);
     }
     let existing = records.container(&id.name)?;
-    let check = |conditions: &Conditions| match existing.as_ref().filter(|found| found.id == id) {
-        Some(found) => conditions.check_write(Some(found.current()), stamp.lease_clock),
-        None => Err(BlobRefusal::ContainerNotFound),
-    };
-    let changed =
-        |etag, metadata| Container { id: id.clone(), etag, modified: stamp.now, metadata };
+    // A container that was deleted and created again has the same name, but another id.
+    let current = existing.as_ref().filter(|found| found.id == id);
     Ok(match action {
         BlobAction::Create { .. } if existing.is_some() => Err(BlobRefusal::ContainerExists),
         BlobAction::Create { etag, metadata } => {
-            let container = changed(etag, metadata);
-            records.put_container(&container);
-            Ok(BlobOutcome::Container(container))
+            Ok(put_container(Container { id, etag, modified: stamp.now, metadata }, records))
         }
-        BlobAction::SetMetadata { etag, metadata, conditions } => check(&conditions).map(|()| {
-            let container = changed(etag, metadata);
-            records.put_container(&container);
-            BlobOutcome::Container(container)
-        }),
-        BlobAction::Delete(conditions) => check(&conditions).map(|()| {
+        BlobAction::SetMetadata { etag, metadata, conditions } => {
+            check_container(current, &conditions, stamp).map(|()| {
+                put_container(Container { id, etag, modified: stamp.now, metadata }, records)
+            })
+        }
+        BlobAction::Delete(conditions) => check_container(current, &conditions, stamp).map(|()| {
             records.delete_container(&id);
             BlobOutcome::Deleted
         }),
-        BlobAction::Clear if existing.as_ref().is_some_and(|found| found.id == id) => {
-            Err(BlobRefusal::ContainerExists)
+        BlobAction::Clear if current.is_some() => Err(BlobRefusal::ContainerExists),
+        BlobAction::Clear => {
+            let has_more = records.clear_container(&id, CLEARED_MAX)?;
+            Ok(if has_more { BlobOutcome::Remaining } else { BlobOutcome::Deleted })
         }
-        BlobAction::Clear => match records.clear_container(&id, CLEARED_MAX)? {
-            true => Ok(BlobOutcome::Remaining),
-            false => Ok(BlobOutcome::Deleted),
-        },
-        BlobAction::Blob { name, change } => match check(&Conditions::default()) {
-            Ok(()) => return change_blob(&id, &name, change, stamp, records),
-            Err(refusal) => Err(refusal),
-        },
+        BlobAction::Blob { name, change } => {
+            match check_container(current, &Conditions::default(), stamp) {
+                Ok(()) => return change_blob(&id, &name, change, stamp, records),
+                Err(refusal) => Err(refusal),
+            }
+        }
     })
+}
+
+fn check_container(
+    container: Option<&Container>,
+    conditions: &Conditions,
+    stamp: Stamp,
+) -> Result<(), BlobRefusal> {
+    let container = container.ok_or(BlobRefusal::ContainerNotFound)?;
+    conditions.check_write(Some(container.current()), stamp.lease_clock)
+}
+
+fn put_container<R: BlobRecords + ?Sized>(container: Container, records: &mut R) -> BlobOutcome {
+    records.put_container(&container);
+    BlobOutcome::Container(container)
 }
 
 fn change_blob<R: BlobRecords + ?Sized>(
@@ -108,7 +119,7 @@ fn change_blob<R: BlobRecords + ?Sized>(
     change: BlobChange,
     stamp: Stamp,
     records: &mut R,
-) -> Applied<R::Error> {
+) -> ApplyResult<R::Error> {
     let existing = records.blob(id, name)?;
     let current = existing.as_ref().map(Blob::current);
     let clock = stamp.lease_clock;
@@ -130,7 +141,7 @@ fn change_blob<R: BlobRecords + ?Sized>(
     }
     let (blob, content) = match (change, &existing) {
         (BlobChange::Write(new), _) => {
-            let (blob, content) = written(*new, existing.as_ref(), stamp);
+            let (blob, content) = write_blob(*new, existing.as_ref(), stamp);
             (blob, Some(content))
         }
         (BlobChange::Place { blob, content }, _) => (*blob, Some(content)),
@@ -147,7 +158,7 @@ fn change_blob<R: BlobRecords + ?Sized>(
             }
         }
         (_, Some(existing)) => {
-            let usage = resized(records.usage(id)?, Some(existing), None, name);
+            let usage = update_usage(records.usage(id)?, Some(existing), None, name);
             records.put_usage(id, usage);
             records.delete_blob(id, name);
             return Ok(Ok(BlobOutcome::Deleted));
@@ -155,7 +166,7 @@ fn change_blob<R: BlobRecords + ?Sized>(
         (_, None) => return Ok(Ok(BlobOutcome::Deleted)),
     };
     let before = records.usage(id)?;
-    let usage = resized(before, existing.as_ref(), Some(&blob), name);
+    let usage = update_usage(before, existing.as_ref(), Some(&blob), name);
     let too_many = usage.blobs > SMALL_BLOBS_MAX && usage.blobs > before.blobs;
     let too_large = usage.bytes > SMALL_BLOBS_BYTES_MAX && usage.bytes > before.bytes;
     // Headers are always accepted: the blob has its place already, and they are short.
@@ -170,7 +181,7 @@ fn change_blob<R: BlobRecords + ?Sized>(
 }
 
 /// The blob after a write. It keeps the creation time and an active lease.
-fn written(new: NewContent, existing: Option<&Blob>, stamp: Stamp) -> (Blob, Bytes) {
+fn write_blob(new: NewContent, existing: Option<&Blob>, stamp: Stamp) -> (Blob, Bytes) {
     let lease = existing.and_then(|existing| existing.lease.as_ref());
     let blob = Blob {
         created: existing.map_or(stamp.now, |existing| existing.created),
@@ -188,11 +199,14 @@ fn written(new: NewContent, existing: Option<&Blob>, stamp: Stamp) -> (Blob, Byt
 }
 
 /// The usage after `old` was replaced by `new`.
-fn resized(usage: Usage, old: Option<&Blob>, new: Option<&Blob>, name: &str) -> Usage {
-    let size = |blob: Option<&Blob>| blob.map_or(0, |blob| blob.size(name));
-    let count = |blob: Option<&Blob>| u64::from(blob.is_some());
-    Usage {
-        blobs: (usage.blobs + count(new)).saturating_sub(count(old)),
-        bytes: (usage.bytes + size(new)).saturating_sub(size(old)),
+fn update_usage(mut usage: Usage, old: Option<&Blob>, new: Option<&Blob>, name: &str) -> Usage {
+    if let Some(new) = new {
+        usage.blobs += 1;
+        usage.bytes += new.size(name);
     }
+    if let Some(old) = old {
+        usage.blobs = usage.blobs.saturating_sub(1);
+        usage.bytes = usage.bytes.saturating_sub(old.size(name));
+    }
+    usage
 }

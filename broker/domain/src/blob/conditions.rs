@@ -79,7 +79,7 @@ impl Conditions {
         };
         let seconds = i64::try_from(modified.0 / 1000).unwrap_or(i64::MAX);
         let holds = match (&self.matches, self.unmodified_since) {
-            (Some(wanted), _) => names(wanted, etag),
+            (Some(wanted), _) => contains_etag(wanted, etag),
             (None, Some(date)) => seconds <= date,
             (None, None) => true,
         };
@@ -87,7 +87,7 @@ impl Conditions {
             return Err(BlobRefusal::ConditionNotMet);
         }
         let unchanged = match (&self.none_matches, self.modified_since) {
-            (Some(known), _) => names(known, etag),
+            (Some(known), _) => contains_etag(known, etag),
             (None, Some(date)) => seconds <= date,
             (None, None) => false,
         };
@@ -96,7 +96,7 @@ impl Conditions {
 }
 
 /// Returns whether a list of ETags contains this one. Some clients omit the quotes.
-fn names(list: &str, etag: &str) -> bool {
+fn contains_etag(list: &str, etag: &str) -> bool {
     let bare = etag.trim_matches('"');
     list.split(',').map(str::trim).any(|one| one == "*" || one.trim_matches('"') == bare)
 }

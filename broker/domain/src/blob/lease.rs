@@ -118,7 +118,7 @@ pub fn check_write(lease: Option<&Lease>, id: Option<&str>, now: UnixMs) -> Resu
         (None, Some(_)) if lease.is_none() => Err(LeaseError::NotLeased),
         (None, Some(_)) => Err(LeaseError::Lost),
         (Some(_), None) => Err(LeaseError::IdMissing),
-        (Some(lease), Some(id)) if lease.is(id) => Ok(()),
+        (Some(lease), Some(id)) if lease.has_id(id) => Ok(()),
         (Some(_), Some(_)) => Err(LeaseError::IdMismatch),
     }
 }
@@ -144,7 +144,7 @@ impl Lease {
         self.until.saturating_sub(now.0).div_ceil(1000)
     }
 
-    fn is(&self, id: &str) -> bool {
+    fn has_id(&self, id: &str) -> bool {
         self.id.eq_ignore_ascii_case(id)
     }
 }
@@ -152,20 +152,17 @@ impl Lease {
 /// Applies an action. Returns the new lease of the blob.
 pub fn act(lease: Option<Lease>, action: Action, now: UnixMs) -> Result<Option<Lease>, LeaseError> {
     let state = state(lease.as_ref(), now);
-    let until = |seconds: Option<u32>| {
-        seconds.map_or(u64::MAX, |seconds| now.0.saturating_add(u64::from(seconds) * 1000))
-    };
     let lease = match action {
         Action::Acquire(id, seconds) => {
-            let may = match state {
+            let may_acquire = match state {
                 State::Available | State::Expired | State::Broken => true,
-                State::Leased => lease.is_some_and(|lease| lease.is(&id)),
+                State::Leased => lease.is_some_and(|lease| lease.has_id(&id)),
                 State::Breaking => false,
             };
-            if !may {
+            if !may_acquire {
                 return Err(LeaseError::Present);
             }
-            return Ok(Some(Lease { id, seconds, until: until(seconds), broken: false }));
+            return Ok(Some(Lease { id, seconds, until: end_time(now, seconds), broken: false }));
         }
         // Event processors recognize a lost lease only by this error.
         Action::Renew(_) | Action::Release(_) => lease.ok_or(LeaseError::Mismatch)?,
@@ -173,15 +170,15 @@ pub fn act(lease: Option<Lease>, action: Action, now: UnixMs) -> Result<Option<L
     };
     let is_permitted = match &action {
         // If the lease already has the new id, this is a retry: the client did not get the answer to its first request.
-        Action::Change(id, new) => lease.is(id) || lease.is(new),
-        Action::Renew(id) | Action::Release(id) => lease.is(id),
+        Action::Change(id, new) => lease.has_id(id) || lease.has_id(new),
+        Action::Renew(id) | Action::Release(id) => lease.has_id(id),
         Action::Break(_) | Action::Acquire(..) => true,
     };
     match action {
         _ if !is_permitted => Err(LeaseError::Mismatch),
         Action::Renew(_) | Action::Change(..) if lease.broken => Err(LeaseError::Broken),
         Action::Change(..) if state == State::Expired => Err(LeaseError::Absent),
-        Action::Renew(_) => Ok(Some(Lease { until: until(lease.seconds), ..lease })),
+        Action::Renew(_) => Ok(Some(Lease { until: end_time(now, lease.seconds), ..lease })),
         Action::Change(_, id) => Ok(Some(Lease { id, ..lease })),
         Action::Break(after) => {
             // By default, a finite lease ends at its normal time, and an infinite lease immediately. The request may
@@ -189,7 +186,7 @@ pub fn act(lease: Option<Lease>, action: Action, now: UnixMs) -> Result<Option<L
             let end = match (after, lease.seconds) {
                 (None, None) if !lease.broken => now.0,
                 (None, _) => lease.until,
-                (Some(_), _) => lease.until.min(until(after)),
+                (Some(_), _) => lease.until.min(end_time(now, after)),
             };
             Ok(Some(Lease { until: end.max(now.0), broken: true, ..lease }))
         }
@@ -197,8 +194,13 @@ pub fn act(lease: Option<Lease>, action: Action, now: UnixMs) -> Result<Option<L
     }
 }
 
+/// The end of a duration that starts now. `None` is infinite.
+fn end_time(now: UnixMs, seconds: Option<u32>) -> u64 {
+    seconds.map_or(u64::MAX, |seconds| now.0.saturating_add(u64::from(seconds) * 1000))
+}
+
 /// Parses the header `x-ms-lease-duration`, in seconds. The value -1 is infinite.
-pub fn duration(text: &str) -> Option<Option<u32>> {
+pub fn parse_duration(text: &str) -> Option<Option<u32>> {
     match text {
         "-1" => Some(None),
         text => text.parse().ok().filter(|seconds| SECONDS.contains(seconds)).map(Some),
@@ -206,7 +208,7 @@ pub fn duration(text: &str) -> Option<Option<u32>> {
 }
 
 /// Parses the header `x-ms-lease-break-period`, in seconds.
-pub fn break_period(text: &str) -> Option<u32> {
+pub fn parse_break_period(text: &str) -> Option<u32> {
     text.parse().ok().filter(|seconds| *seconds <= BREAK_SECONDS_MAX)
 }
 
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn one_holder_at_a_time_and_the_next_when_the_lease_has_expired() {
+    fn lease_has_one_holder_until_it_expires() {
         use State::{Available, Leased};
         let renew = |id: &str| Action::Renew(id.into());
         check(&[
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_lease_holds_for_a_while_and_is_not_renewed() {
+    fn broken_lease_lasts_for_the_break_period_and_cannot_be_renewed() {
         use State::{Breaking, Broken, Leased};
         check(&[
             (0, Action::Break(None), Err(LeaseError::Absent)),
@@ -285,9 +287,12 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_those_that_azure_allows() {
-        let lengths = ["-1", "15", "60", "14", "61", "0", ""].map(duration);
+    fn durations_have_the_limits_of_azure() {
+        let lengths = ["-1", "15", "60", "14", "61", "0", ""].map(parse_duration);
         assert_eq!(lengths, [Some(None), Some(Some(15)), Some(Some(60)), None, None, None, None]);
-        assert_eq!(["0", "60", "61", "-1"].map(break_period), [Some(0), Some(60), None, None]);
+        assert_eq!(
+            ["0", "60", "61", "-1"].map(parse_break_period),
+            [Some(0), Some(60), None, None]
+        );
     }
 }

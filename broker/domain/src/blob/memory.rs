@@ -44,8 +44,8 @@ impl BlobRecords for MemoryBlobs {
         self.deleted.insert(id.clone());
     }
     fn clear_container(&mut self, id: &ContainerId, max: usize) -> Result<bool, Infallible> {
-        let of_it = |key: &&(ContainerId, String)| key.0 == *id;
-        let keys: Vec<_> = self.blobs.keys().filter(of_it).take(max).cloned().collect();
+        let keys: Vec<_> =
+            self.blobs.keys().filter(|key| key.0 == *id).take(max).cloned().collect();
         keys.iter().for_each(|key| drop(self.blobs.remove(key)));
         if keys.len() < max {
             self.deleted.remove(id);

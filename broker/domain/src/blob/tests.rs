@@ -130,7 +130,7 @@ fn metadata_changes_the_etag_and_keeps_the_content() {
 }
 
 #[test]
-fn a_lease_ends_by_the_lease_clock_whatever_the_time_of_day_is() {
+fn lease_expires_by_the_lease_clock_and_not_the_wall_clock() {
     let mut rig = Rig::new();
     rig.write("e1", "", Conditions::default()).unwrap();
     assert_eq!(rig.lease(acquire("x")), Ok(State::Leased));

@@ -1,7 +1,7 @@
 //! Limits and expiry of cloud-to-device messages (device-protocols.md 6.2, 7.1, 7.4).
 
-use crate::HubError;
 use crate::c2d::message::{AckMode, C2dMessage, C2dProperties};
+use crate::error::{HubError, check_size, refuse};
 use crate::limits::{
     C2D_EXPIRED_MS_MAX, C2D_MESSAGE_BYTES_MAX, C2D_TTL_MS_MAX, MESSAGE_ID_CHARS_MAX,
 };
@@ -76,13 +76,10 @@ impl C2dMessage {
     /// does not allow. Names that start with `$.` would be system properties over MQTT. Null values are refused,
     /// because some device SDKs fail on them in every form (device-protocols.md 2.10).
     pub fn validate(&self) -> Result<(), HubError> {
-        let size = self.counted_size();
-        if size > C2D_MESSAGE_BYTES_MAX {
-            return Err(HubError::MessageTooLarge { size, max: C2D_MESSAGE_BYTES_MAX });
-        }
+        check_size(self.counted_size(), C2D_MESSAGE_BYTES_MAX)?;
         for id in [&self.system.message_id, &self.system.correlation_id].into_iter().flatten() {
             if id.chars().count() > MESSAGE_ID_CHARS_MAX {
-                return invalid(format!(
+                return refuse(format!(
                     "id too long, the maximum is {MESSAGE_ID_CHARS_MAX} characters"
                 ));
             }
@@ -90,24 +87,24 @@ impl C2dMessage {
         let to = self.system.to.as_deref().map(|to| ("address", to));
         for (name, text) in self.system.texts().chain(to) {
             if !is_header_value(text) {
-                return invalid(format!("the {name} contains an invalid character"));
+                return refuse(format!("the {name} contains an invalid character"));
             }
         }
         for property in &self.properties {
             let name = &property.name;
             if name.is_empty() || !is_header_value(name) || name.starts_with("$.") {
-                return invalid(format!("{:?} is not a valid property name", property.name));
+                return refuse(format!("{:?} is not a valid property name", property.name));
             }
             match &property.value {
                 Some(value) if is_header_value(value) => {}
                 Some(_) => {
-                    return invalid(format!(
+                    return refuse(format!(
                         "the value of property {:?} contains an invalid character",
                         property.name
                     ));
                 }
                 None => {
-                    return invalid(format!("property {:?} must have a value", property.name));
+                    return refuse(format!("property {:?} must have a value", property.name));
                 }
             }
         }
@@ -137,10 +134,6 @@ pub fn check_expiry(expires: UnixMs, now: UnixMs) -> Result<(), HubError> {
         )));
     }
     Ok(())
-}
-
-fn invalid(why: String) -> Result<(), HubError> {
-    Err(HubError::InvalidArgument(why))
 }
 
 fn is_header_value(text: &str) -> bool {

@@ -25,10 +25,9 @@ impl Queue {
             known.iter().filter(|(entry, (_, latest))| now < *latest || entry.lock.is_some());
         let delay = kept.map(|(entry, (_, latest))| latest.0.saturating_sub(entry.expires.0));
         let time = UnixMs(now.0.saturating_sub(delay.max().unwrap_or(0)));
-        let is_doubtful = |(entry, (earliest, latest)): &&(&Entry, (UnixMs, UnixMs))| {
+        let doubtful = known.iter().filter(|(entry, (earliest, latest))| {
             *earliest <= now && (now < *latest || time < entry.expires)
-        };
-        let doubtful = known.iter().filter(is_doubtful).map(|(entry, _)| entry.sequence).collect();
-        QueueTime { now: time, doubtful }
+        });
+        QueueTime { now: time, doubtful: doubtful.map(|(entry, _)| entry.sequence).collect() }
     }
 }

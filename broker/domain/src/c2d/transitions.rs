@@ -55,6 +55,10 @@ impl Entry {
     fn due(&self) -> UnixMs {
         self.lock.map_or(self.expires, |lock| lock.until)
     }
+
+    fn is_locked(&self, now: UnixMs) -> bool {
+        self.lock.is_some_and(|lock| now < lock.until)
+    }
 }
 
 impl Queue {
@@ -110,9 +114,8 @@ impl Queue {
 
     /// Removes expired messages that are not locked.
     fn expire(&mut self, now: UnixMs) -> Vec<RemovedMessage> {
-        let is_locked = |entry: &Entry| entry.lock.is_some_and(|lock| now < lock.until);
         let expired =
-            self.entries.extract_if(.., |entry| entry.expires <= now && !is_locked(entry));
+            self.entries.extract_if(.., |entry| entry.expires <= now && !entry.is_locked(now));
         expired.map(|entry| RemovedMessage::new(entry, FeedbackStatus::Expired)).collect()
     }
 
@@ -177,10 +180,11 @@ impl Queue {
         deliveries_max: u32,
         now: UnixMs,
     ) -> Result<Option<RemovedMessage>, HubError> {
-        let is_locked =
-            |entry: &Entry| entry.lock.is_some_and(|lock| lock.token == token && now < lock.until);
-        let place = self.entries.iter().position(is_locked).ok_or(HubError::LockLost)?;
-        let entry = &mut self.entries[place];
+        let index = self.entries.iter().position(|entry| {
+            entry.lock.is_some_and(|lock| lock.token == token && now < lock.until)
+        });
+        let index = index.ok_or(HubError::LockLost)?;
+        let entry = &mut self.entries[index];
         let status = match settlement {
             Settlement::Complete => FeedbackStatus::Success,
             Settlement::Reject => FeedbackStatus::Rejected,
@@ -196,7 +200,7 @@ impl Queue {
                 }
             }
         };
-        Ok(Some(RemovedMessage::new(self.entries.remove(place), status)))
+        Ok(Some(RemovedMessage::new(self.entries.remove(index), status)))
     }
 
     /// The persistent session was deleted, so it is no longer known which messages it has received. Returns whether

@@ -56,8 +56,9 @@ impl Assignments {
 
     /// The member `configurations` of the twin, as services see it.
     pub fn json(&self) -> Value {
-        let status = |assignment: &Assignment| json!({"status": assignment.status.as_str()});
-        let members = self.0.iter().map(|(id, one)| (id.as_str().to_owned(), status(one)));
+        let members = self.0.iter().map(|(id, assignment)| {
+            (id.as_str().to_owned(), json!({"status": assignment.status.as_str()}))
+        });
         members.collect::<Object>().into()
     }
 

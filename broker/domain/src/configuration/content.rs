@@ -5,12 +5,12 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use crate::HubError;
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::path::DesiredPath;
 use crate::configuration::resolve::ApplicableConfiguration;
 use crate::configuration::target::{Target, TargetSource};
 use crate::edge::{EDGE_AGENT, EDGE_HUB};
+use crate::error::{HubError, invalid, refuse, truncate};
 use crate::ids::{IdentityId, ModuleId};
 use crate::limits::{CONFIGURATION_MODULES_MAX, CONFIGURATION_PATHS_MAX};
 use crate::time::UnixMs;
@@ -27,10 +27,13 @@ pub enum Content {
     Modules(Object),
 }
 
-/// Creates the content from its JSON object.
-type Make = fn(Object) -> Content;
+/// Longest part of a path in an error message.
+const PATH_CHARS_MAX: usize = 128;
 
-const KINDS: [(&str, Make); 3] = [
+/// Creates the content from its JSON object.
+type Constructor = fn(Object) -> Content;
+
+const KINDS: [(&str, Constructor); 3] = [
     ("deviceContent", Content::Device),
     ("moduleContent", Content::Module),
     ("modulesContent", Content::Modules),
@@ -51,7 +54,7 @@ impl Content {
             match object.remove(name) {
                 None | Some(Value::Null) => {}
                 Some(Value::Object(content)) => found.push((content.is_empty(), make(content))),
-                Some(_) => return Err(invalid(format!("content.{name} must be an object"))),
+                Some(_) => return refuse(format!("content.{name} must be an object")),
             }
         }
         if found.len() > 1 {
@@ -59,7 +62,7 @@ impl Content {
         }
         if found.len() > 1 {
             let kinds = KINDS.map(|(name, _)| name).join(", ");
-            return Err(invalid(format!("content must contain only one of {kinds}")));
+            return refuse(format!("content must contain only one of {kinds}"));
         }
         let content = found.pop().map_or_else(Self::default, |(_, content)| content);
         content.settings()?;
@@ -104,15 +107,15 @@ impl Content {
 /// Parses the settings of all modules in `modulesContent`.
 pub(super) fn parse_modules(modules: &Object) -> Result<BTreeMap<ModuleId, Settings>, HubError> {
     if modules.len() > CONFIGURATION_MODULES_MAX {
-        return Err(invalid(format!(
+        return refuse(format!(
             "too many modules in modulesContent, the maximum is {CONFIGURATION_MODULES_MAX}"
-        )));
+        ));
     }
     let mut settings = BTreeMap::new();
     for (name, paths) in modules {
         let id = ModuleId::new(name)?;
         let Value::Object(paths) = paths else {
-            return Err(invalid(format!("modulesContent.{id} must be an object")));
+            return refuse(format!("modulesContent.{id} must be an object"));
         };
         let name = format!("modulesContent.{id}");
         settings.insert(id, Settings::parse(&name, paths)?);
@@ -138,7 +141,10 @@ impl Settings {
         let mut settings = Self::default();
         for (path, value) in content {
             let below = path.strip_prefix("properties.desired").ok_or_else(|| {
-                invalid(format!("{name}: {:?} must start with properties.desired", shown(path)))
+                invalid(format!(
+                    "{name}: {:?} must start with properties.desired",
+                    truncate(path, PATH_CHARS_MAX)
+                ))
             })?;
             if let Some(below) = below.strip_prefix('.').and_then(DesiredPath::parse) {
                 settings.add(below, value)?;
@@ -150,13 +156,16 @@ impl Settings {
                     .iter()
                     .try_for_each(|(key, value)| settings.add(DesiredPath::root(key), value))?;
             } else {
-                return Err(invalid(format!("{name}: {:?} is not a valid path", shown(path))));
+                return refuse(format!(
+                    "{name}: {:?} is not a valid path",
+                    truncate(path, PATH_CHARS_MAX)
+                ));
             }
         }
         check::check(name, &settings.patch())?;
         let mut paths = settings.values.keys().zip(settings.values.keys().skip(1));
         if let Some((above, below)) = paths.find(|(above, below)| below.is_below(above)) {
-            return Err(invalid(format!("{name}: {above} and {below} cannot both have a value")));
+            return refuse(format!("{name}: {above} and {below} cannot both have a value"));
         }
         Ok(settings)
     }
@@ -167,12 +176,12 @@ impl Settings {
             Value::Object(members) if !members.is_empty() => {
                 members.iter().try_for_each(|(key, value)| self.add(path.member(key), value))
             }
-            _ if self.values.len() == CONFIGURATION_PATHS_MAX => Err(invalid(format!(
+            _ if self.values.len() == CONFIGURATION_PATHS_MAX => refuse(format!(
                 "too many values for one twin, the maximum is {CONFIGURATION_PATHS_MAX}"
-            ))),
+            )),
             value => match self.values.insert(path.clone(), value.clone()) {
                 None => Ok(()),
-                Some(_) => Err(invalid(format!("{path} is set twice"))),
+                Some(_) => refuse(format!("{path} is set twice")),
             },
         }
     }
@@ -242,13 +251,4 @@ impl PreparedConfiguration {
     pub fn modules(&self) -> impl Iterator<Item = &ModuleId> {
         self.modules.keys()
     }
-}
-
-/// Truncates a path for an error message.
-fn shown(path: &str) -> String {
-    path.chars().take(128).collect()
-}
-
-fn invalid(why: String) -> HubError {
-    HubError::InvalidArgument(why)
 }

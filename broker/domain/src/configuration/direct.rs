@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::HubError;
 use crate::configuration::content::{Settings, parse_modules};
-use crate::configuration::request::object;
+use crate::configuration::request::read_object;
+use crate::error::{HubError, refuse};
 use crate::ids::ModuleId;
 use crate::limits::CONFIGURATION_JSON_BYTES_MAX;
 use crate::twin::SectionChange;
@@ -25,32 +25,31 @@ impl DirectContent {
     /// `content`.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
-        let body = object(&body, "content")?.unwrap_or(&body);
-        let invalid = |why: &str| HubError::InvalidArgument(why.into());
+        let body = read_object(&body, "content")?.unwrap_or(&body);
         // Azure's SDK for .NET always sends this member, usually empty.
-        if object(body, "moduleContent")?.is_some_and(|content| !content.is_empty()) {
-            return Err(invalid("moduleContent does not name a module; use modulesContent"));
+        if read_object(body, "moduleContent")?.is_some_and(|content| !content.is_empty()) {
+            return refuse("moduleContent does not name a module; use modulesContent");
         }
-        let device = match object(body, "deviceContent")? {
+        let device = match read_object(body, "deviceContent")? {
             Some(content) if !content.is_empty() => {
-                Some(change(Settings::parse("deviceContent", content)?))
+                Some(to_change(Settings::parse("deviceContent", content)?))
             }
             Some(_) | None => None,
         };
-        let modules = match object(body, "modulesContent")? {
+        let modules = match read_object(body, "modulesContent")? {
             Some(content) => parse_modules(content)?,
             None => BTreeMap::new(),
         };
         let modules: BTreeMap<_, _> =
-            modules.into_iter().map(|(id, settings)| (id, change(settings))).collect();
+            modules.into_iter().map(|(id, settings)| (id, to_change(settings))).collect();
         if device.is_none() && modules.is_empty() {
-            return Err(invalid("modulesContent or deviceContent is required"));
+            return refuse("modulesContent or deviceContent is required");
         }
         Ok(Self { device, modules })
     }
 }
 
-fn change(settings: Settings) -> SectionChange {
+fn to_change(settings: Settings) -> SectionChange {
     let values = settings.patch();
     if settings.is_base { SectionChange::Replace(values) } else { SectionChange::Patch(values) }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::limits::CONFIGURATION_ID_CHARS_MAX;
 
 /// A configuration id: 1 to [`CONFIGURATION_ID_CHARS_MAX`] ASCII characters without upper-case letters, spaces and `& ^
@@ -14,16 +14,13 @@ pub struct ConfigurationId(Arc<str>);
 impl ConfigurationId {
     /// Checks the id.
     pub fn new(text: &str) -> Result<Self, HubError> {
-        let is_good = |c: char| {
-            c.is_ascii_graphic() && !c.is_ascii_uppercase() && !"&^[]{}\\|\"<>/".contains(c)
-        };
-        if (1..=CONFIGURATION_ID_CHARS_MAX).contains(&text.len()) && text.chars().all(is_good) {
+        if (1..=CONFIGURATION_ID_CHARS_MAX).contains(&text.len()) && text.chars().all(is_id_char) {
             return Ok(Self(text.into()));
         }
-        Err(HubError::InvalidArgument(format!(
+        refuse(format!(
             "a configuration id must have 1 to {CONFIGURATION_ID_CHARS_MAX} ASCII characters, without upper-case \
              letters, spaces and & ^ [ ] {{ }} \\ | \" < > /"
-        )))
+        ))
     }
 
     /// The text.
@@ -42,4 +39,8 @@ impl fmt::Debug for ConfigurationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", &*self.0)
     }
+}
+
+fn is_id_char(c: char) -> bool {
+    c.is_ascii_graphic() && !c.is_ascii_uppercase() && !"&^[]{}\\|\"<>/".contains(c)
 }

@@ -3,11 +3,11 @@
 
 use serde_json::Value;
 
-use crate::HubError;
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::metrics::MetricResults;
 use crate::configuration::record::Configuration;
 use crate::configuration::request::ConfigurationRequest;
+use crate::error::{HubError, refuse, truncate};
 use crate::limits::{CONFIGURATION_ID_CHARS_MAX, CONFIGURATION_JSON_BYTES_MAX};
 use crate::registry::{IfMatch, ImportMode};
 use crate::twin::Object;
@@ -38,14 +38,15 @@ impl ConfigurationItem {
     pub fn parse(json: &[u8]) -> Result<Self, ConfigurationFault> {
         let object = read(json, CONFIGURATION_JSON_BYTES_MAX)
             .map_err(|error| ConfigurationFault { id: String::new(), error })?;
-        let named = object.get("id").and_then(Value::as_str).unwrap_or_default();
-        let fault = |error| ConfigurationFault { id: named.to_owned(), error };
-        let item = || {
-            let id = ConfigurationId::new(named)?;
-            let precondition = precondition(&object)?;
-            Ok(Self { request: ConfigurationRequest::parse(id, json)?, precondition })
-        };
-        item().map_err(fault)
+        let id = object.get("id").and_then(Value::as_str).unwrap_or_default();
+        Self::read(id, &object, json)
+            .map_err(|error| ConfigurationFault { id: id.to_owned(), error })
+    }
+
+    fn read(id: &str, object: &Object, json: &[u8]) -> Result<Self, HubError> {
+        let id = ConfigurationId::new(id)?;
+        let precondition = read_precondition(object)?;
+        Ok(Self { request: ConfigurationRequest::parse(id, json)?, precondition })
     }
 
     /// Whether the configuration already equals the line, except for ETags.
@@ -54,20 +55,24 @@ impl ConfigurationItem {
     }
 }
 
-fn precondition(object: &Object) -> Result<IfMatch, HubError> {
-    let text = |name: &str| match object.get(name) {
+/// An empty string counts as absent.
+fn read_text<'a>(object: &'a Object, name: &str) -> Result<Option<&'a str>, HubError> {
+    match object.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.as_str()).filter(|text| !text.is_empty())),
         Some(_) => Err(HubError::Malformed(format!("{name} must be a string"))),
-    };
-    let mode = match text("importMode")? {
+    }
+}
+
+fn read_precondition(object: &Object) -> Result<IfMatch, HubError> {
+    let mode = match read_text(object, "importMode")? {
         None => Some(ImportMode::CreateOrUpdateIfMatch),
         Some(word) => ImportMode::parse(word),
     };
     match mode {
         Some(ImportMode::CreateOrUpdate) => Ok(IfMatch::Any),
         Some(ImportMode::CreateOrUpdateIfMatch) => {
-            Ok(text("etag")?.map_or(IfMatch::Tags(Vec::new()), IfMatch::parse))
+            Ok(read_text(object, "etag")?.map_or(IfMatch::Tags(Vec::new()), IfMatch::parse))
         }
         Some(
             ImportMode::Create
@@ -78,10 +83,9 @@ fn precondition(object: &Object) -> Result<IfMatch, HubError> {
             | ImportMode::UpdateTwin
             | ImportMode::UpdateTwinIfMatch,
         )
-        | None => Err(HubError::InvalidArgument(
-            "importMode of a configuration must be createOrUpdateIfMatchETag or createOrUpdate"
-                .into(),
-        )),
+        | None => refuse(
+            "importMode of a configuration must be createOrUpdateIfMatchETag or createOrUpdate",
+        ),
     }
 }
 
@@ -90,7 +94,7 @@ impl ConfigurationFault {
     pub fn log_line(&self, line: u64) -> String {
         let mut object = Object::new();
         // The id may be any text.
-        let id: String = self.id.chars().take(CONFIGURATION_ID_CHARS_MAX).collect();
+        let id = truncate(&self.id, CONFIGURATION_ID_CHARS_MAX);
         object.insert("configurationId".into(), id.into());
         object.insert("line".into(), line.into());
         object.insert("errorCode".into(), self.error.code().number.into());

@@ -128,7 +128,7 @@ pub fn delete(
     id: &ConfigurationId,
     precondition: Option<&IfMatch>,
 ) -> Result<(), HubError> {
-    let missing = || HubError::ConfigurationNotFound(id.as_str().to_owned());
-    let existing = existing.ok_or_else(missing)?;
+    let existing =
+        existing.ok_or_else(|| HubError::ConfigurationNotFound(id.as_str().to_owned()))?;
     precondition.map_or(Ok(()), |precondition| precondition.check_tag(&existing.etag()))
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::HubError;
 use crate::configuration::content::Content;
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::target::Target;
+use crate::error::{HubError, refuse};
 use crate::limits::{
     CONFIGURATION_JSON_BYTES_MAX, CONFIGURATION_LABEL_CHARS_MAX, CONFIGURATION_LABELS_MAX,
     CONFIGURATION_METRICS_MAX, QUERY_CHARS_MAX,
@@ -39,54 +39,55 @@ impl ConfigurationRequest {
     /// `metrics.results`, times, `etag`). The caller must check the syntax of conditions and queries.
     pub fn parse(id: ConfigurationId, body: &[u8]) -> Result<Self, HubError> {
         let mut body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
-        if let Some(named) = text(&body, "id")?
-            && named != id.as_str()
+        if let Some(body_id) = read_text(&body, "id")?
+            && body_id != id.as_str()
         {
-            return Err(invalid(format!("id in the body must match the id {id} in the path")));
+            return refuse(format!("id in the body must match the id {id} in the path"));
         }
         let content = match body.remove("content") {
             Some(Value::Object(content)) => Content::parse(content)?,
             None | Some(Value::Null) => Content::default(),
-            Some(_) => return Err(invalid("content must be an object".into())),
+            Some(_) => return refuse("content must be an object"),
         };
-        let target_condition = query(&body, "targetCondition")?.unwrap_or_default();
+        let target_condition = read_query(&body, "targetCondition")?.unwrap_or_default();
         let content = content.for_target(&Target::parse(&target_condition));
         Target::of(&target_condition, &content)?;
-        let schema_version = text(&body, "schemaVersion")?.unwrap_or_else(|| "1.0".to_owned());
+        let schema_version = read_text(&body, "schemaVersion")?.unwrap_or_else(|| "1.0".to_owned());
         check_label("schemaVersion", &schema_version)?;
         Ok(Self {
             id,
             schema_version,
-            labels: labels(&body)?,
+            labels: read_labels(&body)?,
             content,
             target_condition,
-            priority: priority(&body)?,
-            metrics: metrics(&body)?,
+            priority: read_priority(&body)?,
+            metrics: read_metrics(&body)?,
         })
     }
 }
 
-fn labels(body: &Object) -> Result<BTreeMap<String, String>, HubError> {
-    let Some(labels) = object(body, "labels")? else {
+fn read_labels(body: &Object) -> Result<BTreeMap<String, String>, HubError> {
+    let Some(labels) = read_object(body, "labels")? else {
         return Ok(BTreeMap::new());
     };
     if labels.len() > CONFIGURATION_LABELS_MAX {
-        return Err(invalid(format!("too many labels, the maximum is {CONFIGURATION_LABELS_MAX}")));
+        return refuse(format!("too many labels, the maximum is {CONFIGURATION_LABELS_MAX}"));
     }
-    let label = |name: &String| {
+    let mut parsed = BTreeMap::new();
+    for name in labels.keys() {
         check_label("label name", name)?;
-        let value = text(labels, name)?.unwrap_or_default();
+        let value = read_text(labels, name)?.unwrap_or_default();
         check_label("label value", &value)?;
-        Ok((name.clone(), value))
-    };
-    labels.keys().map(label).collect()
+        parsed.insert(name.clone(), value);
+    }
+    Ok(parsed)
 }
 
-fn metrics(body: &Object) -> Result<BTreeMap<String, String>, HubError> {
-    let Some(metrics) = object(body, "metrics")? else {
+fn read_metrics(body: &Object) -> Result<BTreeMap<String, String>, HubError> {
+    let Some(metrics) = read_object(body, "metrics")? else {
         return Ok(BTreeMap::new());
     };
-    match object(metrics, "queries")? {
+    match read_object(metrics, "queries")? {
         Some(queries) => parse_queries(queries),
         None => Ok(BTreeMap::new()),
     }
@@ -95,24 +96,23 @@ fn metrics(body: &Object) -> Result<BTreeMap<String, String>, HubError> {
 /// The queries of the metrics, by name.
 pub(super) fn parse_queries(queries: &Object) -> Result<BTreeMap<String, String>, HubError> {
     if queries.len() > CONFIGURATION_METRICS_MAX {
-        return Err(invalid(format!(
-            "too many metrics, the maximum is {CONFIGURATION_METRICS_MAX}"
-        )));
+        return refuse(format!("too many metrics, the maximum is {CONFIGURATION_METRICS_MAX}"));
     }
-    let metric = |name: &String| {
+    let mut parsed = BTreeMap::new();
+    for name in queries.keys() {
         check_label("metric name", name)?;
-        Ok((name.clone(), query(queries, name)?.unwrap_or_default()))
-    };
-    queries.keys().map(metric).collect()
+        parsed.insert(name.clone(), read_query(queries, name)?.unwrap_or_default());
+    }
+    Ok(parsed)
 }
 
-fn priority(body: &Object) -> Result<u32, HubError> {
+fn read_priority(body: &Object) -> Result<u32, HubError> {
     const MAX: u64 = i32::MAX as u64;
     match body.get("priority") {
         None | Some(Value::Null) => Ok(0),
         Some(number) => match number.as_u64().filter(|number| *number <= MAX) {
             Some(number) => Ok(u32::try_from(number).unwrap_or(u32::MAX)),
-            None => Err(invalid(format!("priority must be an integer from 0 to {MAX}"))),
+            None => refuse(format!("priority must be an integer from 0 to {MAX}")),
         },
     }
 }
@@ -121,37 +121,32 @@ fn check_label(name: &str, text: &str) -> Result<(), HubError> {
     if text.chars().count() <= CONFIGURATION_LABEL_CHARS_MAX {
         return Ok(());
     }
-    Err(invalid(format!(
-        "{name} too long, the maximum is {CONFIGURATION_LABEL_CHARS_MAX} characters"
-    )))
+    refuse(format!("{name} too long, the maximum is {CONFIGURATION_LABEL_CHARS_MAX} characters"))
 }
 
-pub(super) fn query(body: &Object, name: &str) -> Result<Option<String>, HubError> {
-    let query = text(body, name)?;
-    match query.as_ref().is_some_and(|query| query.chars().count() > QUERY_CHARS_MAX) {
-        false => Ok(query),
-        true => {
-            Err(invalid(format!("{name} too long, the maximum is {QUERY_CHARS_MAX} characters")))
-        }
+pub(super) fn read_query(body: &Object, name: &str) -> Result<Option<String>, HubError> {
+    let query = read_text(body, name)?;
+    if query.as_ref().is_some_and(|query| query.chars().count() > QUERY_CHARS_MAX) {
+        return refuse(format!("{name} too long, the maximum is {QUERY_CHARS_MAX} characters"));
     }
+    Ok(query)
 }
 
-pub(super) fn object<'a>(body: &'a Object, name: &str) -> Result<Option<&'a Object>, HubError> {
+pub(super) fn read_object<'a>(
+    body: &'a Object,
+    name: &str,
+) -> Result<Option<&'a Object>, HubError> {
     match body.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::Object(object)) => Ok(Some(object)),
-        Some(_) => Err(invalid(format!("{name} must be an object"))),
+        Some(_) => refuse(format!("{name} must be an object")),
     }
 }
 
-fn text(body: &Object, name: &str) -> Result<Option<String>, HubError> {
+fn read_text(body: &Object, name: &str) -> Result<Option<String>, HubError> {
     match body.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
-        Some(_) => Err(invalid(format!("{name} must be a string"))),
+        Some(_) => refuse(format!("{name} must be a string")),
     }
-}
-
-fn invalid(why: String) -> HubError {
-    HubError::InvalidArgument(why)
 }

@@ -68,41 +68,43 @@ pub fn resolve(
     let deployment = base.filter(|base| base.is_deployment).map(|base| base.id);
     let lacks_deployment = deployment.is_none() && ranked.iter().any(|one| one.needs_deployment);
     ranked.retain(|one| !one.needs_deployment || deployment.is_some());
-    let winners = winners_of(&ranked);
+    let winners = find_winners(&ranked);
     // The last deployment of a gateway has ended. Layers could have replaced some of its values, so they stay, too.
-    let is_left = base.is_none()
+    let has_ended = base.is_none()
         && (lacks_deployment || assigned.0.values().any(|assignment| assignment.stays));
-    let assignment = |contender: &ApplicableConfiguration<'_>| {
-        let owner = |(_, (owner, _)): &(_, &(&ConfigurationId, _))| *owner == contender.id;
-        let owned: Vec<_> = winners.iter().filter(owner).map(|(path, _)| (*path).clone()).collect();
+    let mut wanted = Assignments::default();
+    for contender in contenders {
+        let owned = winners.iter().filter(|(_, (owner, _))| *owner == contender.id);
+        let owned: Vec<_> = owned.map(|(path, _)| (*path).clone()).collect();
         let is_deployed = deployment == Some(contender.id);
-        let is_applied = match contender.is_deployment {
-            true => is_deployed,
-            false => !owned.is_empty() || contender.settings.values.is_empty(),
+        let is_applied = if contender.is_deployment {
+            is_deployed
+        } else {
+            !owned.is_empty() || contender.settings.values.is_empty()
         };
         let status =
             if is_applied { AssignmentStatus::Applied } else { AssignmentStatus::Targeted };
-        (contender.id.clone(), Assignment { status, owned, stays: is_deployed || is_left })
-    };
-    let wanted = Assignments(contenders.iter().map(assignment).collect());
-    let is_applied =
-        |id| assigned.0.get(id).is_some_and(|one| one.status == AssignmentStatus::Applied);
+        let stays = is_deployed || has_ended;
+        wanted.0.insert(contender.id.clone(), Assignment { status, owned, stays });
+    }
     let patch = match deployment {
-        Some(id) if !is_applied(id) => replacement(&winners, desired),
-        _ if is_left => patch(&winners, &Assignments::default(), desired),
-        _ => patch(&winners, assigned, desired),
+        Some(id) if assigned.status(id.as_str()) != Some(AssignmentStatus::Applied) => {
+            build_replacement(&winners, desired)
+        }
+        _ if has_ended => build_patch(&winners, &Assignments::default(), desired),
+        _ => build_patch(&winners, assigned, desired),
     };
     let is_changed = !patch.is_empty() || wanted != *assigned;
     is_changed.then_some(ConfigurationUpdate { patch, assigned: wanted })
 }
 
 /// The settings that win. The configuration with the highest priority comes first.
-fn winners_of<'a>(ranked: &[ApplicableConfiguration<'a>]) -> Winners<'a> {
+fn find_winners<'a>(ranked: &[ApplicableConfiguration<'a>]) -> Winners<'a> {
     let mut winners = Winners::new();
     for ApplicableConfiguration { id, settings, .. } in ranked {
         for (path, value) in &settings.values {
             // The paths of one configuration do not overlap, so it never conflicts with itself.
-            if !conflicts(path, &winners) {
+            if !has_conflict(path, &winners) {
                 winners.insert(path, (id, value));
             }
         }
@@ -111,13 +113,13 @@ fn winners_of<'a>(ranked: &[ApplicableConfiguration<'a>]) -> Winners<'a> {
 }
 
 /// The patch that deletes everything except the winning settings.
-fn replacement(winners: &Winners<'_>, desired: &Object) -> Object {
+fn build_replacement(winners: &Winners<'_>, desired: &Object) -> Object {
     let mut wanted = Object::new();
     winners.iter().for_each(|(path, (_, value))| path.set(&mut wanted, (*value).clone()));
     difference(desired, wanted)
 }
 
-fn conflicts(path: &DesiredPath, winners: &Winners<'_>) -> bool {
+fn has_conflict(path: &DesiredPath, winners: &Winners<'_>) -> bool {
     winners.contains_key(path)
         || has_below(path, winners)
         || path.above().any(|above| winners.contains_key(&above))
@@ -129,7 +131,7 @@ fn has_below(path: &DesiredPath, winners: &Winners<'_>) -> bool {
     next.is_some_and(|(next, _)| next.is_below(path))
 }
 
-fn patch(winners: &Winners<'_>, assigned: &Assignments, desired: &Object) -> Object {
+fn build_patch(winners: &Winners<'_>, assigned: &Assignments, desired: &Object) -> Object {
     let mut patch = Object::new();
     let mut removed = Vec::new();
     for path in assigned.0.values().flat_map(|assignment| &assignment.owned) {

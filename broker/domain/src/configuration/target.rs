@@ -1,7 +1,7 @@
 //! Target conditions of configurations.
 
-use crate::HubError;
 use crate::configuration::content::Content;
+use crate::error::{HubError, refuse};
 
 /// The twins to which a condition applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,10 +66,12 @@ impl Target {
         if for_modules && matches!(text.trim(), "" | "*") {
             return Ok(Self { source: wanted, ..target });
         }
-        Err(HubError::InvalidArgument(match for_modules {
-            true => "targetCondition must begin with FROM devices.modules for moduleContent".into(),
-            false => format!("targetCondition must be for devices for {}", content.kind()),
-        }))
+        if for_modules {
+            return refuse(
+                "targetCondition must begin with FROM devices.modules for moduleContent",
+            );
+        }
+        refuse(format!("targetCondition must be for devices for {}", content.kind()))
     }
 
     /// The query for the targeted twins; empty if nothing is targeted.

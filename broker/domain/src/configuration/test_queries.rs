@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::HubError;
-use crate::configuration::request::{object, parse_queries, query};
+use crate::configuration::request::{parse_queries, read_object, read_query};
 use crate::limits::CONFIGURATION_JSON_BYTES_MAX;
 use crate::query::{Query, Target};
 use crate::twin::parse::read;
@@ -24,8 +24,8 @@ impl TestQueries {
     /// Parses the body.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
-        let target = query(&body, "targetCondition")?;
-        let metrics = match object(&body, "customMetricQueries")? {
+        let target = read_query(&body, "targetCondition")?;
+        let metrics = match read_object(&body, "customMetricQueries")? {
             Some(queries) => parse_queries(queries)?,
             None => BTreeMap::new(),
         };

@@ -1,6 +1,6 @@
 //! Persistent MQTT sessions (device-protocols.md 2.5).
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::limits::{FILTER_BYTES_MAX, SUBSCRIPTIONS_MAX};
 
 /// The topics that a topic filter matches (device-protocols.md 2.8).
@@ -42,14 +42,12 @@ impl StoredSession {
     /// Checks the limits of stored sessions.
     pub fn validate(&self) -> Result<(), HubError> {
         if self.subscriptions.len() > SUBSCRIPTIONS_MAX {
-            return Err(HubError::InvalidArgument(format!(
-                "too many subscriptions, the maximum is {SUBSCRIPTIONS_MAX}"
-            )));
+            return refuse(format!("too many subscriptions, the maximum is {SUBSCRIPTIONS_MAX}"));
         }
         if self.subscriptions.iter().any(|granted| granted.filter.len() > FILTER_BYTES_MAX) {
-            return Err(HubError::InvalidArgument(format!(
+            return refuse(format!(
                 "topic filter too long, the maximum is {FILTER_BYTES_MAX} bytes"
-            )));
+            ));
         }
         Ok(())
     }

@@ -35,7 +35,7 @@ impl Parent {
     }
 
     /// If the parent was deleted and created again, it has another scope, and therefore no children.
-    fn is(&self, record: &DeviceIdentity) -> bool {
+    fn matches(&self, record: &DeviceIdentity) -> bool {
         record.id == self.id && record.is_enabled() && record.own_scope() == Some(&self.scope)
     }
 }
@@ -63,7 +63,8 @@ impl Ancestors {
     pub fn take(&mut self, record: Option<&DeviceIdentity>) {
         let (Some(parent), Some(record)) = (self.parent.take(), record) else { return };
         // Stop if the parents form a circle.
-        if !parent.is(record) || record.id == self.device || self.gateways.contains(&record.id) {
+        if !parent.matches(record) || record.id == self.device || self.gateways.contains(&record.id)
+        {
             return;
         }
         self.gateways.push(record.id.clone());

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::HubError;
 use crate::device::{DeviceIdentity, ModuleIdentity};
+use crate::error::{HubError, invalid};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
 
 /// Whether `edge` is the parent of `device`. Disabled edge devices are excluded, because `$edgeHub` does not start if
@@ -25,15 +25,16 @@ pub struct ScopePosition {
 impl ScopePosition {
     /// Parses the output of [`fmt::Display`]: `{part}[/{device}[/{module}]]`.
     pub fn parse(text: &str) -> Result<Self, HubError> {
-        let invalid = || HubError::InvalidArgument("invalid continuation token".into());
+        Self::read(text).ok_or_else(|| invalid("invalid continuation token"))
+    }
+
+    fn read(text: &str) -> Option<Self> {
         let mut pieces = text.split('/');
-        let part = pieces.next().and_then(|part| part.parse().ok()).ok_or_else(invalid)?;
-        let device = pieces.next().map(DeviceId::new).transpose().map_err(|_| invalid())?;
-        let module = pieces.next().map(ModuleId::new).transpose().map_err(|_| invalid())?;
-        match pieces.next() {
-            Some(_) => Err(invalid()),
-            None => Ok(Self { part, after: device.map(|device| IdentityId { device, module }) }),
-        }
+        let part = pieces.next()?.parse().ok()?;
+        let device = pieces.next().map(DeviceId::new).transpose().ok()?;
+        let module = pieces.next().map(ModuleId::new).transpose().ok()?;
+        let after = device.map(|device| IdentityId { device, module });
+        pieces.next().is_none().then_some(Self { part, after })
     }
 }
 
@@ -103,8 +104,10 @@ impl ScopePage {
             self.at.after = Some(device.id.clone().into());
             self.devices.push(device);
         }
-        let is_next = |module: &ModuleIdentity| last.as_ref().is_none_or(|last| module.id > *last);
-        for module in modules.into_iter().filter(|module| has_modules && is_next(module)) {
+        for module in modules {
+            if !has_modules || last.as_ref().is_some_and(|last| module.id <= *last) {
+                continue;
+            }
             if self.room() == 0 {
                 return;
             }

@@ -12,8 +12,8 @@ pub fn edge_hub_signers(token: &SasToken) -> Vec<DeviceId> {
     let is_edge_hub = devices.eq_ignore_ascii_case("devices")
         && modules.eq_ignore_ascii_case("modules")
         && id_readings(module).any(|id| id == EDGE_HUB);
-    match is_edge_hub {
-        true => id_readings(device).filter_map(|id| DeviceId::new(&id).ok()).collect(),
-        false => Vec::new(),
+    if !is_edge_hub {
+        return Vec::new();
     }
+    id_readings(device).filter_map(|id| DeviceId::new(&id).ok()).collect()
 }

@@ -157,7 +157,7 @@ fn circles_and_long_chains_end() {
 }
 
 #[test]
-fn passes_finds_devices_below_a_gateway() {
+fn path_through_a_gateway_is_found() {
     let mut registry = Registry::new();
     let passes = |registry: &Registry, device: &str, edge: &str, gateway: &str| {
         registry.ancestors(device).has_path_through(&id(edge), &id(gateway))

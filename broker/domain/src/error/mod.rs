@@ -176,3 +176,23 @@ pub enum HubError {
     #[error("internal error: {0}")]
     Internal(String),
 }
+
+/// A [`HubError::InvalidArgument`].
+pub(crate) fn invalid(why: impl Into<String>) -> HubError {
+    HubError::InvalidArgument(why.into())
+}
+
+/// Fails with [`HubError::InvalidArgument`].
+pub(crate) fn refuse<T>(why: impl Into<String>) -> Result<T, HubError> {
+    Err(invalid(why))
+}
+
+/// Fails with [`HubError::MessageTooLarge`] if `size` is more than `max` bytes.
+pub(crate) fn check_size(size: usize, max: usize) -> Result<(), HubError> {
+    if size > max { Err(HubError::MessageTooLarge { size, max }) } else { Ok(()) }
+}
+
+/// The first characters of a text from a client, so that an error message has a limited size.
+pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
+    text.chars().take(chars_max).collect()
+}

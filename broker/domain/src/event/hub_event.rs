@@ -57,7 +57,10 @@ impl HubEvent<'_> {
             body.insert("tags".into(), tags.clone().into());
         }
         if let Some(SectionChange::Patch(desired)) = &update.desired {
-            body.insert("properties".into(), in_section("desired", desired, &after.desired));
+            body.insert(
+                "properties".into(),
+                section_patch_json("desired", desired, &after.desired),
+            );
         }
         self.message(MessageSource::TwinChange, "updateTwin", &body.into())
     }
@@ -66,7 +69,7 @@ impl HubEvent<'_> {
     pub fn reported_update(&self, patch: &Object, after: &Twin) -> D2cMessage {
         let mut body = Object::new();
         body.insert("version".into(), after.version.into());
-        body.insert("properties".into(), in_section("reported", patch, &after.reported));
+        body.insert("properties".into(), section_patch_json("reported", patch, &after.reported));
         self.message(MessageSource::TwinChange, "updateTwin", &body.into())
     }
 
@@ -102,8 +105,9 @@ impl HubEvent<'_> {
         if let Some(module) = &self.identity.module {
             properties.insert(2, ("moduleId", module.to_string()));
         }
-        let property =
-            |(name, value): (&str, String)| AppProperty { name: name.into(), value: Some(value) };
+        let properties = properties
+            .into_iter()
+            .map(|(name, value)| AppProperty { name: name.into(), value: Some(value) });
         D2cMessage {
             system: SystemProperties {
                 correlation_id: Some(self.correlation_id.to_owned()),
@@ -112,13 +116,13 @@ impl HubEvent<'_> {
                 content_encoding: Some("utf-8".into()),
                 ..SystemProperties::default()
             },
-            properties: properties.into_iter().map(property).collect(),
+            properties: properties.collect(),
             body: json_text(body).into(),
         }
     }
 }
 
-fn in_section(name: &str, patch: &Object, after: &Section) -> Value {
+fn section_patch_json(name: &str, patch: &Object, after: &Section) -> Value {
     let mut values = patch.clone();
     if let Value::Object(metadata) = Value::from(after.metadata.to_json()) {
         values.insert("$metadata".into(), patched_metadata(&metadata, patch).into());

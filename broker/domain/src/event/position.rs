@@ -1,6 +1,6 @@
 //! The start position of an Event Hubs consumer, and the selector filter that contains it (service-protocols.md 4.5).
 
-use crate::HubError;
+use crate::error::{HubError, invalid, truncate};
 use crate::time::UnixMs;
 
 /// The position in a partition at which a consumer starts.
@@ -19,9 +19,8 @@ pub enum StartPosition {
     },
     /// By sequence number.
     Sequence {
-        /// Whether to include the event with this number.
         value: u64,
-        /// The event with this number too.
+        /// Whether to include the event with this number.
         inclusive: bool,
     },
     /// By the time at which the hub stored the event.
@@ -49,29 +48,32 @@ impl StartPosition {
     ///
     /// A negative number means the beginning of the partition. Clients send `-1`, or a time before 1970.
     pub fn parse_selector(text: &str) -> Result<Self, HubError> {
-        let shown = || text.chars().take(SELECTOR_BYTES_MAX).collect::<String>();
-        let refuse =
-            |why: &str| HubError::InvalidArgument(format!("selector {:?}: {why}", shown()));
+        Self::read_selector(text).map_err(|why| {
+            invalid(format!("selector {:?}: {why}", truncate(text, SELECTOR_BYTES_MAX)))
+        })
+    }
+
+    fn read_selector(text: &str) -> Result<Self, &'static str> {
         if text.len() > SELECTOR_BYTES_MAX {
-            return Err(refuse("too long"));
+            return Err("too long");
         }
-        let (name, rest) = text.split_once('>').ok_or_else(|| refuse("must contain > or >="))?;
+        let (name, rest) = text.split_once('>').ok_or("must contain > or >=")?;
         let (inclusive, value) = match rest.strip_prefix('=') {
             Some(value) => (true, value),
             None => (false, rest),
         };
-        let value = unquoted(value.trim()).ok_or_else(|| refuse("unbalanced quote"))?;
+        let value = unquote(value.trim()).ok_or("unbalanced quote")?;
         let name = name.trim().to_ascii_lowercase();
         let field = match name.strip_prefix("amqp.annotation.") {
             Some("x-opt-offset") => Field::Offset,
             Some("x-opt-sequence-number") => Field::Sequence,
             Some("x-opt-enqueued-time" | "x-opt-enqueuedtimeutc") => Field::EnqueuedTime,
-            Some(_) | None => return Err(refuse("unknown annotation")),
+            Some(_) | None => return Err("unknown annotation"),
         };
         if value.eq_ignore_ascii_case("@latest") {
             return Ok(Self::Latest);
         }
-        let value: i64 = value.parse().map_err(|_| refuse("the value must be an integer"))?;
+        let value: i64 = value.parse().map_err(|_| "the value must be an integer")?;
         let Ok(value) = u64::try_from(value) else {
             return Ok(Self::Earliest);
         };
@@ -83,7 +85,7 @@ impl StartPosition {
     }
 }
 
-fn unquoted(value: &str) -> Option<&str> {
+fn unquote(value: &str) -> Option<&str> {
     match (value.strip_prefix('\''), value.strip_suffix('\'')) {
         (None, None) => Some(value),
         (Some(_), Some(_)) => value.get(1..value.len() - 1).map(str::trim),

@@ -1,6 +1,6 @@
 //! Limits of D2C messages (device-protocols.md 6.2 and 7.1).
 
-use crate::HubError;
+use crate::error::{HubError, check_size, refuse};
 use crate::event::message::{D2cMessage, SystemProperties};
 use crate::limits::{D2C_MESSAGE_BYTES_MAX, MESSAGE_ID_CHARS_MAX};
 
@@ -41,10 +41,7 @@ impl D2cMessage {
 
     /// Checks the size (the limit is inclusive) and the length of the ids.
     pub fn validate(&self) -> Result<(), HubError> {
-        let size = self.counted_size();
-        if size > D2C_MESSAGE_BYTES_MAX {
-            return Err(HubError::MessageTooLarge { size, max: D2C_MESSAGE_BYTES_MAX });
-        }
+        check_size(self.counted_size(), D2C_MESSAGE_BYTES_MAX)?;
         check_id("message id", self.system.message_id.as_deref())?;
         check_id("correlation id", self.system.correlation_id.as_deref())
     }
@@ -56,9 +53,7 @@ fn check_id(name: &str, id: Option<&str>) -> Result<(), HubError> {
         Some(id)
             if id.len() > MESSAGE_ID_CHARS_MAX && id.chars().count() > MESSAGE_ID_CHARS_MAX =>
         {
-            Err(HubError::InvalidArgument(format!(
-                "{name} too long, the maximum is {MESSAGE_ID_CHARS_MAX} characters"
-            )))
+            refuse(format!("{name} too long, the maximum is {MESSAGE_ID_CHARS_MAX} characters"))
         }
         Some(_) | None => Ok(()),
     }

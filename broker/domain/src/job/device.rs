@@ -1,6 +1,6 @@
 //! The state of a job on one device or module: a row of `devices.jobs` (service-protocols.md 2.7).
 
-use crate::HubError;
+use crate::error::{HubError, truncate};
 use crate::ids::IdentityId;
 use crate::job::id::JobId;
 use crate::job::status::{DeviceJobStatus, JobType};
@@ -20,7 +20,7 @@ pub struct DeviceJobError {
 impl DeviceJobError {
     /// Converts an error. Details of internal errors are only in the log.
     pub fn new(error: &HubError) -> Self {
-        let description = error.client_message().chars().take(JOB_REASON_CHARS_MAX).collect();
+        let description = truncate(&error.client_message(), JOB_REASON_CHARS_MAX);
         Self { code: error.code().name.to_owned(), description }
     }
 

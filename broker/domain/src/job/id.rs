@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::limits::JOB_ID_CHARS_MAX;
 
 /// A job id: 1 to [`JOB_ID_CHARS_MAX`] ASCII letters, digits and `- _ . : +`; case-sensitive. Azure's documentation
@@ -20,9 +20,9 @@ impl JobId {
         if good {
             return Ok(Self(text.into()));
         }
-        Err(HubError::InvalidArgument(format!(
+        refuse(format!(
             "a job id must have 1 to {JOB_ID_CHARS_MAX} ASCII letters, digits and - _ . : +"
-        )))
+        ))
     }
 
     /// The text.

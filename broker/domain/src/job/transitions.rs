@@ -1,6 +1,6 @@
 //! The state machine of a job.
 
-use crate::HubError;
+use crate::error::{HubError, truncate};
 use crate::job::record::{Job, JobStatistics};
 use crate::job::status::JobStatus;
 use crate::limits::JOB_REASON_CHARS_MAX;
@@ -77,7 +77,7 @@ impl Job {
                 self.time_out(now);
             }
             JobEvent::Fail { reason } if !status.is_final() => {
-                self.failure_reason = Some(reason.chars().take(JOB_REASON_CHARS_MAX).collect());
+                self.failure_reason = Some(truncate(&reason, JOB_REASON_CHARS_MAX));
                 self.end_as(JobStatus::Failed, now);
             }
             JobEvent::Cancel if status.is_final() => {
@@ -122,12 +122,12 @@ impl Job {
         let started = started.min(counts.pending);
         counts.pending -= started;
         counts.running += started;
-        for (ended, of) in [(succeeded, &mut counts.succeeded), (failed, &mut counts.failed)] {
+        for (ended, total) in [(succeeded, &mut counts.succeeded), (failed, &mut counts.failed)] {
             let from_running = ended.min(counts.running);
             let from_pending = (ended - from_running).min(counts.pending);
             counts.running -= from_running;
             counts.pending -= from_pending;
-            *of += from_running + from_pending;
+            *total += from_running + from_pending;
         }
     }
 

@@ -46,7 +46,8 @@ impl DeviceJob {
         view.insert("createdDateTimeUtc".into(), self.created.iso8601().into());
         view.insert("lastUpdatedDateTimeUtc".into(), self.updated.iso8601().into());
         if let Some(answer) = &self.outcome {
-            let response = json!({"status": answer.status, "payload": value(&answer.payload)});
+            let response =
+                json!({"status": answer.status, "payload": parse_payload(&answer.payload)});
             view.insert("outcome".into(), json!({"deviceMethodResponse": response}));
         }
         if let Some(error) = &self.error {
@@ -74,18 +75,21 @@ fn statistics_json(statistics: &JobStatistics) -> Value {
 }
 
 fn twin_json(job: &TwinJob) -> Value {
-    let members = |change: &SectionChange| match change {
+    let mut twin = Object::new();
+    twin.insert("etag".into(), job.etag.as_str().into());
+    put(&mut twin, "tags", job.update.tags.as_ref().map(section_json));
+    if let Some(desired) = &job.update.desired {
+        twin.insert("properties".into(), json!({"desired": section_json(desired)}));
+    }
+    twin.into()
+}
+
+fn section_json(change: &SectionChange) -> Value {
+    match change {
         SectionChange::Patch(members) => Value::from(members.clone()),
         // In a patch, only a section that is null is a replacement.
         SectionChange::Replace(_) => Value::Null,
-    };
-    let mut twin = Object::new();
-    twin.insert("etag".into(), job.etag.as_str().into());
-    put(&mut twin, "tags", job.update.tags.as_ref().map(members));
-    if let Some(desired) = &job.update.desired {
-        twin.insert("properties".into(), json!({"desired": members(desired)}));
     }
-    twin.into()
 }
 
 fn call_json(call: &MethodCall) -> Value {
@@ -96,12 +100,12 @@ fn call_json(call: &MethodCall) -> Value {
     });
     // Devices distinguish a null payload from a missing one, also after the job was stored.
     if !call.payload.is_empty() {
-        view["payload"] = value(&call.payload);
+        view["payload"] = parse_payload(&call.payload);
     }
     view
 }
 
 /// Parses JSON. An empty payload becomes null.
-fn value(payload: &[u8]) -> Value {
+fn parse_payload(payload: &[u8]) -> Value {
     serde_json::from_slice(payload).unwrap_or_default()
 }

@@ -1,14 +1,13 @@
 //! Direct method calls of services (service-protocols.md 2.8).
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde_json::value::RawValue;
 
-use crate::HubError;
+use crate::error::{HubError, check_size, invalid, refuse};
 use crate::json;
+use crate::json::Members;
 use crate::limits::{
     METHOD_CONNECT_SECONDS, METHOD_ENVELOPE_BYTES_MAX, METHOD_NAME_CHARS_MAX,
     METHOD_RESPONSE_SECONDS,
@@ -36,37 +35,26 @@ impl MethodCall {
     /// A response timeout of 0 means the default. The payload is not reformatted.
     pub fn parse(body: &[u8], payload_bytes_max: usize) -> Result<Self, HubError> {
         let max = payload_bytes_max.saturating_add(METHOD_ENVELOPE_BYTES_MAX);
-        if body.len() > max {
-            return Err(HubError::MessageTooLarge { size: body.len(), max });
-        }
-        let members: BTreeMap<String, Box<RawValue>> =
-            json::read(body, |body| serde_json::from_slice(body))
-                .map_err(|error| invalid(format!("the body must be a JSON object: {error}")))?;
-        let given = |name: &str| json::member(members.iter(), name).map(|value| value.get());
-        let member = |name: &str| given(name).filter(|value| *value != "null");
-        let name = member("methodName").ok_or_else(|| invalid("methodName is required".into()))?;
-        let name = serde_json::from_str(name)
-            .map_err(|_| invalid("methodName must be a string".into()))?;
-        let seconds = |name: &str| {
-            let read = |value| {
-                serde_json::from_str(value)
-                    .map(Duration::from_secs)
-                    .map_err(|_| invalid(format!("{name} must be an integer number of seconds")))
-            };
-            member(name).map(read).transpose()
-        };
-        let response = match seconds("responseTimeoutInSeconds")? {
+        check_size(body.len(), max)?;
+        let members = json::read(body, |body| serde_json::from_slice(body))
+            .map_err(|error| invalid(format!("the body must be a JSON object: {error}")))?;
+        let members = Members(members);
+        let name = members.text("methodName")?.ok_or_else(|| invalid("methodName is required"))?;
+        let response = match members.seconds("responseTimeoutInSeconds")? {
             Some(timeout) => Some(timeout),
-            None => seconds("timeoutInSeconds")?,
+            None => members.seconds("timeoutInSeconds")?,
         };
         let call = Self {
             name,
-            payload: given("payload")
+            payload: members
+                .raw("payload")
                 .map_or(Bytes::new(), |json| Bytes::copy_from_slice(json.as_bytes())),
             response_timeout: response
-                .filter(|timeout| !timeout.is_zero())
-                .unwrap_or(Self::RESPONSE_TIMEOUT_DEFAULT),
-            connect_timeout: seconds("connectTimeoutInSeconds")?.unwrap_or_default(),
+                .filter(|seconds| *seconds != 0)
+                .map_or(Self::RESPONSE_TIMEOUT_DEFAULT, Duration::from_secs),
+            connect_timeout: Duration::from_secs(
+                members.seconds("connectTimeoutInSeconds")?.unwrap_or_default(),
+            ),
         };
         call.validate(payload_bytes_max)?;
         Ok(call)
@@ -81,12 +69,7 @@ impl MethodCall {
         ] {
             check_timeout(name, timeout, &seconds)?;
         }
-        match self.payload.len() {
-            size if size > payload_bytes_max => {
-                Err(HubError::MessageTooLarge { size, max: payload_bytes_max })
-            }
-            _ => Ok(()),
-        }
+        check_size(self.payload.len(), payload_bytes_max)
     }
 }
 
@@ -94,16 +77,15 @@ impl MethodCall {
 /// the topic without decoding it.
 fn check_name(name: &str) -> Result<(), HubError> {
     if name.is_empty() {
-        return Err(invalid("methodName must not be empty".into()));
+        return refuse("methodName must not be empty");
     }
     if name.chars().count() > METHOD_NAME_CHARS_MAX {
-        return Err(invalid(format!(
+        return refuse(format!(
             "methodName too long, the maximum is {METHOD_NAME_CHARS_MAX} characters"
-        )));
+        ));
     }
-    let is_bad = |c: &char| !c.is_ascii_graphic() || "$()<>@,;:\\\"/[]?={}#+%".contains(*c);
-    match name.chars().find(is_bad) {
-        Some(bad) => Err(invalid(format!("methodName contains the invalid character {bad:?}"))),
+    match name.chars().find(|c| !c.is_ascii_graphic() || "$()<>@,;:\\\"/[]?={}#+%".contains(*c)) {
+        Some(bad) => refuse(format!("methodName contains the invalid character {bad:?}")),
         None => Ok(()),
     }
 }
@@ -118,11 +100,7 @@ fn check_timeout(
     if (Duration::from_secs(*min)..=Duration::from_secs(*max)).contains(&timeout) {
         return Ok(());
     }
-    Err(invalid(format!("{name} must be from {min} to {max}")))
-}
-
-fn invalid(why: String) -> HubError {
-    HubError::InvalidArgument(why)
+    refuse(format!("{name} must be from {min} to {max}"))
 }
 
 #[cfg(test)]

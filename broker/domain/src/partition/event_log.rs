@@ -4,7 +4,7 @@
 //! position of the event within the encoded batch. Offsets therefore increase strictly, and tell the size of all
 //! preceding events.
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::event::StartPosition;
 use crate::time::UnixMs;
 
@@ -128,9 +128,9 @@ impl EventLog {
             return Ok(());
         }
         let last = last.map_or_else(|| "-1".to_owned(), |last| last.to_string());
-        Err(HubError::InvalidArgument(format!(
+        refuse(format!(
             "The supplied {what} '{value}' is invalid. The last {what} in the system is '{last}'"
-        )))
+        ))
     }
 
     /// Whether the log contains no events.

@@ -1,6 +1,6 @@
 //! Properties of the hub, stored in the system partition.
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::limits::CONSUMER_GROUP_CHARS_MAX;
 use crate::time::UnixMs;
 
@@ -38,9 +38,9 @@ impl ConsumerGroup {
         if good {
             return Ok(());
         }
-        Err(HubError::InvalidArgument(format!(
+        refuse(format!(
             "the name of a consumer group must have 1 to {CONSUMER_GROUP_CHARS_MAX} letters, digits and . - _"
-        )))
+        ))
     }
 
     /// Compares names without letter case.

@@ -13,7 +13,7 @@ use std::collections::btree_map::Entry;
 
 use serde_json::{Number, Value};
 
-use super::datum::{Datum, whole};
+use super::datum::{Datum, to_integer};
 use super::error::QueryError;
 use super::evaluate::Row;
 use super::expression::Path;
@@ -38,7 +38,7 @@ pub enum Aggregate {
 
 impl Aggregate {
     /// Finds an aggregate by name, ignoring letter case.
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(super) fn find(name: &str) -> Option<Self> {
         let all = [
             ("COUNT", Self::Count),
             ("AVG", Self::Avg),
@@ -125,7 +125,7 @@ impl Aggregator {
             Entry::Occupied(group) => group.into_mut(),
             Entry::Vacant(vacant) => {
                 if count >= QUERY_GROUPS_MAX {
-                    return Err(too_many(&self.group_by));
+                    return Err(too_many_groups(&self.group_by));
                 }
                 self.bytes += group_bytes(vacant.key(), &self.columns);
                 let values = self.columns.iter().map(|column| match &column.value {
@@ -166,45 +166,32 @@ impl Aggregator {
                 }
             }
         }
-        match self.groups.len() > QUERY_GROUPS_MAX {
-            true => Err(too_many(&self.group_by)),
-            false => self.check_bytes(),
+        if self.groups.len() > QUERY_GROUPS_MAX {
+            return Err(too_many_groups(&self.group_by));
         }
+        self.check_bytes()
     }
 
     /// The result: one row for each group, sorted by the values of the groups, and limited by TOP.
     pub fn finish(self) -> Vec<Object> {
         let top = self.top.map_or(usize::MAX, |top| usize::try_from(top).unwrap_or(usize::MAX));
-        let columns = &self.columns;
-        let row = |group: Group| {
-            let parts = columns.iter().zip(group.values.into_iter().zip(group.totals));
-            parts
-                .filter_map(|(column, (value, total))| {
-                    let value = match &column.value {
-                        ColumnValue::Path(_) => value,
-                        ColumnValue::Aggregate(aggregate, _) => total.finish(*aggregate),
-                    };
-                    value.map(|value| (column.name.clone(), value))
-                })
-                .collect()
-        };
-        self.groups.into_values().take(top).map(row).collect()
+        self.groups.into_values().take(top).map(|group| group.into_row(&self.columns)).collect()
     }
 
     fn check_bytes(&self) -> Result<(), QueryError> {
-        match self.bytes > QUERY_GROUP_BYTES_MAX {
-            true => Err(QueryError {
-                position: self.group_by.first().map_or(1, |path| path.position),
-                cause: format!(
-                    "the groups are too large, the maximum is {QUERY_GROUP_BYTES_MAX} bytes"
-                ),
-            }),
-            false => Ok(()),
+        if self.bytes <= QUERY_GROUP_BYTES_MAX {
+            return Ok(());
         }
+        Err(QueryError {
+            position: self.group_by.first().map_or(1, |path| path.position),
+            cause: format!(
+                "the groups are too large, the maximum is {QUERY_GROUP_BYTES_MAX} bytes"
+            ),
+        })
     }
 }
 
-fn too_many(group_by: &[Path]) -> QueryError {
+fn too_many_groups(group_by: &[Path]) -> QueryError {
     QueryError {
         position: group_by.first().map_or(1, |path| path.position),
         cause: format!("too many groups, the maximum is {QUERY_GROUPS_MAX}"),
@@ -220,6 +207,22 @@ fn write_key(key: &mut String, value: Option<Datum<'_>>) {
     key.push_str(&part.len().to_string());
     key.push(':');
     key.push_str(&part);
+}
+
+impl Group {
+    /// The result for this group. Undefined values are omitted.
+    fn into_row(self, columns: &[Column]) -> Object {
+        let mut row = Object::new();
+        for (column, (value, total)) in columns.iter().zip(self.values.into_iter().zip(self.totals))
+        {
+            let value = match &column.value {
+                ColumnValue::Path(_) => value,
+                ColumnValue::Aggregate(aggregate, _) => total.finish(*aggregate),
+            };
+            row.extend(value.map(|value| (column.name.clone(), value)));
+        }
+        row
+    }
 }
 
 impl Total {
@@ -250,7 +253,7 @@ impl Total {
 
     fn sum(&mut self, number: &Number, rows: u64) {
         self.count += rows;
-        let product = whole(number).and_then(|integer| integer.checked_mul(rows.into()));
+        let product = to_integer(number).and_then(|integer| integer.checked_mul(rows.into()));
         match product.and_then(|integer| self.integers.checked_add(integer)) {
             Some(sum) => self.integers = sum,
             None => self.fractions += number.as_f64().unwrap_or_default() * rows as f64,

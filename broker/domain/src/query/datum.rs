@@ -28,7 +28,7 @@ impl<'a> Datum<'a> {
     }
 
     /// An owned string.
-    pub fn owned(text: String) -> Self {
+    pub fn string(text: String) -> Self {
         Self::Text(Cow::Owned(text))
     }
 
@@ -36,9 +36,10 @@ impl<'a> Datum<'a> {
     pub(super) fn number(number: f64) -> Option<Self> {
         /// All integers up to this one are exact doubles.
         const EXACT: f64 = 9_007_199_254_740_992.0;
-        match number.fract() == 0.0 && number.abs() <= EXACT {
-            true => Some(Self::Number((number as i64).into())),
-            false => Number::from_f64(number).map(Self::Number),
+        if number.fract() == 0.0 && number.abs() <= EXACT {
+            Some(Self::Number((number as i64).into()))
+        } else {
+            Number::from_f64(number).map(Self::Number)
         }
     }
 
@@ -91,7 +92,7 @@ impl<'a> Datum<'a> {
         match self {
             Self::Null => key.push('n'),
             Self::Bool(value) => key.push(if *value { 't' } else { 'f' }),
-            Self::Number(number) => match whole(number) {
+            Self::Number(number) => match to_integer(number) {
                 Some(whole) => drop(write!(key, "#{whole}")),
                 None => drop(write!(key, "#{number}")),
             },
@@ -132,14 +133,14 @@ impl From<Value> for Datum<'_> {
             Value::Null => Self::Null,
             Value::Bool(value) => Self::Bool(value),
             Value::Number(number) => Self::Number(number),
-            Value::String(text) => Self::owned(text),
+            Value::String(text) => Self::string(text),
             Value::Array(_) | Value::Object(_) => Self::Composite(Cow::Owned(value)),
         }
     }
 }
 
 /// Converts a number to an integer if it is one.
-pub(super) fn whole(number: &Number) -> Option<i128> {
+pub(super) fn to_integer(number: &Number) -> Option<i128> {
     /// Larger than all 64-bit integers, and smaller than the largest 128-bit integer.
     const MAX: f64 = 1e30;
     if let Some(whole) = number.as_i64() {
@@ -153,7 +154,7 @@ pub(super) fn whole(number: &Number) -> Option<i128> {
 
 /// Compares integers and floating point numbers by value.
 pub(super) fn compare_numbers(a: &Number, b: &Number) -> Ordering {
-    match (whole(a), whole(b)) {
+    match (to_integer(a), to_integer(b)) {
         (Some(a), Some(b)) => a.cmp(&b),
         _ => {
             let a = a.as_f64().unwrap_or_default();

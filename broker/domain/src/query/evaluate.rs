@@ -15,7 +15,7 @@ use std::cmp::Ordering;
 
 use serde_json::Number;
 
-use super::datum::{Datum, whole};
+use super::datum::{Datum, to_integer};
 use super::expression::{Arithmetic, Comparison, Expression, Step};
 use super::function;
 
@@ -36,8 +36,8 @@ impl Expression {
         match self {
             Self::Constant(value) => value.as_ref().map(Datum::from),
             Self::Path(path) => row.value(&path.steps),
-            Self::Or(parts) => connect(parts, row, true),
-            Self::And(parts) => connect(parts, row, false),
+            Self::Or(parts) => combine(parts, row, true),
+            Self::And(parts) => combine(parts, row, false),
             Self::Not(part) => part.truth(row).map(|value| Datum::Bool(!value)),
             Self::Compare(left, comparison, right) => {
                 let left = left.evaluate(row)?;
@@ -47,8 +47,11 @@ impl Expression {
             Self::In(part, is_in, array) => {
                 let value = part.evaluate(row)?;
                 value.rank()?;
-                let equals = |constant| Datum::from(constant).equals(&value) == Some(true);
-                Some(Datum::Bool(array.iter().flatten().any(equals) == *is_in))
+                let is_found = array
+                    .iter()
+                    .flatten()
+                    .any(|constant| Datum::from(constant).equals(&value) == Some(true));
+                Some(Datum::Bool(is_found == *is_in))
             }
             Self::Arithmetic(first, rest) => {
                 let mut value = first.number(row)?;
@@ -77,7 +80,7 @@ impl Expression {
 }
 
 /// OR, if `decisive` is true, or AND, if it is false.
-fn connect<'a>(parts: &[Expression], row: &dyn Row, decisive: bool) -> Option<Datum<'a>> {
+fn combine<'a>(parts: &[Expression], row: &dyn Row, decisive: bool) -> Option<Datum<'a>> {
     let mut outcome = Some(Datum::Bool(!decisive));
     for part in parts {
         match part.truth(row) {
@@ -102,7 +105,7 @@ fn compare(left: &Datum<'_>, comparison: Comparison, right: &Datum<'_>) -> Optio
 
 /// The result is an integer if the operands are integers and it has at most 64 bits.
 fn compute(a: &Number, operator: Arithmetic, b: &Number) -> Option<Number> {
-    if let (Some(a), Some(b)) = (whole(a), whole(b))
+    if let (Some(a), Some(b)) = (to_integer(a), to_integer(b))
         && let Some(exact) = match operator {
             Arithmetic::Add => a.checked_add(b),
             Arithmetic::Subtract => a.checked_sub(b),

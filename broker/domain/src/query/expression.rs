@@ -16,6 +16,13 @@ pub enum Step {
     Index(usize),
 }
 
+impl Step {
+    /// Whether this is the member with exactly this name.
+    pub(crate) fn is_name(&self, name: &str) -> bool {
+        matches!(self, Self::Name(own) if own == name)
+    }
+}
+
 /// A path to a value in a row.
 #[derive(Clone, Debug)]
 pub struct Path {

@@ -1,7 +1,7 @@
 //! The functions (service-protocols.md 2.7, 4.11). All of them work in all queries. Azure IoT Hub supports only
 //! IS_DEFINED for twins and jobs.
 
-use serde_json::Value;
+use std::borrow::Cow;
 
 use super::datum::Datum;
 use super::evaluate::Row;
@@ -11,7 +11,6 @@ use crate::limits::QUERY_TEXT_BYTES_MAX;
 
 /// A function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is the function of its name")]
 pub enum Function {
     Abs,
     ArrayContains,
@@ -79,11 +78,34 @@ const FUNCTIONS: [(&str, Function, usize, usize); 29] = [
 
 impl Function {
     /// Finds a function by name, ignoring letter case. Returns the minimum and maximum number of arguments, too.
-    pub(super) fn named(name: &str) -> Option<(Self, usize, usize)> {
+    pub(super) fn find(name: &str) -> Option<(Self, usize, usize)> {
         FUNCTIONS
             .iter()
             .find(|(known, ..)| known.eq_ignore_ascii_case(name))
             .map(|&(_, function, min, max)| (function, min, max))
+    }
+}
+
+/// The arguments of a call. Each one is evaluated when it is needed. `None` means undefined or of another type.
+struct Arguments<'a> {
+    arguments: &'a [Expression],
+    row: &'a dyn Row,
+}
+
+impl<'a> Arguments<'a> {
+    fn value(&self, index: usize) -> Option<Datum<'a>> {
+        self.arguments.get(index)?.evaluate(self.row)
+    }
+
+    fn number(&self, index: usize) -> Option<f64> {
+        self.arguments.get(index)?.number(self.row)?.as_f64()
+    }
+
+    fn text(&self, index: usize) -> Option<Cow<'a, str>> {
+        match self.value(index)? {
+            Datum::Text(text) => Some(text),
+            Datum::Null | Datum::Bool(_) | Datum::Number(_) | Datum::Composite(_) => None,
+        }
     }
 }
 
@@ -94,57 +116,53 @@ pub(super) fn call<'a>(
     arguments: &'a [Expression],
     row: &'a dyn Row,
 ) -> Option<Datum<'a>> {
-    let value = |at: usize| arguments.get(at)?.evaluate(row);
-    let number = |at: usize| arguments.get(at)?.number(row)?.as_f64();
-    let text = |at: usize| match value(at)? {
-        Datum::Text(text) => Some(text),
-        Datum::Null | Datum::Bool(_) | Datum::Number(_) | Datum::Composite(_) => None,
-    };
+    let args = Arguments { arguments, row };
     match function {
         Abs => match arguments.first()?.number(row)? {
             number if number.is_u64() => Some(Datum::Number(number)),
             number => Datum::number(number.as_f64()?.abs()),
         },
         ArrayContains => {
-            let Datum::Composite(array) = value(0)? else { return None };
-            let sought = value(1)?;
-            let equals = |element: &Value| Datum::from(element).equals(&sought) == Some(true);
-            Some(Datum::Bool(array.as_array()?.iter().any(equals)))
+            let Datum::Composite(array) = args.value(0)? else { return None };
+            let sought = args.value(1)?;
+            let mut elements = array.as_array()?.iter().map(Datum::from);
+            Some(Datum::Bool(elements.any(|element| element.equals(&sought) == Some(true))))
         }
-        Ceiling => Datum::number(number(0)?.ceil()),
-        Exp => Datum::number(number(0)?.exp()),
-        Floor => Datum::number(number(0)?.floor()),
-        Power => Datum::number(number(0)?.powf(number(1)?)),
-        Sign => Datum::number(match number(0)? {
+        Ceiling => Datum::number(args.number(0)?.ceil()),
+        Exp => Datum::number(args.number(0)?.exp()),
+        Floor => Datum::number(args.number(0)?.floor()),
+        Power => Datum::number(args.number(0)?.powf(args.number(1)?)),
+        Sign => Datum::number(match args.number(0)? {
             0.0 => 0.0,
             number => number.signum(),
         }),
-        Sqrt => Datum::number(number(0)?.sqrt()),
-        Square => Datum::number(number(0)?.powi(2)),
-        AsNumber => as_number(value(0)?),
-        IsDefined => Some(Datum::Bool(value(0).is_some())),
+        Sqrt => Datum::number(args.number(0)?.sqrt()),
+        Square => Datum::number(args.number(0)?.powi(2)),
+        AsNumber => as_number(args.value(0)?),
+        IsDefined => Some(Datum::Bool(args.value(0).is_some())),
         IsArray | IsBool | IsNull | IsNumber | IsObject | IsPrimitive | IsString => {
-            Some(Datum::Bool(value(0).is_some_and(|value| is_of_type(function, &value))))
+            Some(Datum::Bool(args.value(0).is_some_and(|value| is_of_type(function, &value))))
         }
         Concat => concat(arguments, row),
-        Contains => Some(Datum::Bool(text(0)?.contains(&*text(1)?))),
-        EndsWith => Some(Datum::Bool(text(0)?.ends_with(&*text(1)?))),
-        StartsWith => Some(Datum::Bool(text(0)?.starts_with(&*text(1)?))),
+        Contains => Some(Datum::Bool(args.text(0)?.contains(&*args.text(1)?))),
+        EndsWith => Some(Datum::Bool(args.text(0)?.ends_with(&*args.text(1)?))),
+        StartsWith => Some(Datum::Bool(args.text(0)?.starts_with(&*args.text(1)?))),
         IndexOf => {
-            let (text, part) = (text(0)?, text(1)?);
+            let text = args.text(0)?;
+            let part = args.text(1)?;
             let at = text.find(&*part).map(|byte| text[..byte].chars().count());
             Some(Datum::Number(at.map_or_else(|| (-1).into(), Into::into)))
         }
-        Length => Some(Datum::Number(text(0)?.chars().count().into())),
-        Lower => Some(Datum::owned(text(0)?.to_lowercase())),
-        Upper => Some(Datum::owned(text(0)?.to_uppercase())),
+        Length => Some(Datum::Number(args.text(0)?.chars().count().into())),
+        Lower => Some(Datum::string(args.text(0)?.to_lowercase())),
+        Upper => Some(Datum::string(args.text(0)?.to_uppercase())),
         Substring => {
-            let begin = count(number(1)?)?;
+            let begin = to_index(args.number(1)?)?;
             let length = match arguments.get(2) {
-                Some(_) => count(number(2)?)?,
+                Some(_) => to_index(args.number(2)?)?,
                 None => usize::MAX,
             };
-            Some(Datum::owned(text(0)?.chars().skip(begin).take(length).collect()))
+            Some(Datum::string(args.text(0)?.chars().skip(begin).take(length).collect()))
         }
     }
 }
@@ -156,8 +174,8 @@ fn as_number(value: Datum<'_>) -> Option<Datum<'_>> {
         Datum::Text(text) => {
             let text = text.trim();
             // Rust also parses "inf" and "NaN".
-            let numeric = |b: u8| b.is_ascii_digit() || b"+-.eE".contains(&b);
-            text.bytes().all(numeric).then(|| parse_number(text))?.map(Datum::Number)
+            let is_numeric = text.bytes().all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
+            is_numeric.then(|| parse_number(text))?.map(Datum::Number)
         }
         Datum::Null | Datum::Bool(_) | Datum::Composite(_) => None,
     }
@@ -183,10 +201,10 @@ fn concat<'a>(arguments: &[Expression], row: &dyn Row) -> Option<Datum<'a>> {
         }
         whole.push_str(&text);
     }
-    Some(Datum::owned(whole))
+    Some(Datum::string(whole))
 }
 
 /// Converts a position or length, which must be an integer and not negative.
-fn count(number: f64) -> Option<usize> {
+fn to_index(number: f64) -> Option<usize> {
     (number >= 0.0 && number.fract() == 0.0).then_some(number as usize)
 }

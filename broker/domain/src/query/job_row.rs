@@ -14,17 +14,16 @@ use crate::time::UnixMs;
 impl Row for DeviceJob {
     fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
         let (Step::Name(name), rest) = path.split_first()? else { return None };
-        let time = |time: UnixMs| Datum::owned(time.iso8601());
         match (name.as_str(), rest) {
             ("deviceId", []) => Some(Datum::text(self.identity.device.as_str())),
             ("moduleId", []) => self.identity.module.as_ref().map(|id| Datum::text(id.as_str())),
             ("jobId", []) => Some(Datum::text(self.job.as_str())),
             ("jobType", []) => Some(Datum::text(self.job_type.as_str())),
             ("status", []) => Some(Datum::text(self.status.as_str())),
-            ("startTimeUtc", []) => self.start.map(time),
-            ("endTimeUtc", []) => self.end.map(time),
-            ("createdDateTimeUtc", []) => Some(time(self.created)),
-            ("lastUpdatedDateTimeUtc", []) => Some(time(self.updated)),
+            ("startTimeUtc", []) => self.start.map(time_datum),
+            ("endTimeUtc", []) => self.end.map(time_datum),
+            ("createdDateTimeUtc", []) => Some(time_datum(self.created)),
+            ("lastUpdatedDateTimeUtc", []) => Some(time_datum(self.updated)),
             ("outcome", rest) => outcome(self.outcome.as_ref()?, rest),
             ("error", []) => {
                 let error = self.error.as_ref()?;
@@ -42,21 +41,28 @@ impl Row for DeviceJob {
 
 /// Parses the payload only if the path leads into it.
 fn outcome<'a>(answer: &MethodAnswer, path: &[Step]) -> Option<Datum<'a>> {
-    let payload = || serde_json::from_slice::<Value>(&answer.payload).unwrap_or_default();
-    let response = || json!({ "status": answer.status, "payload": payload() });
-    let is = |step: &Step, wanted: &str| matches!(step, Step::Name(name) if name == wanted);
-    match path {
-        [] => Some(json!({ "deviceMethodResponse": response() }).into()),
-        [first] if is(first, "deviceMethodResponse") => Some(response().into()),
-        [first, second, rest @ ..] if is(first, "deviceMethodResponse") => {
-            if is(second, "status") && rest.is_empty() {
-                Some(Datum::Number(answer.status.into()))
-            } else if is(second, "payload") {
-                walk(&payload(), rest).cloned().map(Datum::from)
-            } else {
-                None
-            }
+    let Some((first, rest)) = path.split_first() else {
+        return Some(json!({ "deviceMethodResponse": response_json(answer) }).into());
+    };
+    match rest {
+        _ if !first.is_name("deviceMethodResponse") => None,
+        [] => Some(response_json(answer).into()),
+        [name] if name.is_name("status") => Some(Datum::Number(answer.status.into())),
+        [name, rest @ ..] if name.is_name("payload") => {
+            walk(&parse_payload(answer), rest).cloned().map(Datum::from)
         }
         _ => None,
     }
+}
+
+fn response_json(answer: &MethodAnswer) -> Value {
+    json!({ "status": answer.status, "payload": parse_payload(answer) })
+}
+
+fn parse_payload(answer: &MethodAnswer) -> Value {
+    serde_json::from_slice(&answer.payload).unwrap_or_default()
+}
+
+fn time_datum(time: UnixMs) -> Datum<'static> {
+    Datum::string(time.iso8601())
 }

@@ -32,7 +32,7 @@ const SYMBOLS: [&str; 18] =
 /// digits, like names in twins. With `hyphens` this applies to all names, because names of message properties contain
 /// hyphens. Subtraction therefore needs spaces.
 pub(super) fn tokens(text: &str, hyphens: bool) -> Result<Vec<Token>, QueryError> {
-    let mut lexer = Lexer { text, byte: 0, seen: (0, 1), hyphens, tokens: Vec::new() };
+    let mut lexer = Lexer { text, byte: 0, last_start: (0, 1), hyphens, tokens: Vec::new() };
     while lexer.next()? {}
     Ok(lexer.tokens)
 }
@@ -41,7 +41,7 @@ struct Lexer<'a> {
     text: &'a str,
     byte: usize,
     /// The start of the last token: its byte, and its position in characters.
-    seen: (usize, usize),
+    last_start: (usize, usize),
     hyphens: bool,
     tokens: Vec<Token>,
 }
@@ -60,8 +60,8 @@ impl<'a> Lexer<'a> {
         let blanks = self.rest().len() - self.rest().trim_start().len();
         self.byte += blanks;
         let byte = self.byte;
-        let position = self.seen.1 + self.text[self.seen.0..byte].chars().count();
-        self.seen = (byte, position);
+        let position = self.last_start.1 + self.text[self.last_start.0..byte].chars().count();
+        self.last_start = (byte, position);
         let kind = self.kind(blanks == 0)?;
         let more = kind != Kind::End;
         self.tokens.push(Token { kind, position });
@@ -72,12 +72,12 @@ impl<'a> Lexer<'a> {
         let Some(first) = self.rest().chars().next() else { return Ok(Kind::End) };
         let is_member = matches!(self.tokens.last(), Some(Token { kind: Kind::Symbol("."), .. }));
         if self.rest().starts_with("[[") && (is_member || (adjacent && self.follows_name())) {
-            return self.bracketed();
+            return self.bracketed_name();
         }
         match first {
             '\'' | '"' => self.string(first),
-            _ if is_member && is_inside(first) => Ok(Kind::Member(self.name(true))),
-            _ if is_first(first) => Ok(Kind::Name(self.name(self.hyphens))),
+            _ if is_member && is_name_char(first) => Ok(Kind::Member(self.name(true))),
+            _ if is_name_start(first) => Ok(Kind::Name(self.name(self.hyphens))),
             '0'..='9' => self.number(),
             _ => match SYMBOLS.into_iter().find(|symbol| self.rest().starts_with(symbol)) {
                 Some(symbol) => {
@@ -102,18 +102,16 @@ impl<'a> Lexer<'a> {
 
     fn name(&mut self, hyphens: bool) -> String {
         let rest = self.rest();
-        let hyphen =
-            |at: usize| hyphens && rest[at + 1..].chars().next().is_some_and(char::is_alphanumeric);
         let end = rest
             .char_indices()
-            .find(|&(at, c)| !(is_inside(c) || c == '-' && hyphen(at)))
+            .find(|&(at, c)| !(is_name_char(c) || hyphens && is_inner_hyphen(&rest[at..])))
             .map_or(rest.len(), |(at, _)| at);
         self.byte += end;
         rest[..end].to_owned()
     }
 
     /// `[[name]]`
-    fn bracketed(&mut self) -> Result<Kind, QueryError> {
+    fn bracketed_name(&mut self) -> Result<Kind, QueryError> {
         let inside = &self.rest()[2..];
         match inside.find("]]") {
             Some(0) => self.refuse(self.byte, "name in brackets must not be empty"),
@@ -184,31 +182,31 @@ impl<'a> Lexer<'a> {
     fn number(&mut self) -> Result<Kind, QueryError> {
         let begin = self.byte;
         let bytes = self.rest().as_bytes();
-        let digits = |from: usize| bytes[from..].iter().take_while(|b| b.is_ascii_digit()).count();
         let hexadecimal = bytes.len() > 1 && bytes[1].eq_ignore_ascii_case(&b'x');
         let end = if hexadecimal {
             2 + bytes[2..].iter().take_while(|b| b.is_ascii_hexdigit()).count()
         } else {
-            let mut end = digits(0);
-            if bytes.get(end) == Some(&b'.') && digits(end + 1) > 0 {
-                end += 1 + digits(end + 1);
+            let mut end = count_digits(bytes);
+            if bytes.get(end) == Some(&b'.') && count_digits(&bytes[end + 1..]) > 0 {
+                end += 1 + count_digits(&bytes[end + 1..]);
             }
             if matches!(bytes.get(end), Some(b'e' | b'E')) {
                 let sign = usize::from(matches!(bytes.get(end + 1), Some(b'+' | b'-')));
                 // Without digits this is not an exponent, and the letter is refused below.
                 if bytes.get(end + 1 + sign).is_some_and(u8::is_ascii_digit) {
-                    end += 1 + sign + digits(end + 1 + sign);
+                    end += 1 + sign + count_digits(&bytes[end + 1 + sign..]);
                 }
             }
             end
         };
         let text = &self.rest()[..end];
-        let number = match hexadecimal {
-            true => u64::from_str_radix(&text[2..], 16).ok().map(Number::from),
-            false => parse_number(text),
+        let number = if hexadecimal {
+            u64::from_str_radix(&text[2..], 16).ok().map(Number::from)
+        } else {
+            parse_number(text)
         };
         self.byte += end;
-        if self.rest().chars().next().is_some_and(is_inside) {
+        if self.rest().chars().next().is_some_and(is_name_char) {
             return self.refuse(begin, "number followed by letters");
         }
         match number {
@@ -229,10 +227,19 @@ pub(super) fn parse_number(text: &str) -> Option<Number> {
     Number::from_f64(text.parse().ok()?)
 }
 
-fn is_first(c: char) -> bool {
+fn is_name_start(c: char) -> bool {
     c.is_alphabetic() || c == '_' || c == '$'
 }
 
-fn is_inside(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_alphanumeric() || c == '_' || c == '$'
+}
+
+/// Whether the text starts with a hyphen that a letter or digit follows.
+fn is_inner_hyphen(text: &str) -> bool {
+    text.strip_prefix('-').is_some_and(|rest| rest.starts_with(char::is_alphanumeric))
+}
+
+fn count_digits(bytes: &[u8]) -> usize {
+    bytes.iter().take_while(|byte| byte.is_ascii_digit()).count()
 }

@@ -63,7 +63,7 @@ impl Planner<'_> {
             Expression::Or(parts) => {
                 let mut plans = parts.iter().map(|part| self.plan(part));
                 let first = plans.next().unwrap_or(Plan::Scan);
-                plans.fold(first, Plan::or).without_repeats()
+                plans.fold(first, Plan::or).dedup()
             }
             Expression::Compare(left, Comparison::Equal, right) => match (&**left, &**right) {
                 (Expression::Path(path), Expression::Constant(value))
@@ -89,38 +89,32 @@ impl Planner<'_> {
     /// Rows with one of these values at a path.
     fn lookup<'v>(&self, path: &Path, values: impl Iterator<Item = &'v Value>) -> Plan {
         let Some(root) = path.root() else { return Plan::Scan };
-        let texts = |values: &mut dyn Iterator<Item = &'v Value>| {
-            values.filter_map(|value| value.as_str().map(str::to_owned)).collect()
-        };
-        let mut values = values.filter(|value| !value.is_array() && !value.is_object());
+        let values = values.filter(|value| !value.is_array() && !value.is_object());
         let is_job = self.source == Source::Jobs;
         let plan = match (root, &path.steps[1..]) {
-            ("deviceId", []) => Plan::Devices(texts(&mut values)),
-            ("jobId", []) if is_job => Plan::Jobs(texts(&mut values)),
+            ("deviceId", []) => Plan::Devices(collect_texts(values)),
+            ("jobId", []) if is_job => Plan::Jobs(collect_texts(values)),
             _ if is_job => return Plan::Scan,
             ("status", []) => Plan::Index(IndexKey::Status, values.cloned().collect()),
             ("connectionState", []) => {
                 Plan::Index(IndexKey::ConnectionState, values.cloned().collect())
             }
-            ("tags", below) => {
-                let is_below = |names: &&Vec<String>| {
-                    names.len() == below.len()
-                        && names
-                            .iter()
-                            .zip(below)
-                            .all(|(name, step)| matches!(step, Step::Name(found) if found == name))
-                };
-                match self.indexed.iter().find(is_below) {
-                    Some(names) => {
-                        Plan::Index(IndexKey::Tag(names.clone()), values.cloned().collect())
-                    }
-                    None => return Plan::Scan,
-                }
-            }
+            ("tags", below) => match self.indexed.iter().find(|names| is_same_path(names, below)) {
+                Some(names) => Plan::Index(IndexKey::Tag(names.clone()), values.cloned().collect()),
+                None => return Plan::Scan,
+            },
             _ => return Plan::Scan,
         };
-        plan.without_repeats()
+        plan.dedup()
     }
+}
+
+fn collect_texts<'v>(values: impl Iterator<Item = &'v Value>) -> Vec<String> {
+    values.filter_map(|value| value.as_str().map(str::to_owned)).collect()
+}
+
+fn is_same_path(names: &[String], steps: &[Step]) -> bool {
+    names.len() == steps.len() && names.iter().zip(steps).all(|(name, step)| step.is_name(name))
 }
 
 impl Plan {
@@ -155,7 +149,7 @@ impl Plan {
         }
     }
 
-    fn without_repeats(mut self) -> Self {
+    fn dedup(mut self) -> Self {
         match &mut self {
             Self::Devices(ids) | Self::Jobs(ids) => {
                 ids.sort_unstable();

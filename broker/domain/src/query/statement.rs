@@ -96,11 +96,9 @@ impl Query {
 
     /// Whether the query aggregates rows. If so, [`aggregator`](Self::aggregator) computes the result.
     pub fn is_aggregate(&self) -> bool {
-        let has_aggregate = |columns: &[Column]| {
-            columns.iter().any(|column| matches!(column.value, ColumnValue::Aggregate(..)))
-        };
+        let Select::Columns(columns) = &self.select else { return !self.group_by.is_empty() };
         !self.group_by.is_empty()
-            || matches!(&self.select, Select::Columns(columns) if has_aggregate(columns))
+            || columns.iter().any(|column| matches!(column.value, ColumnValue::Aggregate(..)))
     }
 
     /// A new aggregator; `None` if the query returns single rows.

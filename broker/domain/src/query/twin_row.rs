@@ -83,7 +83,7 @@ impl TwinRow<'_> {
     fn scalar(&self, name: &str) -> Option<Datum<'_>> {
         let device = self.device;
         let presence = self.presence;
-        let time = |time: UnixMs| Datum::owned(time.registry_time());
+        let time = |time: UnixMs| Datum::string(time.registry_time());
         Some(match name {
             "deviceId" => Datum::text(device.id.as_str()),
             "moduleId" => Datum::text(self.module?.id.as_str()),
@@ -100,7 +100,7 @@ impl TwinRow<'_> {
             "lastActivityTime" => time(presence.last_activity),
             "cloudToDeviceMessageCount" => Datum::Number(self.c2d_count.into()),
             "authenticationType" => Datum::text(self.authentication().type_name()),
-            "etag" => Datum::owned(self.twin.etag()),
+            "etag" => Datum::string(self.twin.etag()),
             "deviceEtag" => Datum::text(self.module.map_or(&device.etag, |module| &module.etag)),
             "version" => Datum::Number(self.twin.version.into()),
             "modelId" => Datum::text(presence.model_id.as_deref().unwrap_or_default()),
@@ -193,7 +193,7 @@ fn metadata<'a>(of: &'a Metadata, path: &[Step]) -> Option<Datum<'a>> {
     match path {
         [] => Some(Value::Object(of.to_json()).into()),
         [Step::Name(name)] if name == "$lastUpdated" => {
-            Some(Datum::owned(of.stamp.updated.iso8601()))
+            Some(Datum::string(of.stamp.updated.iso8601()))
         }
         [Step::Name(name)] if name == "$lastUpdatedVersion" => {
             of.stamp.version.map(|version| Datum::Number(version.into()))

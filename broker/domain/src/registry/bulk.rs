@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value, json};
 
-use crate::HubError;
+use crate::error::{HubError, check_size, invalid, refuse};
+use crate::ids::IdentityId;
 use crate::limits::{BULK_ITEMS_MAX, BULK_JSON_BYTES_MAX};
 use crate::registry::import::{ImportItem, ItemFault};
 
@@ -14,32 +15,29 @@ use crate::registry::import::{ImportItem, ItemFault};
 ///
 /// Fails if the body is too large, is not an array, or has too many items or none.
 pub fn parse(body: &[u8]) -> Result<Vec<Result<ImportItem, ItemFault>>, HubError> {
-    if body.len() > BULK_JSON_BYTES_MAX {
-        return Err(HubError::MessageTooLarge { size: body.len(), max: BULK_JSON_BYTES_MAX });
-    }
-    let items = elements(body, BULK_ITEMS_MAX)?;
+    check_size(body.len(), BULK_JSON_BYTES_MAX)?;
+    let items = split_array(body, BULK_ITEMS_MAX)?;
     if items.is_empty() {
-        return Err(HubError::InvalidArgument("the body must contain at least one item".into()));
+        return refuse("the body must contain at least one item");
     }
-    let mut named = HashSet::new();
-    let once = |json: &[u8]| {
-        let item = ImportItem::parse(json)?;
-        let identity = item.operation.identity();
-        let name = identity.to_string();
-        match named.insert(identity) {
-            true => Ok(item),
-            false => Err(ItemFault::of(&item, HubError::DefinedTwice(name))),
-        }
-    };
-    Ok(items.into_iter().map(once).collect())
+    let mut seen = HashSet::new();
+    Ok(items.into_iter().map(|json| parse_unique(json, &mut seen)).collect())
+}
+
+/// Parses an item. Fails if an earlier item has the same identity.
+fn parse_unique(json: &[u8], seen: &mut HashSet<IdentityId>) -> Result<ImportItem, ItemFault> {
+    let item = ImportItem::parse(json)?;
+    let identity = item.operation.identity();
+    let name = identity.to_string();
+    if !seen.insert(identity) {
+        return Err(ItemFault::of(&item, HubError::DefinedTwice(name)));
+    }
+    Ok(item)
 }
 
 /// Splits a JSON array into its elements. Stops if there are more than `max`.
-fn elements(body: &[u8], max: usize) -> Result<Vec<&[u8]>, HubError> {
-    let invalid = |why: &dyn std::fmt::Display| {
-        HubError::InvalidArgument(format!("the body must be a JSON array: {why}"))
-    };
-    let mut rest = body.trim_ascii().strip_prefix(b"[").ok_or_else(|| invalid(&"missing ["))?;
+fn split_array(body: &[u8], max: usize) -> Result<Vec<&[u8]>, HubError> {
+    let mut rest = body.trim_ascii().strip_prefix(b"[").ok_or_else(|| array_error("missing ["))?;
     let mut found = Vec::new();
     loop {
         rest = rest.trim_ascii_start();
@@ -52,16 +50,20 @@ fn elements(body: &[u8], max: usize) -> Result<Vec<&[u8]>, HubError> {
         let mut values = Deserializer::from_slice(rest).into_iter::<&RawValue>();
         match values.next() {
             Some(Ok(value)) => found.push(value.get().as_bytes()),
-            Some(Err(error)) => return Err(invalid(&error)),
-            None => return Err(invalid(&"unexpected end")),
+            Some(Err(error)) => return Err(array_error(error)),
+            None => return Err(array_error("unexpected end")),
         }
         rest = rest[values.byte_offset()..].trim_ascii_start();
         match rest.split_first() {
             Some((b',', more)) => rest = more,
             Some((b']', [])) => return Ok(found),
-            Some(_) | None => return Err(invalid(&"expected , or ]")),
+            Some(_) | None => return Err(array_error("expected , or ]")),
         }
     }
+}
+
+fn array_error(why: impl std::fmt::Display) -> HubError {
+    invalid(format!("the body must be a JSON array: {why}"))
 }
 
 /// The response body. The HTTP status is 200 if there are no errors, otherwise 400.

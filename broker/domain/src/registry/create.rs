@@ -25,8 +25,6 @@ pub(super) fn authentication(
     request: &AuthenticationRequest,
     fresh: &SymmetricKeys,
 ) -> Authentication {
-    let or_else =
-        |key: &str, default: &str| if key.is_empty() { default.to_owned() } else { key.to_owned() };
     match request {
         AuthenticationRequest::Sas(keys) => {
             let defaults = match current {
@@ -39,8 +37,8 @@ pub(super) fn authentication(
                 | None => fresh,
             };
             Authentication::Sas(SymmetricKeys {
-                primary: or_else(&keys.primary, &defaults.primary),
-                secondary: or_else(&keys.secondary, &defaults.secondary),
+                primary: key_or(&keys.primary, &defaults.primary),
+                secondary: key_or(&keys.secondary, &defaults.secondary),
             })
         }
         AuthenticationRequest::SelfSigned(thumbprints) => {
@@ -49,4 +47,8 @@ pub(super) fn authentication(
         AuthenticationRequest::CertificateAuthority => Authentication::CertificateAuthority,
         AuthenticationRequest::None => Authentication::None,
     }
+}
+
+fn key_or(key: &str, default: &str) -> String {
+    if key.is_empty() { default } else { key }.to_owned()
 }

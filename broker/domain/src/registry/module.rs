@@ -1,7 +1,7 @@
 //! Modules of devices (service-protocols.md 2.4).
 
-use crate::HubError;
 use crate::device::{DeviceIdentity, ModuleIdentity};
+use crate::error::{HubError, refuse};
 use crate::ids::{DeviceId, ModuleId};
 use crate::limits::{MANAGED_BY_CHARS_MAX, MODULES_MAX};
 use crate::registry::PutMode;
@@ -37,9 +37,9 @@ impl ModuleRequest {
     pub fn validate(&self) -> Result<(), HubError> {
         let managed_by = self.managed_by.as_deref().unwrap_or_default();
         if managed_by.chars().count() > MANAGED_BY_CHARS_MAX {
-            return Err(HubError::InvalidArgument(format!(
+            return refuse(format!(
                 "managedBy too long, the maximum is {MANAGED_BY_CHARS_MAX} characters"
-            )));
+            ));
         }
         self.authentication.validate()
     }

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use serde_json::{Value, json};
 
-use crate::HubError;
 use crate::auth::SymmetricKeys;
 use crate::device::Authentication;
+use crate::error::{HubError, check_size, invalid, refuse};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
 use crate::json;
 use crate::limits::{BULK_ITEMS_MAX, REGENERATE_JSON_BYTES_MAX};
@@ -39,12 +39,11 @@ impl PolicyKey {
 
     /// Parses a name with or without `Key` at the end, ignoring letter case.
     pub fn parse(text: &str) -> Option<Self> {
-        let named = |key: &Self| {
-            let word = key.as_str();
-            let short = word.strip_suffix("Key").unwrap_or(word);
-            text.eq_ignore_ascii_case(word) || text.eq_ignore_ascii_case(short)
-        };
-        [Self::Primary, Self::Secondary, Self::Both, Self::Swap].into_iter().find(named)
+        [Self::Primary, Self::Secondary, Self::Both, Self::Swap].into_iter().find(|key| {
+            let name = key.as_str();
+            let short = name.strip_suffix("Key").unwrap_or(name);
+            text.eq_ignore_ascii_case(name) || text.eq_ignore_ascii_case(short)
+        })
     }
 
     /// The keys after the operation. `fresh` are newly generated keys. Fails for identities without keys.
@@ -54,10 +53,7 @@ impl PolicyKey {
         fresh: &SymmetricKeys,
     ) -> Result<SymmetricKeys, HubError> {
         let Authentication::Sas(SymmetricKeys { primary, secondary }) = current else {
-            return Err(HubError::InvalidArgument(format!(
-                "authentication type {} has no keys",
-                current.type_name()
-            )));
+            return refuse(format!("authentication type {} has no keys", current.type_name()));
         };
         let (primary, secondary) = match self {
             Self::Primary => (&fresh.primary, secondary),
@@ -90,33 +86,24 @@ pub struct RotatedKeys {
 impl RegenerateRequest {
     /// Parses the body: `policyKey`, and in `devices` 1 to [`BULK_ITEMS_MAX`] objects with `id` and `moduleId`.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
-        if body.len() > REGENERATE_JSON_BYTES_MAX {
-            let max = REGENERATE_JSON_BYTES_MAX;
-            return Err(HubError::MessageTooLarge { size: body.len(), max });
-        }
-        let invalid = |why: String| HubError::InvalidArgument(why);
+        check_size(body.len(), REGENERATE_JSON_BYTES_MAX)?;
         let body: Value = json::read(body, |body| serde_json::from_slice(body))
             .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))?;
         let policy_key =
             body["policyKey"].as_str().and_then(PolicyKey::parse).ok_or_else(|| {
-                invalid("policyKey must be one of: primaryKey, secondaryKey, both, swap".into())
+                invalid("policyKey must be one of: primaryKey, secondaryKey, both, swap")
             })?;
         let items = body["devices"].as_array().filter(|items| !items.is_empty());
-        let items = items
-            .ok_or_else(|| invalid("devices must be an array with at least one element".into()))?;
+        let items =
+            items.ok_or_else(|| invalid("devices must be an array with at least one element"))?;
         if items.len() > BULK_ITEMS_MAX {
             return Err(HubError::TooManyItems { max: BULK_ITEMS_MAX });
         }
-        let mut named = HashSet::new();
-        let once = |item: &Value| {
-            let identity = identity(item)?;
-            match named.insert(identity.clone()) {
-                true => Ok(identity),
-                // The response could not tell which of the two new keys is the valid one.
-                false => Err(fault(item, HubError::DefinedTwice(identity.to_string()))),
-            }
-        };
-        Ok(Self { policy_key, identities: items.iter().map(once).collect() })
+        let mut seen = HashSet::new();
+        let identities = items
+            .iter()
+            .map(|item| read_unique(item, &mut seen).map_err(|error| fault(item, error)));
+        Ok(Self { policy_key, identities: identities.collect() })
     }
 
     /// The response body. Without `may_read` it contains new keys only: existing ones need `RegistryRead`.
@@ -126,42 +113,42 @@ impl RegenerateRequest {
         faults: &[ItemFault],
         may_read: bool,
     ) -> Value {
-        let shows = |new: [PolicyKey; 2]| may_read || new.contains(&self.policy_key);
-        let primary = shows([PolicyKey::Primary, PolicyKey::Both]);
-        let secondary = shows([PolicyKey::Secondary, PolicyKey::Both]);
-        let keys = |one: &RotatedKeys| {
+        let primary = may_read || matches!(self.policy_key, PolicyKey::Primary | PolicyKey::Both);
+        let secondary =
+            may_read || matches!(self.policy_key, PolicyKey::Secondary | PolicyKey::Both);
+        let rotated = rotated.iter().map(|one| {
             json!({
                 "id": one.identity.device.as_str(),
                 "moduleId": one.identity.module.as_ref().map(ModuleId::as_str),
                 "primaryKey": primary.then_some(&one.keys.primary),
                 "secondaryKey": secondary.then_some(&one.keys.secondary),
             })
-        };
+        });
         json!({
             "policyKey": self.policy_key.as_str(),
-            "rotatedKeys": rotated.iter().map(keys).collect::<Vec<_>>(),
+            "rotatedKeys": rotated.collect::<Vec<_>>(),
             "errors": faults.iter().map(ItemFault::regenerate_json).collect::<Vec<_>>(),
         })
     }
 }
 
-fn identity(item: &Value) -> Result<IdentityId, ItemFault> {
-    let read = || -> Result<IdentityId, HubError> {
-        let missing = || HubError::Malformed("id is required".into());
-        let device = DeviceId::new(item["id"].as_str().ok_or_else(missing)?)?;
-        Ok(match item["moduleId"].as_str().filter(|module| !module.is_empty()) {
-            Some(module) => IdentityId::module(device, ModuleId::new(module)?),
-            None => device.into(),
-        })
-    };
-    read().map_err(|error| fault(item, error))
+/// Reads the identity in an item. Fails if an earlier item has the same one, because the response could not tell which
+/// of the two new keys is valid.
+fn read_unique(item: &Value, seen: &mut HashSet<IdentityId>) -> Result<IdentityId, HubError> {
+    let device = item["id"].as_str().ok_or_else(|| HubError::Malformed("id is required".into()))?;
+    let device = DeviceId::new(device)?;
+    let module = item["moduleId"].as_str().filter(|module| !module.is_empty());
+    let identity = IdentityId { device, module: module.map(ModuleId::new).transpose()? };
+    if !seen.insert(identity.clone()) {
+        return Err(HubError::DefinedTwice(identity.to_string()));
+    }
+    Ok(identity)
 }
 
 fn fault(item: &Value, error: HubError) -> ItemFault {
-    let named = |name: &str| item[name].as_str().map(str::to_owned);
     ItemFault {
-        device: named("id").unwrap_or_default(),
-        module: named("moduleId").filter(|module| !module.is_empty()),
+        device: item["id"].as_str().unwrap_or_default().to_owned(),
+        module: item["moduleId"].as_str().filter(|module| !module.is_empty()).map(str::to_owned),
         mode: None,
         error,
     }

@@ -43,10 +43,10 @@ pub(super) fn scopes(
 ) -> (Option<String>, Vec<String>) {
     let parent = parent(request).cloned();
     if request.iot_edge {
-        let is_own = |scope: &String| is_own(scope, &request.id);
-        let kept = existing.and_then(|device| device.device_scope.clone()).filter(is_own);
+        let current = existing.and_then(|device| device.device_scope.as_ref());
         // If the registry was imported from another hub, children contain the scopes from there.
-        let scope = kept.or_else(|| request.device_scope.clone().filter(is_own));
+        let mut candidates = current.into_iter().chain(&request.device_scope);
+        let scope = candidates.find(|scope| is_own(scope, &request.id)).cloned();
         let scope = scope.unwrap_or_else(|| format!("{EDGE}{}-{generation}", request.id));
         return (Some(scope), parent.into_iter().collect());
     }

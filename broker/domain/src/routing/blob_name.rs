@@ -1,6 +1,6 @@
 //! The names of blobs with routed messages.
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::limits::BLOB_NAME_CHARS_MAX;
 use crate::time::UnixMs;
 
@@ -23,22 +23,22 @@ impl Default for BlobNameFormat {
 impl BlobNameFormat {
     /// Checks a format.
     pub fn new(format: &str) -> Result<Self, HubError> {
-        let invalid =
-            |why: String| Err(HubError::InvalidArgument(format!("fileNameFormat: {why}")));
         if let Some(part) = PARTS.iter().find(|part| format.matches(**part).count() != 1) {
-            return invalid(format!("must contain {part} exactly once"));
+            return refuse(format!("fileNameFormat: must contain {part} exactly once"));
         }
         let rest = PARTS.iter().fold(format.to_owned(), |rest, part| rest.replace(part, ""));
         if let Some(bad) =
             rest.chars().find(|c| !c.is_ascii_alphanumeric() && !"/-_.=".contains(*c))
         {
-            return invalid(format!("must not contain the character {bad:?}"));
+            return refuse(format!("fileNameFormat: must not contain the character {bad:?}"));
         }
         if format.starts_with('/') || format.contains("//") || format.contains("..") {
-            return invalid("must not contain empty path segments or \"..\"".to_owned());
+            return refuse("fileNameFormat: must not contain empty path segments or \"..\"");
         }
         if rest.len() + FILLED_CHARS_MAX > BLOB_NAME_CHARS_MAX {
-            return invalid(format!("must have at most {BLOB_NAME_CHARS_MAX} characters"));
+            return refuse(format!(
+                "fileNameFormat: must have at most {BLOB_NAME_CHARS_MAX} characters"
+            ));
         }
         Ok(Self(format.to_owned()))
     }
@@ -51,20 +51,13 @@ impl BlobNameFormat {
     /// The name of a blob that is started at this time (UTC).
     pub fn name(&self, hub: &str, partition: u32, at: UnixMs) -> String {
         let time = at.iso8601();
-        let digits = |begin: usize, end: usize| time.get(begin..end).unwrap_or_default();
+        let [year, month, day, hour, minute] =
+            [0..4, 5..7, 8..10, 11..13, 14..16].map(|digits| time.get(digits).unwrap_or_default());
         let partition = format!("{partition:02}");
-        let filled = [
-            hub,
-            &partition,
-            digits(0, 4),
-            digits(5, 7),
-            digits(8, 10),
-            digits(11, 13),
-            digits(14, 16),
-        ];
+        let values = [hub, &partition, year, month, day, hour, minute];
         PARTS
             .iter()
-            .zip(filled)
+            .zip(values)
             .fold(self.0.clone(), |name, (part, value)| name.replace(part, value))
     }
 }

@@ -19,38 +19,28 @@ pub fn parse(system: &SystemProperties, body: &[u8]) -> Option<Value> {
     let encoding = system.content_encoding.as_deref()?.trim().to_ascii_lowercase();
     let text: Cow<'_, [u8]> = match encoding.as_str() {
         "utf-8" => Cow::Borrowed(body),
-        "utf-16" => Cow::Owned(utf16(body)?.into_bytes()),
-        "utf-32" => Cow::Owned(utf32(body)?.into_bytes()),
+        "utf-16" => Cow::Owned(decode_utf16(body)?.into_bytes()),
+        "utf-32" => Cow::Owned(decode_utf32(body)?.into_bytes()),
         _ => return None,
     };
     json::read(&text, |text| serde_json::from_slice(text)).ok()
 }
 
 /// Without a byte order mark, the text is little-endian, as .NET writes it.
-fn utf16(body: &[u8]) -> Option<String> {
-    let (big, body) = match body {
-        [0xfe, 0xff, rest @ ..] => (true, rest),
-        [0xff, 0xfe, rest @ ..] => (false, rest),
-        all => (false, all),
+fn decode_utf16(body: &[u8]) -> Option<String> {
+    let (decode, body): (fn([u8; 2]) -> u16, _) = match body {
+        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
+        [0xff, 0xfe, rest @ ..] | rest => (u16::from_le_bytes, rest),
     };
     let (units, []) = body.as_chunks() else { return None };
-    let unit = |bytes: &[u8; 2]| match big {
-        true => u16::from_be_bytes(*bytes),
-        false => u16::from_le_bytes(*bytes),
-    };
-    char::decode_utf16(units.iter().map(unit)).collect::<Result<_, _>>().ok()
+    char::decode_utf16(units.iter().copied().map(decode)).collect::<Result<_, _>>().ok()
 }
 
-fn utf32(body: &[u8]) -> Option<String> {
-    let (big, body) = match body {
-        [0, 0, 0xfe, 0xff, rest @ ..] => (true, rest),
-        [0xff, 0xfe, 0, 0, rest @ ..] => (false, rest),
-        all => (false, all),
+fn decode_utf32(body: &[u8]) -> Option<String> {
+    let (decode, body): (fn([u8; 4]) -> u32, _) = match body {
+        [0, 0, 0xfe, 0xff, rest @ ..] => (u32::from_be_bytes, rest),
+        [0xff, 0xfe, 0, 0, rest @ ..] | rest => (u32::from_le_bytes, rest),
     };
     let (units, []) = body.as_chunks() else { return None };
-    let unit = |bytes: &[u8; 4]| match big {
-        true => u32::from_be_bytes(*bytes),
-        false => u32::from_le_bytes(*bytes),
-    };
-    units.iter().map(|bytes| char::from_u32(unit(bytes))).collect()
+    units.iter().map(|bytes| char::from_u32(decode(*bytes))).collect()
 }

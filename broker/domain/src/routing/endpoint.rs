@@ -112,6 +112,11 @@ impl Encoding {
 }
 
 impl Endpoint {
+    /// Compares names without letter case.
+    pub(super) fn is_named(&self, name: &str) -> bool {
+        self.name.eq_ignore_ascii_case(name)
+    }
+
     /// The URL of a webhook or external container.
     pub fn url(&self) -> Option<&str> {
         match &self.kind {

@@ -3,11 +3,10 @@
 use serde_json::Value;
 
 use super::json::read::{
-    ENDPOINT_KINDS, read_enrichment, read_fallback, read_route, read_typed_endpoint,
+    ENDPOINT_KINDS, parse_body, read_enrichment, read_fallback, read_route, read_typed_endpoint,
 };
-use super::route::{Enrichment, Routing};
-use crate::HubError;
-use crate::limits::ROUTING_JSON_BYTES_MAX;
+use super::route::Routing;
+use crate::error::{HubError, refuse};
 
 /// The name of the fallback route.
 const FALLBACK: &str = "$fallback";
@@ -28,24 +27,14 @@ impl Routing {
     /// enrichments are an array.
     pub fn part_json(&self, part: Part<'_>) -> Option<Value> {
         let document = self.to_json_masked();
-        let named = |list: &Value, member: &str, name: &str| {
-            let is_it = |value: &&Value| {
-                value[member].as_str().is_some_and(|text| text.eq_ignore_ascii_case(name))
-            };
-            list.as_array().into_iter().flatten().filter(is_it).cloned().collect::<Vec<_>>()
-        };
-        let one = |mut found: Vec<Value>| match found.len() {
-            0 | 1 => found.pop(),
-            _ => Some(Value::Array(found)),
-        };
         match part {
             Part::Route(name) if name.eq_ignore_ascii_case(FALLBACK) => {
                 Some(document["fallbackRoute"].clone())
             }
-            Part::Route(name) => one(named(&document["routes"], "name", name)),
-            Part::Enrichment(key) => one(named(&document["enrichments"], "key", key)),
+            Part::Route(name) => find_part(&document["routes"], "name", name),
+            Part::Enrichment(key) => find_part(&document["enrichments"], "key", key),
             Part::Endpoint(name) => ENDPOINT_KINDS.iter().find_map(|(list, kind, _)| {
-                let mut found = one(named(&document["endpoints"][list], "name", name))?;
+                let mut found = find_part(&document["endpoints"][list], "name", name)?;
                 found["type"] = (*kind).into();
                 Some(found)
             }),
@@ -55,14 +44,7 @@ impl Routing {
     /// Creates or replaces a part. Returns true if it did not exist. The body may omit the name. The content is checked
     /// together with the whole document.
     pub fn put_part(&mut self, part: Part<'_>, body: &[u8]) -> Result<bool, HubError> {
-        if body.len() > ROUTING_JSON_BYTES_MAX {
-            let size = body.len();
-            let max = ROUTING_JSON_BYTES_MAX;
-            return Err(HubError::MessageTooLarge { size, max });
-        }
-        let mut value: Value = serde_json::from_slice(body).map_err(|error| {
-            HubError::InvalidArgument(format!("the body must be valid JSON: {error}"))
-        })?;
+        let mut value = parse_body(body)?;
         match part {
             Part::Route(name) if name.eq_ignore_ascii_case(FALLBACK) => {
                 self.fallback.enabled = read_fallback(&value)?;
@@ -71,14 +53,16 @@ impl Routing {
             Part::Route(name) => {
                 set_name(&mut value, "name", name)?;
                 let route = read_route(&value)?;
-                let is_it = |r: &super::Route| r.name.eq_ignore_ascii_case(name);
-                Ok(put(&mut self.routes, is_it, vec![route]))
+                Ok(put(
+                    &mut self.routes,
+                    |route| route.name.eq_ignore_ascii_case(name),
+                    vec![route],
+                ))
             }
             Part::Endpoint(name) => {
                 set_name(&mut value, "name", name)?;
                 let endpoint = read_typed_endpoint(&value)?;
-                let is_it = |e: &super::Endpoint| e.name.eq_ignore_ascii_case(name);
-                Ok(put(&mut self.endpoints, is_it, vec![endpoint]))
+                Ok(put(&mut self.endpoints, |endpoint| endpoint.is_named(name), vec![endpoint]))
             }
             Part::Enrichment(key) => {
                 let mut values = match value {
@@ -88,8 +72,11 @@ impl Routing {
                 values.iter_mut().try_for_each(|value| set_name(value, "key", key))?;
                 let enrichments =
                     values.iter().map(read_enrichment).collect::<Result<Vec<_>, _>>()?;
-                let is_it = |e: &Enrichment| e.key.eq_ignore_ascii_case(key);
-                Ok(put(&mut self.enrichments, is_it, enrichments))
+                Ok(put(
+                    &mut self.enrichments,
+                    |enrichment| enrichment.key.eq_ignore_ascii_case(key),
+                    enrichments,
+                ))
             }
         }
     }
@@ -101,32 +88,41 @@ impl Routing {
                 std::mem::replace(&mut self.fallback.enabled, false)
             }
             Part::Route(name) => {
-                !put(&mut self.routes, |r| r.name.eq_ignore_ascii_case(name), Vec::new())
+                !put(&mut self.routes, |route| route.name.eq_ignore_ascii_case(name), Vec::new())
             }
             Part::Endpoint(name) => {
-                !put(&mut self.endpoints, |e| e.name.eq_ignore_ascii_case(name), Vec::new())
+                !put(&mut self.endpoints, |endpoint| endpoint.is_named(name), Vec::new())
             }
-            Part::Enrichment(key) => {
-                !put(&mut self.enrichments, |e| e.key.eq_ignore_ascii_case(key), Vec::new())
-            }
+            Part::Enrichment(key) => !put(
+                &mut self.enrichments,
+                |enrichment| enrichment.key.eq_ignore_ascii_case(key),
+                Vec::new(),
+            ),
         }
     }
+}
+
+/// The element of a list whose `member` is `name`, or an array if there are several.
+fn find_part(list: &Value, member: &str, name: &str) -> Option<Value> {
+    let mut found = list.as_array()?.clone();
+    found.retain(|part| part[member].as_str().is_some_and(|own| own.eq_ignore_ascii_case(name)));
+    if found.len() > 1 { Some(found.into()) } else { found.pop() }
 }
 
 /// Replaces elements at the position of the first old one, or adds them at the end. Returns true if there was no old
 /// one.
 fn put<T>(list: &mut Vec<T>, is_old: impl Fn(&T) -> bool, new: Vec<T>) -> bool {
-    let place = list.iter().position(&is_old);
+    let position = list.iter().position(&is_old);
     list.retain(|element| !is_old(element));
-    let at = place.unwrap_or(list.len());
+    let at = position.unwrap_or(list.len());
     list.splice(at..at, new);
-    place.is_none()
+    position.is_none()
 }
 
 /// Adds the name in the path to the body. Fails if the body contains another name.
 fn set_name(value: &mut Value, member: &str, name: &str) -> Result<(), HubError> {
     let Value::Object(members) = value else {
-        return Err(HubError::InvalidArgument(format!("the body of {name:?} must be an object")));
+        return refuse(format!("the body of {name:?} must be an object"));
     };
     match members.get(member) {
         None | Some(Value::Null) => {
@@ -134,8 +130,8 @@ fn set_name(value: &mut Value, member: &str, name: &str) -> Result<(), HubError>
             Ok(())
         }
         Some(Value::String(text)) if text.eq_ignore_ascii_case(name) => Ok(()),
-        Some(other) => Err(HubError::InvalidArgument(format!(
-            "{member} {other} in the body must match {name:?} in the path"
-        ))),
+        Some(other) => {
+            refuse(format!("{member} {other} in the body must match {name:?} in the path"))
+        }
     }
 }

@@ -2,9 +2,8 @@
 
 use super::endpoint::Endpoint;
 use super::route::{BUILT_IN, Routing};
-use super::validate::refuse;
 use super::view::MessageView;
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::event::MessageSource;
 use crate::query::{Condition, Datum, Dialect, Expression, Step};
 
@@ -26,7 +25,7 @@ impl Destinations {
         match destination {
             Destination::BuiltIn => 1,
             // At most 15 endpoints, see `ROUTING_ENDPOINTS_MAX`.
-            Destination::Endpoint(place) => 2 << place,
+            Destination::Endpoint(index) => 2 << index,
         }
     }
 
@@ -46,8 +45,8 @@ impl Destinations {
 
     /// All endpoints in the set, the built-in one first.
     pub fn iter(self) -> impl Iterator<Item = Destination> {
-        let places = (0..15).map(Destination::Endpoint);
-        std::iter::once(Destination::BuiltIn).chain(places).filter(move |d| self.contains(*d))
+        let endpoints = (0..15).map(Destination::Endpoint);
+        std::iter::once(Destination::BuiltIn).chain(endpoints).filter(move |d| self.contains(*d))
     }
 }
 
@@ -56,16 +55,16 @@ impl Destinations {
 pub struct RoutingTable {
     routing: Routing,
     /// The enabled routes.
-    routes: Vec<ReadyRoute>,
-    enrichments: Vec<ReadyEnrichment>,
-    /// By [`index`]: whether conditions or enrichments for messages of this source use twins.
+    routes: Vec<CompiledRoute>,
+    enrichments: Vec<CompiledEnrichment>,
+    /// For each [`MessageSource`]: whether conditions or enrichments for messages of this source use twins.
     needs_twin: [bool; MessageSource::ALL.len()],
 }
 
 #[derive(Clone, Debug)]
-struct ReadyRoute {
+struct CompiledRoute {
     /// The index in the document.
-    place: usize,
+    index: usize,
     source: MessageSource,
     /// `None` matches all messages.
     condition: Option<Condition>,
@@ -73,14 +72,14 @@ struct ReadyRoute {
 }
 
 #[derive(Clone, Debug)]
-struct ReadyEnrichment {
+struct CompiledEnrichment {
     key: String,
-    value: ReadyValue,
+    value: CompiledValue,
     destinations: Destinations,
 }
 
 #[derive(Clone, Debug)]
-enum ReadyValue {
+enum CompiledValue {
     Text(String),
     /// A path in the twin, and the text to use if the path does not exist.
     Twin(Vec<Step>, String),
@@ -104,28 +103,28 @@ impl RoutingTable {
     pub fn compile(routing: &Routing, hub_name: &str) -> Result<Self, HubError> {
         routing.check()?;
         let mut table = Self { routing: routing.clone(), ..Self::default() };
-        for (place, route) in routing.routes.iter().enumerate() {
+        for (index, route) in routing.routes.iter().enumerate() {
             let what = format!("route {:?}", route.name);
-            let ready = ReadyRoute {
-                place,
+            let compiled = CompiledRoute {
+                index,
                 source: route.source,
                 condition: read_condition(&what, &route.condition)?,
-                destinations: table.destinations_named(&what, &route.endpoints)?,
+                destinations: table.find_destinations(&what, &route.endpoints)?,
             };
             if route.enabled {
-                table.routes.push(ready);
+                table.routes.push(compiled);
             }
         }
         for enrichment in &routing.enrichments {
             let what = format!("enrichment {:?}", enrichment.key);
-            table.enrichments.push(ReadyEnrichment {
+            table.enrichments.push(CompiledEnrichment {
                 key: enrichment.key.clone(),
                 value: read_value(&what, &enrichment.value, hub_name)?,
-                destinations: table.destinations_named(&what, &enrichment.endpoints)?,
+                destinations: table.find_destinations(&what, &enrichment.endpoints)?,
             });
         }
         for source in MessageSource::ALL {
-            table.needs_twin[index(source)] = table.looks_at_twins(source);
+            table.needs_twin[source as usize] = table.reads_twins(source);
         }
         Ok(table)
     }
@@ -144,8 +143,8 @@ impl RoutingTable {
     pub fn name(&self, destination: Destination) -> &str {
         match destination {
             Destination::BuiltIn => BUILT_IN,
-            Destination::Endpoint(place) => {
-                self.routing.endpoints.get(place).map_or("", |endpoint| &endpoint.name)
+            Destination::Endpoint(index) => {
+                self.routing.endpoints.get(index).map_or("", |endpoint| &endpoint.name)
             }
         }
     }
@@ -163,7 +162,7 @@ impl RoutingTable {
 
     /// Whether the twin of the sender is needed for messages of this source.
     pub fn needs_twin(&self, source: MessageSource) -> bool {
-        self.needs_twin[index(source)]
+        self.needs_twin[source as usize]
     }
 
     /// The endpoints of a message: those of all matching routes. A device message that matches no route goes to the
@@ -185,7 +184,7 @@ impl RoutingTable {
         source: MessageSource,
         message: &MessageView<'_>,
     ) -> impl Iterator<Item = usize> {
-        self.routes_of(source, message).map(|route| route.place)
+        self.routes_of(source, message).map(|route| route.index)
     }
 
     /// The enrichments for an endpoint. The caller adds them to the message, and drops it if it becomes larger than
@@ -195,15 +194,17 @@ impl RoutingTable {
         destination: Destination,
         message: &MessageView<'_>,
     ) -> Vec<(String, String)> {
-        let here = self.enrichments.iter().filter(|e| e.destinations.contains(destination));
-        here.map(|enrichment| (enrichment.key.clone(), enrichment.value.of(message))).collect()
+        let enrichments = self.enrichments.iter().filter(|e| e.destinations.contains(destination));
+        enrichments
+            .map(|enrichment| (enrichment.key.clone(), enrichment.value.of(message)))
+            .collect()
     }
 
     fn routes_of(
         &self,
         source: MessageSource,
         message: &MessageView<'_>,
-    ) -> impl Iterator<Item = &ReadyRoute> {
+    ) -> impl Iterator<Item = &CompiledRoute> {
         self.routes.iter().filter(move |route| {
             route.source == source
                 && route.condition.as_ref().is_none_or(|condition| condition.is_met(message))
@@ -226,10 +227,10 @@ impl RoutingTable {
         reachable
     }
 
-    fn looks_at_twins(&self, source: MessageSource) -> bool {
+    fn reads_twins(&self, source: MessageSource) -> bool {
         let reachable = self.reachable(source);
         let enriched = self.enrichments.iter().any(|enrichment| {
-            matches!(enrichment.value, ReadyValue::Twin(..))
+            matches!(enrichment.value, CompiledValue::Twin(..))
                 && enrichment.destinations.0 & reachable.0 != 0
         });
         enriched
@@ -239,22 +240,17 @@ impl RoutingTable {
             })
     }
 
-    fn destinations_named(&self, what: &str, names: &[String]) -> Result<Destinations, HubError> {
+    fn find_destinations(&self, what: &str, names: &[String]) -> Result<Destinations, HubError> {
         let mut destinations = Destinations::default();
         for name in names {
-            let place = self.routing.place(what, name)?;
-            destinations.add(place.map_or(Destination::BuiltIn, Destination::Endpoint));
+            let index = self.routing.find_endpoint(what, name)?;
+            destinations.add(index.map_or(Destination::BuiltIn, Destination::Endpoint));
         }
         Ok(destinations)
     }
 }
 
-/// The index of a source in arrays.
-fn index(source: MessageSource) -> usize {
-    source as usize
-}
-
-impl ReadyValue {
+impl CompiledValue {
     fn of(&self, message: &MessageView<'_>) -> String {
         match self {
             Self::Text(text) => text.clone(),
@@ -279,13 +275,13 @@ fn read_condition(what: &str, text: &str) -> Result<Option<Condition>, HubError>
     }
 }
 
-fn read_value(what: &str, value: &str, hub_name: &str) -> Result<ReadyValue, HubError> {
+fn read_value(what: &str, value: &str, hub_name: &str) -> Result<CompiledValue, HubError> {
     if value.eq_ignore_ascii_case("$iothubname") {
-        return Ok(ReadyValue::Text(hub_name.to_owned()));
+        return Ok(CompiledValue::Text(hub_name.to_owned()));
     }
     let is_twin = value.get(..6).is_some_and(|begin| begin.eq_ignore_ascii_case("$twin."));
     if !is_twin {
-        return Ok(ReadyValue::Text(value.to_owned()));
+        return Ok(CompiledValue::Text(value.to_owned()));
     }
     let path = match Condition::parse(value, Dialect::Routing) {
         Ok(condition) => match condition.expression() {
@@ -294,11 +290,17 @@ fn read_value(what: &str, value: &str, hub_name: &str) -> Result<ReadyValue, Hub
         },
         Err(error) => return refuse(format!("{what}: value: {error}")),
     };
-    let is = |at: usize, name: &str| matches!(path.get(at), Some(Step::Name(n)) if n == name);
-    match is(0, "tags") || (is(0, "properties") && (is(1, "desired") || is(1, "reported"))) {
-        true => Ok(ReadyValue::Twin(path, value.to_owned())),
-        false => refuse(format!(
+    let is_valid = match path.as_slice() {
+        [first, second, ..] if first.is_name("properties") => {
+            second.is_name("desired") || second.is_name("reported")
+        }
+        [first, ..] => first.is_name("tags"),
+        [] => false,
+    };
+    if !is_valid {
+        return refuse(format!(
             "{what}: the path must start with $twin.tags, $twin.properties.desired or $twin.properties.reported"
-        )),
+        ));
     }
+    Ok(CompiledValue::Twin(path, value.to_owned()))
 }

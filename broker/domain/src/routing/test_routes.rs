@@ -4,13 +4,12 @@
 use serde_json::{Value, json};
 
 use super::json::fields::Fields;
-use super::json::read::read_route;
+use super::json::read::{parse_body, read_route};
 use super::route::Route;
 use super::table::{Destination, RoutingTable};
 use super::view::MessageView;
 use crate::HubError;
 use crate::event::{AppProperty, D2cMessage, MessageSource};
-use crate::limits::ROUTING_JSON_BYTES_MAX;
 use crate::query::{Condition, Datum, Dialect, QueryError, Row, Step, walk};
 use crate::time::UnixMs;
 
@@ -19,7 +18,7 @@ use crate::time::UnixMs;
 pub struct TestAllRoutes {
     source: MessageSource,
     message: D2cMessage,
-    twin: Document,
+    twin: JsonTwin,
 }
 
 /// A test of a single route, which does not have to exist in the hub.
@@ -31,9 +30,9 @@ pub struct TestRoute {
 
 /// A twin as JSON.
 #[derive(Debug)]
-struct Document(Value);
+struct JsonTwin(Value);
 
-impl Row for Document {
+impl Row for JsonTwin {
     fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
         walk(&self.0, path).map(Datum::from)
     }
@@ -42,7 +41,7 @@ impl Row for Document {
 impl TestAllRoutes {
     /// Parses the request body: `routingSource` (default: DeviceMessages), `message` and `twin`.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
-        let body = read(body)?;
+        let body = parse_body(body)?;
         let fields = Fields::of("request", &body)?;
         let source = match fields.text("routingSource")? {
             None => MessageSource::Telemetry,
@@ -60,7 +59,7 @@ impl TestAllRoutes {
             None => D2cMessage::default(),
         };
         let twin = fields.members("twin")?.cloned().unwrap_or_default();
-        Ok(Self { source, message, twin: Document(Value::Object(twin)) })
+        Ok(Self { source, message, twin: JsonTwin(Value::Object(twin)) })
     }
 
     /// The response: the enabled routes that match the message, or the fallback route.
@@ -85,7 +84,7 @@ impl TestAllRoutes {
 impl TestRoute {
     /// Parses the request body: `route`, `message` and `twin`.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
-        let body = read(body)?;
+        let body = parse_body(body)?;
         let fields = Fields::of("request", &body)?;
         let Some(route) = fields.value("route") else {
             return fields.invalid("route", "is required");
@@ -114,14 +113,6 @@ impl TestRoute {
         };
         json!({ "result": result, "details": { "compilationErrors": errors } })
     }
-}
-
-fn read(body: &[u8]) -> Result<Value, HubError> {
-    if body.len() > ROUTING_JSON_BYTES_MAX {
-        return Err(HubError::MessageTooLarge { size: body.len(), max: ROUTING_JSON_BYTES_MAX });
-    }
-    serde_json::from_slice(body)
-        .map_err(|error| HubError::InvalidArgument(format!("the body must be valid JSON: {error}")))
 }
 
 fn read_message(fields: &Fields<'_>) -> Result<D2cMessage, HubError> {

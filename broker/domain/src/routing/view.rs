@@ -37,14 +37,14 @@ impl<'a> MessageView<'a> {
         if path.is_empty() {
             return None;
         }
-        twin.value(path).or_else(|| in_any_case(twin, path))
+        twin.value(path).or_else(|| find_ignoring_case(twin, path))
     }
 
     fn body(&self, path: &[Step]) -> Option<Datum<'_>> {
         // According to Azure's documentation, the whole body is undefined, and so are elements if the body is an array.
         let [Step::Name(_), ..] = path else { return None };
-        let parsed = || body::parse(&self.message.system, &self.message.body);
-        walk(self.body.get_or_init(parsed).as_ref()?, path).map(Datum::from)
+        let body = self.body.get_or_init(|| body::parse(&self.message.system, &self.message.body));
+        walk(body.as_ref()?, path).map(Datum::from)
     }
 
     fn system(&self, name: &str) -> Option<Datum<'_>> {
@@ -58,14 +58,14 @@ impl<'a> MessageView<'a> {
             "$contentEncoding" => &system.content_encoding,
             "$dt-subject" => &system.component_name,
             "$creation-time-utc" => &system.creation_time,
-            "$enqueuedTime" => return Some(Datum::owned(self.enqueued.registry_time())),
-            _ => return self.set_by_hub(name).map(Datum::text),
+            "$enqueuedTime" => return Some(Datum::string(self.enqueued.registry_time())),
+            _ => return self.origin_property(name).map(Datum::text),
         };
         own.as_deref().map(Datum::text)
     }
 
     /// The system properties that the hub sets.
-    fn set_by_hub(&self, name: &str) -> Option<&str> {
+    fn origin_property(&self, name: &str) -> Option<&str> {
         let origin = self.origin?;
         match name {
             "$connectionDeviceId" => Some(origin.device.as_str()),
@@ -105,7 +105,7 @@ impl Row for MessageView<'_> {
 }
 
 /// In routes, Azure IoT Hub ignores the letter case of names in twins. An exact match is preferred.
-fn in_any_case<'a>(twin: &'a dyn Row, path: &[Step]) -> Option<Datum<'a>> {
+fn find_ignoring_case<'a>(twin: &'a dyn Row, path: &[Step]) -> Option<Datum<'a>> {
     let section = match path {
         [Step::Name(name), ..] if name == "tags" => 1,
         [Step::Name(name), _, ..] if name == "properties" => 2,

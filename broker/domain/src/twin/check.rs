@@ -16,16 +16,16 @@ use crate::twin::document::Object;
 /// Objects and arrays below the root of the section count as levels, at most ten. Keys are checked even if the patch
 /// deletes them.
 pub fn check(name: &str, section: &Object) -> Result<(), HubError> {
-    check_members(section, &Path { parent: None, name }, 0)
+    check_members(section, &MemberPath { parent: None, name }, 0)
 }
 
 /// The path of a member.
-struct Path<'a> {
-    parent: Option<&'a Path<'a>>,
+struct MemberPath<'a> {
+    parent: Option<&'a MemberPath<'a>>,
     name: &'a str,
 }
 
-impl fmt::Display for Path<'_> {
+impl fmt::Display for MemberPath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         /// Longer keys are truncated.
         const SHOWN_CHARS: usize = 64;
@@ -39,13 +39,13 @@ impl fmt::Display for Path<'_> {
     }
 }
 
-fn refuse(path: &Path<'_>, why: impl fmt::Display) -> Result<(), HubError> {
+fn refuse(path: &MemberPath<'_>, why: impl fmt::Display) -> Result<(), HubError> {
     Err(HubError::InvalidArgument(format!("{path}: {why}")))
 }
 
-fn check_members(members: &Object, path: &Path<'_>, depth: usize) -> Result<(), HubError> {
+fn check_members(members: &Object, path: &MemberPath<'_>, depth: usize) -> Result<(), HubError> {
     for (key, value) in members {
-        let path = Path { parent: Some(path), name: key };
+        let path = MemberPath { parent: Some(path), name: key };
         check_key(key, &path)?;
         check_value(value, &path, depth)?;
     }
@@ -54,7 +54,7 @@ fn check_members(members: &Object, path: &Path<'_>, depth: usize) -> Result<(), 
 
 /// Arrays are always replaced as a whole, so a null cannot delete anything. Azure IoT Hub refuses nulls in arrays at
 /// any depth.
-fn check_element(value: &Value, path: &Path<'_>) -> Result<(), HubError> {
+fn check_element(value: &Value, path: &MemberPath<'_>) -> Result<(), HubError> {
     match value {
         Value::Null => refuse(path, "an array cannot contain null"),
         Value::Object(members) => {
@@ -65,7 +65,7 @@ fn check_element(value: &Value, path: &Path<'_>) -> Result<(), HubError> {
     }
 }
 
-fn check_key(key: &str, path: &Path<'_>) -> Result<(), HubError> {
+fn check_key(key: &str, path: &MemberPath<'_>) -> Result<(), HubError> {
     if key.len() > TWIN_KEY_BYTES_MAX {
         return refuse(
             path,
@@ -79,7 +79,7 @@ fn check_key(key: &str, path: &Path<'_>) -> Result<(), HubError> {
 }
 
 /// `depth` is the number of objects and arrays around the value, without the root of the section.
-fn check_value(value: &Value, path: &Path<'_>, depth: usize) -> Result<(), HubError> {
+fn check_value(value: &Value, path: &MemberPath<'_>, depth: usize) -> Result<(), HubError> {
     match value {
         Value::Null | Value::Bool(_) => Ok(()),
         Value::Number(number) => check_number(number, path),
@@ -100,7 +100,7 @@ fn check_value(value: &Value, path: &Path<'_>, depth: usize) -> Result<(), HubEr
 }
 
 /// Integers have a limited range. All other numbers must be valid doubles.
-fn check_number(number: &Number, path: &Path<'_>) -> Result<(), HubError> {
+fn check_number(number: &Number, path: &MemberPath<'_>) -> Result<(), HubError> {
     let in_range = match number.as_i64() {
         Some(integer) => (TWIN_INTEGER_MIN..=TWIN_INTEGER_MAX).contains(&integer),
         None => number.is_f64(),

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::HubError;
+use crate::error::{HubError, invalid, refuse};
 use crate::ids::DeviceId;
 use crate::json;
 use crate::limits::TWIN_JSON_BYTES_MAX;
@@ -27,7 +27,7 @@ pub fn view(device: &DeviceId, model_id: &str, twin: &Twin) -> Object {
     let none = Metadata::default();
     let desired = &twin.desired;
     let reported = &twin.reported;
-    let (mut view, mut metadata) = level(
+    let (mut view, mut metadata) = view_level(
         (Some(&desired.values), &desired.metadata),
         (Some(&reported.values), &reported.metadata),
         &none,
@@ -40,7 +40,7 @@ pub fn view(device: &DeviceId, model_id: &str, twin: &Twin) -> Object {
 
 type SectionLevel<'a> = (Option<&'a Object>, &'a Metadata);
 
-fn level(
+fn view_level(
     desired: SectionLevel<'_>,
     reported: SectionLevel<'_>,
     none: &Metadata,
@@ -50,17 +50,16 @@ fn level(
     let mut values = Object::new();
     let mut metadata = Object::new();
     for name in names.into_iter().filter(|name| *name != MARK) {
-        let of = |half: SectionLevel<'_>| half.1.members.get(name).cloned();
-        let wanted = desired.0.and_then(|d| d.get(name));
+        let desired_value = desired.0.and_then(|d| d.get(name));
         let reported_value = reported.0.and_then(|r| r.get(name));
-        let wanted_at = of(desired);
-        let reported_at = of(reported);
-        let inner_wanted = component(wanted);
-        let inner_reported = component(reported_value);
-        if inner_wanted.is_some() || inner_reported.is_some() {
-            let (mut inside, inside_metadata) = level(
-                (inner_wanted, wanted_at.as_ref().unwrap_or(none)),
-                (inner_reported, reported_at.as_ref().unwrap_or(none)),
+        let desired_metadata = desired.1.members.get(name);
+        let reported_metadata = reported.1.members.get(name);
+        let desired_component = component(desired_value);
+        let reported_component = component(reported_value);
+        if desired_component.is_some() || reported_component.is_some() {
+            let (mut inside, inside_metadata) = view_level(
+                (desired_component, desired_metadata.unwrap_or(none)),
+                (reported_component, reported_metadata.unwrap_or(none)),
                 none,
             );
             inside.insert("$metadata".into(), inside_metadata.into());
@@ -68,9 +67,9 @@ fn level(
             continue;
         }
         let mut about = Object::new();
-        if let Some(wanted) = wanted {
-            about.insert("desiredValue".into(), wanted.clone());
-            let version = wanted_at.as_ref().and_then(|metadata| metadata.stamp.version);
+        if let Some(desired_value) = desired_value {
+            about.insert("desiredValue".into(), desired_value.clone());
+            let version = desired_metadata.and_then(|metadata| metadata.stamp.version);
             about.insert("desiredVersion".into(), json!(version));
         }
         match reported_value {
@@ -85,7 +84,7 @@ fn level(
             Some(value) => drop(values.insert(name.clone(), value.clone())),
             None => {}
         }
-        if let Some(at) = reported_at.or(wanted_at) {
+        if let Some(at) = reported_metadata.or(desired_metadata) {
             about.insert("lastUpdateTime".into(), at.stamp.updated.iso8601().into());
         }
         metadata.insert(name.clone(), about.into());
@@ -101,43 +100,42 @@ fn component(value: Option<&Value>) -> Option<&Object> {
 /// properties. `add` and `replace` have the same effect. `remove` fails if the property does not exist.
 pub fn patch(body: &[u8], twin: &Twin) -> Result<TwinUpdate, HubError> {
     if body.len() > TWIN_JSON_BYTES_MAX {
-        return Err(invalid(format!("body too large, the maximum is {TWIN_JSON_BYTES_MAX} bytes")));
+        return refuse(format!("body too large, the maximum is {TWIN_JSON_BYTES_MAX} bytes"));
     }
     let steps: Vec<Value> = json::read(body, |body| serde_json::from_slice(body))
         .map_err(|error| invalid(format!("the body must be a JSON Patch: {error}")))?;
     if steps.is_empty() || steps.len() > STEPS_MAX {
-        return Err(invalid(format!("a JSON Patch must have 1 to {STEPS_MAX} operations")));
+        return refuse(format!("a JSON Patch must have 1 to {STEPS_MAX} operations"));
     }
     let mut desired = twin.desired.values.clone();
     for step in &steps {
-        let path = step["path"].as_str().ok_or_else(|| invalid("operation without path".into()))?;
-        let mut names = pointer(path)?;
-        let last = names.pop().ok_or_else(|| invalid("the root cannot be patched".into()))?;
-        let mut place = &mut desired;
+        let path = step["path"].as_str().ok_or_else(|| invalid("operation without path"))?;
+        let mut names = parse_pointer(path)?;
+        let last = names.pop().ok_or_else(|| invalid("the root cannot be patched"))?;
+        let mut parent = &mut desired;
         for (depth, name) in names.iter().enumerate() {
-            let known = |values: &Object| values.contains_key(name);
             // A new member of the twin that has members itself must be a component, because properties are always set
             // as a whole.
-            let is_new = depth == 0 && !known(place);
+            let is_new = depth == 0 && !parent.contains_key(name);
             let reported = twin.reported.values.get(name);
-            let inside = place.entry(name.clone()).or_insert_with(|| Object::new().into());
-            place = inside
+            let inside = parent.entry(name.clone()).or_insert_with(|| Object::new().into());
+            parent = inside
                 .as_object_mut()
                 .ok_or_else(|| invalid(format!("{path}: {name} is not an object")))?;
             if is_new && (reported.is_none() || component(reported).is_some()) {
-                place.insert(MARK.into(), "c".into());
+                parent.insert(MARK.into(), "c".into());
             }
         }
         match step["op"].as_str() {
             Some("add" | "replace") => {
                 let value = step.get("value").cloned();
                 let value = value.ok_or_else(|| invalid(format!("{path}: value is required")))?;
-                place.insert(last, plain(value));
+                parent.insert(last, mark_component(value));
             }
             Some("remove") => {
-                place.remove(&last).ok_or_else(|| invalid(format!("{path} does not exist")))?;
+                parent.remove(&last).ok_or_else(|| invalid(format!("{path} does not exist")))?;
             }
-            _ => return Err(invalid(format!("{path}: op must be one of: add, replace, remove"))),
+            _ => return refuse(format!("{path}: op must be one of: add, replace, remove")),
         }
     }
     let change = SectionChange::Patch(difference(&twin.desired.values, desired));
@@ -145,18 +143,18 @@ pub fn patch(body: &[u8], twin: &Twin) -> Result<TwinUpdate, HubError> {
 }
 
 /// Splits a JSON Pointer (RFC 6901) into names.
-fn pointer(path: &str) -> Result<Vec<String>, HubError> {
+fn parse_pointer(path: &str) -> Result<Vec<String>, HubError> {
     let rest =
         path.strip_prefix('/').ok_or_else(|| invalid(format!("{path:?} is not a valid path")))?;
-    let name = |name: &str| match name {
-        "" | "$metadata" | "$dtId" | MARK => Err(invalid(format!("{path:?} cannot be patched"))),
+    let names = rest.split('/').map(|name| match name {
+        "" | "$metadata" | "$dtId" | MARK => refuse(format!("{path:?} cannot be patched")),
         name => Ok(name.replace("~1", "/").replace("~0", "~")),
-    };
-    rest.split('/').map(name).collect()
+    });
+    names.collect()
 }
 
 /// Clients send components with a `$metadata` member. The twin marks them with `__t` instead.
-fn plain(value: Value) -> Value {
+fn mark_component(value: Value) -> Value {
     match value {
         Value::Object(mut object) if object.contains_key("$metadata") => {
             object.remove("$metadata");
@@ -165,8 +163,4 @@ fn plain(value: Value) -> Value {
         }
         other => other,
     }
-}
-
-fn invalid(why: String) -> HubError {
-    HubError::InvalidArgument(why)
 }

@@ -44,7 +44,7 @@ impl Twin {
     /// The twin of a new identity: empty, both `$version` 1, and `version` 2 (device-protocols.md 7.3,
     /// service-protocols.md 2.6). Its empty desired properties count as received.
     pub fn new(created: UnixMs) -> Self {
-        let section = || Section {
+        let section = Section {
             version: 1,
             values: Object::new(),
             metadata: Metadata::new(Stamp { updated: created, version: None }),
@@ -53,8 +53,8 @@ impl Twin {
             version: 2,
             etag_counter: 1,
             tags: Object::new(),
-            desired: section(),
-            reported: section(),
+            desired: section.clone(),
+            reported: section,
             desired_seen: 1,
             assigned: Assignments::default(),
         }

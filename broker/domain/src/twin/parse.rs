@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::HubError;
+use crate::error::{HubError, invalid, refuse};
 use crate::json;
 use crate::limits::TWIN_JSON_BYTES_MAX;
 use crate::twin::check::check;
@@ -32,12 +32,11 @@ impl TwinUpdate {
         let desired = twin.get("properties").and_then(|properties| properties.get("desired"));
         let [no_tags, no_desired] = [twin.get("tags"), desired].map(|s| s == Some(&Value::Null));
         let mut update = Self::take(&mut twin, change)?;
-        let empty = || Some(SectionChange::Replace(Object::new()));
         if no_tags {
-            update.tags = empty();
+            update.tags = Some(SectionChange::Replace(Object::new()));
         }
         if no_desired {
-            update.desired = empty();
+            update.desired = Some(SectionChange::Replace(Object::new()));
         }
         Ok(update)
     }
@@ -79,7 +78,7 @@ fn properties(twin: &mut Object) -> Result<Option<&mut Object>, HubError> {
         None | Some(Value::Null) => Ok(None),
         Some(Value::Object(properties)) => Ok(Some(properties)),
         Some(Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_)) => {
-            refuse("properties must be an object".into())
+            refuse("properties must be an object")
         }
     }
 }
@@ -119,16 +118,14 @@ pub(crate) fn read(body: &[u8], bytes_max: usize) -> Result<Object, HubError> {
     if body.len() > bytes_max {
         return refuse(format!("body too large, the maximum is {bytes_max} bytes"));
     }
-    let parse = |text: &[u8]| Ok((serde_json::from_slice(text)?, has_wide_integer(text)));
-    let (value, has_wide_integer) = match json::read(body, parse) {
-        Ok(read) => read,
-        Err(error) => return refuse(format!("the body must be valid JSON: {error}")),
-    };
+    let (value, has_wide_integer) =
+        json::read(body, |text| Ok((serde_json::from_slice(text)?, has_wide_integer(text))))
+            .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))?;
     match value {
-        Value::Object(_) if has_wide_integer => refuse("integer too large".into()),
+        Value::Object(_) if has_wide_integer => refuse("integer too large"),
         Value::Object(object) => Ok(object),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
-            refuse("the body must be a JSON object".into())
+            refuse("the body must be a JSON object")
         }
     }
 }
@@ -160,8 +157,4 @@ fn has_wide_integer(json: &[u8]) -> bool {
         }
     }
     false
-}
-
-fn refuse<T>(why: String) -> Result<T, HubError> {
-    Err(HubError::InvalidArgument(why))
 }

@@ -4,7 +4,7 @@ use std::io;
 
 use serde_json::Value;
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::limits::{TWIN_JSON_BYTES_MAX, TwinLimits};
 use crate::twin::document::Object;
 
@@ -72,9 +72,7 @@ pub fn check_growth(
     ] {
         let size = measure(new);
         if size > max && size > measure(old) {
-            return Err(HubError::InvalidArgument(format!(
-                "{name} too large: {size} bytes, the maximum is {max}"
-            )));
+            return refuse(format!("{name} too large: {size} bytes, the maximum is {max}"));
         }
     }
     Ok(())

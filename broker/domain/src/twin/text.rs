@@ -29,17 +29,19 @@ fn write(value: &Value, out: &mut String) {
             let others = members.iter().filter(|(name, _)| *name != VERSION);
             for (at, (name, value)) in others.chain(members.get_key_value(VERSION)).enumerate() {
                 out.push_str(if at > 0 { "," } else { "" });
-                plain(&Value::from(name.as_str()), out);
+                write_scalar(&Value::from(name.as_str()), out);
                 out.push(':');
                 write(value, out);
             }
             out.push('}');
         }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => plain(value, out),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
+            write_scalar(value, out)
+        }
     }
 }
 
-fn plain(value: &Value, out: &mut String) {
+fn write_scalar(value: &Value, out: &mut String) {
     // Writing to a string cannot fail.
     let _ = write!(out, "{value}");
 }

@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::ids::DeviceId;
 use crate::limits::{BLOB_NAME_CHARS_MAX, DEVICE_ID_CHARS_MAX, RECORD_TEXT_BYTES_MAX, UPLOADS_MAX};
 use crate::notice::Notice;
@@ -24,15 +24,17 @@ pub fn find(
     id: &str,
     now: UnixMs,
 ) -> Result<UploadTicket, HubError> {
-    let is_ours = || {
-        let random = id.get(..16).and_then(|random| u64::from_str_radix(random, 16).ok());
-        random.is_some_and(|random| correlation_id(device, random) == id)
-    };
     match tickets.into_iter().find(|ticket| ticket.correlation_id == id) {
         Some(ticket) if now < ticket.expires => Ok(ticket),
-        None if !is_ours() => Err(HubError::UploadNotFound(id.to_owned())),
+        None if !is_issued_to(device, id) => Err(HubError::UploadNotFound(id.to_owned())),
         Some(_) | None => Err(HubError::UploadExpired),
     }
+}
+
+/// Whether the hub created this correlation id for the device.
+fn is_issued_to(device: &DeviceId, id: &str) -> bool {
+    let random = id.get(..16).and_then(|random| u64::from_str_radix(random, 16).ok());
+    random.is_some_and(|random| correlation_id(device, random) == id)
 }
 
 /// Adds an upload to those of a device, and removes expired ones, which do not count.
@@ -45,9 +47,9 @@ pub fn open(
     if chars > DEVICE_ID_CHARS_MAX + 1 + BLOB_NAME_CHARS_MAX
         || ticket.correlation_id.len() > RECORD_TEXT_BYTES_MAX
     {
-        return Err(HubError::InvalidArgument(format!(
+        return refuse(format!(
             "blob name too long, the maximum is {BLOB_NAME_CHARS_MAX} characters"
-        )));
+        ));
     }
     tickets.retain(|ticket| now < ticket.expires);
     if tickets.len() >= UPLOADS_MAX {
@@ -66,12 +68,12 @@ pub fn close(
     result: UploadResult,
     now: UnixMs,
 ) -> Result<(Vec<UploadTicket>, Option<Notice>), HubError> {
-    let place = tickets.iter().position(|ticket| ticket.correlation_id == correlation_id);
-    let place = place.ok_or_else(|| HubError::UploadNotFound(correlation_id.to_owned()))?;
-    if tickets[place].expires <= now {
+    let index = tickets.iter().position(|ticket| ticket.correlation_id == correlation_id);
+    let index = index.ok_or_else(|| HubError::UploadNotFound(correlation_id.to_owned()))?;
+    if tickets[index].expires <= now {
         return Err(HubError::UploadExpired);
     }
-    let ticket = tickets.remove(place);
+    let ticket = tickets.remove(index);
     let notice = match result {
         UploadResult::Stored { blob_uri, bytes, last_updated } => Some(Notice::FileUpload {
             device: device.clone(),
@@ -91,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ended_uploads_are_told_from_unknown_ones() {
+    fn ended_and_unknown_uploads_have_different_errors() {
         let device = |id: &str| DeviceId::new(id).unwrap();
         let id = correlation_id(&device("d"), 7);
         assert!(id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_alphanumeric()));

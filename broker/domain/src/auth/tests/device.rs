@@ -90,9 +90,10 @@ fn tokens_of_real_clients_are_accepted() {
     let mut count = 0;
     for pair in tokens {
         let client = pair[0];
-        let (module, scope) = match client.starts_with("module ") {
-            true => (Some("m#1"), AuthScope::Module),
-            false => (None, AuthScope::Device),
+        let (module, scope) = if client.starts_with("module ") {
+            (Some("m#1"), AuthScope::Module)
+        } else {
+            (None, AuthScope::Device)
         };
         let result = ask(pair[1], "a#b+c%20(d)!'*?:@$,=_.", module);
         assert_eq!(result, Ok((scope, AuthType::SymmetricKey)), "{client}");

@@ -16,9 +16,12 @@ impl RegisteredIds for Ids<'_> {
 
 /// Percent-encodes everything except letters, digits and `keep`.
 fn encoded(text: &str, keep: &str) -> String {
-    let one = |c: char| match c.is_ascii_alphanumeric() || keep.contains(c) {
-        true => c.to_string(),
-        false => format!("%{:02X}", u32::from(c)),
+    let one = |c: char| {
+        if c.is_ascii_alphanumeric() || keep.contains(c) {
+            c.to_string()
+        } else {
+            format!("%{:02X}", u32::from(c))
+        }
     };
     text.chars().map(one).collect()
 }

@@ -95,9 +95,10 @@ impl Model {
     fn check_released(&mut self, removed: Vec<RemovedMessage>, now: u64) {
         for removed in removed {
             let exceeded = self.messages[&removed.sequence].delivery_count >= DELIVERIES_MAX;
-            let reason = match exceeded {
-                true => FeedbackStatus::DeliveryCountExceeded,
-                false => FeedbackStatus::Expired,
+            let reason = if exceeded {
+                FeedbackStatus::DeliveryCountExceeded
+            } else {
+                FeedbackStatus::Expired
             };
             self.check_removed(removed, now, &[reason]);
         }

@@ -254,7 +254,7 @@ fn values_of_the_last_deployment_stay_until_another_one_replaces_everything() {
 }
 
 #[test]
-fn layers_are_removed_only_while_there_is_something_below_them() {
+fn layers_are_removed_only_while_a_base_deployment_applies() {
     let base = deploys("base", 1, json!({"properties.desired": {"modules": {"a": {"v": 1}}}}));
     let layer = deploys("layer", 2, json!({"properties.desired.modules.a.v": 2}));
     let added = deploys("added", 2, json!({"properties.desired.modules.b": {"v": 1}}));

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::HubError;
+use crate::error::{HubError, truncate};
 use crate::job::id::JobId;
 use crate::job::status::JobStatus;
 use crate::job::transfer::request::{TransferDirection, TransferRequest};
@@ -117,7 +117,7 @@ impl TransferJob {
                 self.end_as(JobStatus::Completed, now);
             }
             TransferEvent::Fail { reason } => {
-                self.failure_reason = Some(reason.chars().take(JOB_REASON_CHARS_MAX).collect());
+                self.failure_reason = Some(truncate(&reason, JOB_REASON_CHARS_MAX));
                 self.end_as(JobStatus::Failed, now);
             }
             TransferEvent::Cancel => self.end_as(JobStatus::Cancelled, now),
@@ -157,6 +157,10 @@ impl TransferJob {
         })
     }
 
+    fn is_expired(&self, now: UnixMs) -> bool {
+        self.end.is_some_and(|end| end.0.saturating_add(JOB_HISTORY_MS) <= now.0)
+    }
+
     fn end_as(&mut self, status: JobStatus, now: UnixMs) {
         self.status = status;
         self.end = Some(now);
@@ -173,9 +177,7 @@ pub fn admit(jobs: &[TransferJob], now: UnixMs) -> Result<Vec<JobId>, HubError> 
     let mut kept: Vec<&TransferJob> = jobs.iter().collect();
     kept.sort_by_key(|job| (job.end, job.created));
     let surplus = (kept.len() + 1).saturating_sub(TRANSFERS_MAX);
-    let is_old = |job: &TransferJob| {
-        job.end.is_some_and(|end| end.0.saturating_add(JOB_HISTORY_MS) <= now.0)
-    };
-    let deleted = kept.iter().enumerate().filter(|(place, job)| *place < surplus || is_old(job));
+    let deleted =
+        kept.iter().enumerate().filter(|(index, job)| *index < surplus || job.is_expired(now));
     Ok(deleted.map(|(_, job)| job.id.clone()).collect())
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::HubError;
+use crate::error::{HubError, check_size, invalid, refuse};
 use crate::job::status::JobType;
 use crate::job::transfer::{CONFIGURATIONS_BLOB, DEVICES_BLOB};
 use crate::json;
@@ -20,17 +20,17 @@ pub struct Container(String);
 impl Container {
     fn new(name: &str, uri: String) -> Result<Self, HubError> {
         if uri.len() > CONTAINER_URI_BYTES_MAX {
-            return Err(invalid(format!(
+            return refuse(format!(
                 "{name} too long, the maximum is {CONTAINER_URI_BYTES_MAX} bytes"
-            )));
+            ));
         }
         let rest = uri.strip_prefix("https://").or_else(|| uri.strip_prefix("http://"));
-        let is_good = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
+        let is_valid = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
             && uri.chars().all(|c| c.is_ascii_graphic());
-        if is_good {
+        if is_valid {
             Ok(Self(uri))
         } else {
-            Err(invalid(format!("{name} is not a valid container URL")))
+            refuse(format!("{name} is not a valid container URL"))
         }
     }
 
@@ -105,94 +105,84 @@ impl TransferRequest {
     /// Refuses the `storageAuthenticationType` `identityBased`, because it requires a managed identity, which only
     /// exists in Azure.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
-        if body.len() > BODY_BYTES_MAX {
-            return Err(HubError::MessageTooLarge { size: body.len(), max: BODY_BYTES_MAX });
-        }
+        check_size(body.len(), BODY_BYTES_MAX)?;
         let body: Value = json::read(body, |body| serde_json::from_slice(body))
             .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))?;
-        match text(&body, "storageAuthenticationType")? {
+        match read_text(&body, "storageAuthenticationType")? {
             None => {}
             Some(word) if word.eq_ignore_ascii_case("keyBased") => {}
             Some(word) if word.eq_ignore_ascii_case("identityBased") => {
-                return Err(invalid(
+                return refuse(
                     "storageAuthenticationType identityBased is not supported, because this hub has no \
-                     managed identity; use a container URI with a SAS"
-                        .into(),
-                ));
+                     managed identity; use a container URI with a SAS",
+                );
             }
-            Some(_) => return Err(invalid("storageAuthenticationType must be keyBased".into())),
+            Some(_) => return refuse("storageAuthenticationType must be keyBased"),
         }
-        let kind = text(&body, "type")?.ok_or_else(|| invalid("type is required".into()))?;
+        let kind = read_text(&body, "type")?.ok_or_else(|| invalid("type is required"))?;
         let direction = match JobType::parse(&kind) {
             Some(JobType::Export) => TransferDirection::Export {
-                output: container(&body, "outputBlobContainerUri")?,
-                blob: blob(&body, "outputBlobName", DEVICES_BLOB)?,
-                without_keys: flag(&body, "excludeKeysInExport")?,
+                output: read_container(&body, "outputBlobContainerUri")?,
+                blob: read_blob(&body, "outputBlobName", DEVICES_BLOB)?,
+                without_keys: read_flag(&body, "excludeKeysInExport")?,
             },
             Some(JobType::Import) => TransferDirection::Import {
-                input: container(&body, "inputBlobContainerUri")?,
-                blob: blob(&body, "inputBlobName", DEVICES_BLOB)?,
-                output: container(&body, "outputBlobContainerUri")?,
+                input: read_container(&body, "inputBlobContainerUri")?,
+                blob: read_blob(&body, "inputBlobName", DEVICES_BLOB)?,
+                output: read_container(&body, "outputBlobContainerUri")?,
             },
             Some(JobType::UpdateTwin | JobType::DeviceMethod) | None => {
-                return Err(invalid("type must be export or import".into()));
+                return refuse("type must be export or import");
             }
         };
-        let configurations = match flag(&body, "includeConfigurations")? {
-            true => Some(blob(&body, "configurationsBlobName", CONFIGURATIONS_BLOB)?),
-            false => None,
+        let configurations = if read_flag(&body, "includeConfigurations")? {
+            Some(read_blob(&body, "configurationsBlobName", CONFIGURATIONS_BLOB)?)
+        } else {
+            None
         };
         let (TransferDirection::Export { blob: devices, .. }
         | TransferDirection::Import { blob: devices, .. }) = &direction;
         if configurations.as_ref() == Some(devices) {
-            return Err(invalid(
-                "configurationsBlobName must differ from the blob name of the devices".into(),
-            ));
+            return refuse("configurationsBlobName must differ from the blob name of the devices");
         }
         Ok(Self { direction, configurations })
     }
 }
 
-fn container(body: &Value, name: &str) -> Result<Container, HubError> {
-    let uri = text(body, name)?.ok_or_else(|| invalid(format!("{name} is required")))?;
+fn read_container(body: &Value, name: &str) -> Result<Container, HubError> {
+    let uri = read_text(body, name)?.ok_or_else(|| invalid(format!("{name} is required")))?;
     Container::new(name, uri)
 }
 
-fn blob(body: &Value, name: &str, default: &str) -> Result<String, HubError> {
-    let blob = text(body, name)?.unwrap_or_else(|| default.to_owned());
+fn read_blob(body: &Value, name: &str, default: &str) -> Result<String, HubError> {
+    let blob = read_text(body, name)?.unwrap_or_else(|| default.to_owned());
     if blob.chars().count() > BLOB_NAME_CHARS_MAX {
-        return Err(invalid(format!(
-            "{name} too long, the maximum is {BLOB_NAME_CHARS_MAX} characters"
-        )));
+        return refuse(format!("{name} too long, the maximum is {BLOB_NAME_CHARS_MAX} characters"));
     }
     if blob.chars().any(char::is_control) || blob.split('/').any(|part| matches!(part, "." | ".."))
     {
-        return Err(invalid(format!("{name} is not a valid blob name")));
+        return refuse(format!("{name} is not a valid blob name"));
     }
     Ok(blob)
 }
 
 /// An empty string means absent.
-fn text(body: &Value, name: &str) -> Result<Option<String>, HubError> {
+fn read_text(body: &Value, name: &str) -> Result<Option<String>, HubError> {
     match &body[name] {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
         Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            Err(invalid(format!("{name} must be a string")))
+            refuse(format!("{name} must be a string"))
         }
     }
 }
 
-fn flag(body: &Value, name: &str) -> Result<bool, HubError> {
+fn read_flag(body: &Value, name: &str) -> Result<bool, HubError> {
     match &body[name] {
         Value::Null => Ok(false),
         Value::Bool(flag) => Ok(*flag),
         Value::String(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            Err(invalid(format!("{name} must be true or false")))
+            refuse(format!("{name} must be true or false"))
         }
     }
-}
-
-fn invalid(why: String) -> HubError {
-    HubError::InvalidArgument(why)
 }

@@ -9,8 +9,8 @@ pub(super) fn set_indexed_tags<R: Records + ?Sized>(
     paths: &[String],
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
-    let is_path = |path: &String| !path.is_empty() && path.len() <= TWIN_KEY_BYTES_MAX;
-    if paths.len() > INDEXED_TAGS_MAX || !paths.iter().all(is_path) {
+    let are_valid = paths.iter().all(|path| (1..=TWIN_KEY_BYTES_MAX).contains(&path.len()));
+    if paths.len() > INDEXED_TAGS_MAX || !are_valid {
         return Ok(refuse(format!(
             "invalid indexed tags: the maximum is {INDEXED_TAGS_MAX} paths, each with 1 to {TWIN_KEY_BYTES_MAX} bytes"
         )));

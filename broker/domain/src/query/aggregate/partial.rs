@@ -8,25 +8,16 @@ use crate::query::error::QueryError;
 impl Aggregator {
     /// The current groups as JSON for [`merge_partial`](Self::merge_partial).
     pub fn partial(&self) -> Value {
-        let total = |total: &Total| {
-            let Total { count, integers, fractions, extreme } = total;
-            // JSON numbers cannot represent 128-bit integers and infinity.
-            json!([count, integers.to_string(), fractions.to_bits(), optional(extreme)])
-        };
-        let group = |(key, group): (&String, &Group)| {
-            let values: Value = group.values.iter().map(optional).collect();
-            json!([key, values, group.totals.iter().map(total).collect::<Value>()])
-        };
-        self.groups.iter().map(group).collect()
+        self.groups.iter().map(|(key, group)| write_group(key, group)).collect()
     }
 
     /// Adds the result of [`partial`](Self::partial) from another node. The limits of [`merge`](Self::merge) apply.
     /// Fails if the text does not match this query.
     pub fn merge_partial(&mut self, partial: &Value) -> Result<(), QueryError> {
         let mut other = Self::new(&self.columns, &self.group_by, self.top);
-        let groups = partial.as_array().ok_or_else(damaged)?;
+        let groups = partial.as_array().ok_or_else(format_error)?;
         for group in groups {
-            let (key, group) = self.read_group(group).ok_or_else(damaged)?;
+            let (key, group) = self.read_group(group).ok_or_else(format_error)?;
             let texts: usize =
                 group.totals.iter().flat_map(|t| &t.extreme).map(super::text_bytes).sum();
             other.bytes += group_bytes(&key, &self.columns) + texts;
@@ -45,11 +36,21 @@ impl Aggregator {
     }
 }
 
-fn damaged() -> QueryError {
+fn format_error() -> QueryError {
     QueryError { position: 1, cause: "invalid partial result".to_owned() }
 }
 
-fn optional(value: &Option<Value>) -> Value {
+fn write_group(key: &str, group: &Group) -> Value {
+    let values: Value = group.values.iter().map(write_optional).collect();
+    json!([key, values, group.totals.iter().map(write_total).collect::<Value>()])
+}
+
+fn write_total(Total { count, integers, fractions, extreme }: &Total) -> Value {
+    // JSON numbers cannot represent 128-bit integers and infinity.
+    json!([count, integers.to_string(), fractions.to_bits(), write_optional(extreme)])
+}
+
+fn write_optional(value: &Option<Value>) -> Value {
     value.iter().cloned().collect()
 }
 

@@ -23,24 +23,24 @@ const SUMS: [(&str, Arithmetic); 2] = [("+", Arithmetic::Add), ("-", Arithmetic:
 const PRODUCTS: [(&str, Arithmetic); 3] =
     [("*", Arithmetic::Multiply), ("/", Arithmetic::Divide), ("%", Arithmetic::Remainder)];
 
-type Parsed = Result<Expression, QueryError>;
+type ParseResult = Result<Expression, QueryError>;
 
 impl Parser {
-    pub(super) fn expression(&mut self) -> Parsed {
-        self.connected("OR", Self::conjunction, Expression::Or)
+    pub(super) fn expression(&mut self) -> ParseResult {
+        self.operand_list("OR", Self::conjunction, Expression::Or)
     }
 
-    fn conjunction(&mut self) -> Parsed {
-        self.connected("AND", Self::negation, Expression::And)
+    fn conjunction(&mut self) -> ParseResult {
+        self.operand_list("AND", Self::negation, Expression::And)
     }
 
     /// One or more operands, separated by a word.
-    fn connected(
+    fn operand_list(
         &mut self,
         word: &str,
-        part: fn(&mut Self) -> Parsed,
+        part: fn(&mut Self) -> ParseResult,
         all: fn(Vec<Expression>) -> Expression,
-    ) -> Parsed {
+    ) -> ParseResult {
         let first = part(self)?;
         if !self.is_word(word) {
             return Ok(first);
@@ -52,14 +52,14 @@ impl Parser {
         Ok(all(parts))
     }
 
-    fn negation(&mut self) -> Parsed {
-        match self.take_word("NOT") {
-            true => Ok(Expression::Not(Box::new(self.nested(Self::negation)?))),
-            false => self.comparison(),
+    fn negation(&mut self) -> ParseResult {
+        if !self.take_word("NOT") {
+            return self.comparison();
         }
+        Ok(Expression::Not(Box::new(self.descend(Self::negation)?)))
     }
 
-    fn comparison(&mut self) -> Parsed {
+    fn comparison(&mut self) -> ParseResult {
         let left = self.sum()?;
         for (word, is_in) in [("IN", true), ("NIN", false)] {
             if self.take_word(word) {
@@ -74,15 +74,19 @@ impl Parser {
         Ok(Expression::Compare(Box::new(left), comparison, Box::new(right)))
     }
 
-    fn sum(&mut self) -> Parsed {
+    fn sum(&mut self) -> ParseResult {
         self.chain(&SUMS, Self::product)
     }
 
-    fn product(&mut self) -> Parsed {
+    fn product(&mut self) -> ParseResult {
         self.chain(&PRODUCTS, Self::operand)
     }
 
-    fn chain(&mut self, operators: &[(&str, Arithmetic)], part: fn(&mut Self) -> Parsed) -> Parsed {
+    fn chain(
+        &mut self,
+        operators: &[(&str, Arithmetic)],
+        part: fn(&mut Self) -> ParseResult,
+    ) -> ParseResult {
         let first = part(self)?;
         let mut rest = Vec::new();
         while let Some((_, operator)) = operators.iter().find(|(symbol, _)| self.is_symbol(symbol))
@@ -90,18 +94,18 @@ impl Parser {
             self.advance();
             rest.push((*operator, part(self)?));
         }
-        match rest.is_empty() {
-            true => Ok(first),
-            false => Ok(Expression::Arithmetic(Box::new(first), rest)),
+        if rest.is_empty() {
+            return Ok(first);
         }
+        Ok(Expression::Arithmetic(Box::new(first), rest))
     }
 
-    fn operand(&mut self) -> Parsed {
+    fn operand(&mut self) -> ParseResult {
         match self.kind() {
             Kind::Symbol("(") => {
                 self.advance();
-                let inside = self.nested(Self::expression)?;
-                self.need_symbol(")")?;
+                let inside = self.descend(Self::expression)?;
+                self.expect_symbol(")")?;
                 Ok(inside)
             }
             Kind::Symbol(sign @ ("-" | "+")) => {
@@ -110,7 +114,7 @@ impl Parser {
                     _ => Arithmetic::Add,
                 };
                 self.advance();
-                let signed = self.nested(Self::operand)?;
+                let signed = self.descend(Self::operand)?;
                 let zero = Expression::Constant(Some(0.into()));
                 Ok(Expression::Arithmetic(Box::new(zero), vec![(operator, signed)]))
             }
@@ -120,7 +124,7 @@ impl Parser {
                 let array = array.into_iter().map(Option::unwrap_or_default).collect();
                 Ok(Expression::Constant(Some(Value::Array(array))))
             }
-            Kind::Name(name) => match self.constant_word(name) {
+            Kind::Name(name) => match parse_keyword(name) {
                 Some(constant) => {
                     self.advance();
                     Ok(Expression::Constant(constant))
@@ -128,24 +132,15 @@ impl Parser {
                 None => self.path_or_call(),
             },
             Kind::Text(_) | Kind::Number(_) => self.constant().map(Expression::Constant),
-            Kind::Member(_) | Kind::Symbol(_) | Kind::End => Err(self.expected("an expression")),
-        }
-    }
-
-    fn constant_word(&self, name: &str) -> Option<Option<Value>> {
-        let is = |word: &str| name.eq_ignore_ascii_case(word);
-        match () {
-            () if is("TRUE") => Some(Some(Value::Bool(true))),
-            () if is("FALSE") => Some(Some(Value::Bool(false))),
-            () if is("NULL") => Some(Some(Value::Null)),
-            () if is("UNDEFINED") => Some(None),
-            () => None,
+            Kind::Member(_) | Kind::Symbol(_) | Kind::End => {
+                Err(self.unexpected_token("an expression"))
+            }
         }
     }
 
     /// The elements of an array constant; `None` means undefined.
     fn array(&mut self) -> Result<Vec<Option<Value>>, QueryError> {
-        self.need_symbol("[")?;
+        self.expect_symbol("[")?;
         let mut elements = Vec::new();
         if self.take_symbol("]") {
             return Ok(elements);
@@ -157,7 +152,7 @@ impl Parser {
             }
             elements.push(self.constant()?);
             if !self.take_symbol(",") {
-                self.need_symbol("]")?;
+                self.expect_symbol("]")?;
                 return Ok(elements);
             }
         }
@@ -167,12 +162,12 @@ impl Parser {
         let constant = match self.kind() {
             Kind::Text(text) => Some(Value::String(text.clone())),
             Kind::Number(number) => Some(Value::Number(number.clone())),
-            Kind::Name(name) => match self.constant_word(name) {
+            Kind::Name(name) => match parse_keyword(name) {
                 Some(constant) => constant,
-                None => return Err(self.expected("a constant")),
+                None => return Err(self.unexpected_token("a constant")),
             },
             Kind::Symbol("[") => {
-                let array = self.nested(Self::array)?;
+                let array = self.descend(Self::array)?;
                 let array = array.into_iter().map(Option::unwrap_or_default).collect();
                 return Ok(Some(Value::Array(array)));
             }
@@ -185,31 +180,32 @@ impl Parser {
                     },
                     _ => None,
                 };
-                Some(negative.ok_or_else(|| self.expected("a number"))?)
+                Some(negative.ok_or_else(|| self.unexpected_token("a number"))?)
             }
             Kind::Member(_) | Kind::Symbol(_) | Kind::End => {
-                return Err(self.expected("a constant"));
+                return Err(self.unexpected_token("a constant"));
             }
         };
         self.advance();
         Ok(constant)
     }
 
-    fn path_or_call(&mut self) -> Parsed {
-        let Kind::Name(name) = self.kind() else { return Err(self.expected("a name")) };
+    fn path_or_call(&mut self) -> ParseResult {
+        let Kind::Name(name) = self.kind() else { return Err(self.unexpected_token("a name")) };
         let is_call =
             self.tokens.get(self.next + 1).is_some_and(|token| token.kind == Kind::Symbol("("));
         if self.is_reserved(name) {
-            return Err(self.expected("an expression"));
+            return Err(self.unexpected_token("an expression"));
         }
         if !is_call {
             return self.path().map(Expression::Path);
         }
         let name = name.to_ascii_uppercase();
-        let Some((function, min, max)) = Function::named(&name) else {
-            let cause = match ["COUNT", "AVG", "SUM", "MIN", "MAX"].contains(&name.as_str()) {
-                true => format!("{name} is only allowed in SELECT"),
-                false => format!("unknown function {name}"),
+        let Some((function, min, max)) = Function::find(&name) else {
+            let cause = if ["COUNT", "AVG", "SUM", "MIN", "MAX"].contains(&name.as_str()) {
+                format!("{name} is only allowed in SELECT")
+            } else {
+                format!("unknown function {name}")
             };
             return Err(self.error(cause));
         };
@@ -218,9 +214,9 @@ impl Parser {
         let mut arguments = Vec::new();
         while !self.take_symbol(")") {
             if !arguments.is_empty() {
-                self.need_symbol(",")?;
+                self.expect_symbol(",")?;
             }
-            arguments.push(self.nested(Self::expression)?);
+            arguments.push(self.descend(Self::expression)?);
         }
         if arguments.len() < min || arguments.len() > max {
             let takes = match (min, max) {
@@ -240,13 +236,13 @@ impl Parser {
         let position = self.position();
         let mut steps = match self.kind() {
             Kind::Name(name) if !self.is_reserved(name) => vec![Step::Name(name.clone())],
-            _ => return Err(self.expected("a name")),
+            _ => return Err(self.unexpected_token("a name")),
         };
         self.advance();
         loop {
             if self.take_symbol(".") {
                 let Kind::Member(name) = self.kind() else {
-                    return Err(self.expected("a name after '.'"));
+                    return Err(self.unexpected_token("a name after '.'"));
                 };
                 steps.push(Step::Name(name.clone()));
                 self.advance();
@@ -256,7 +252,7 @@ impl Parser {
             } else if self.take_symbol("[") {
                 steps.push(self.index()?);
                 self.advance();
-                self.need_symbol("]")?;
+                self.expect_symbol("]")?;
             } else {
                 break;
             }
@@ -275,6 +271,17 @@ impl Parser {
             Kind::Text(name) => return Ok(Step::Name(name.clone())),
             Kind::Name(_) | Kind::Member(_) | Kind::Symbol(_) | Kind::End => None,
         };
-        index.map(Step::Index).ok_or_else(|| self.expected("an index"))
+        index.map(Step::Index).ok_or_else(|| self.unexpected_token("an index"))
     }
+}
+
+/// The value of a keyword that is a constant. The inner `None` is `undefined`.
+fn parse_keyword(name: &str) -> Option<Option<Value>> {
+    let constants = [
+        ("TRUE", Some(Value::Bool(true))),
+        ("FALSE", Some(Value::Bool(false))),
+        ("NULL", Some(Value::Null)),
+        ("UNDEFINED", None),
+    ];
+    constants.into_iter().find(|(word, _)| word.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }

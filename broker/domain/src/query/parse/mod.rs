@@ -7,6 +7,7 @@ use super::error::QueryError;
 use super::lexer::{Kind, Token, tokens};
 use super::names::Dialect;
 use super::{Expression, Query, Source};
+use crate::error::truncate;
 use crate::limits::{QUERY_CHARS_MAX, QUERY_DEPTH_MAX};
 
 /// Words that cannot be the first name of a path.
@@ -44,7 +45,7 @@ pub(super) fn target(text: &str) -> Result<(Source, Option<Expression>), QueryEr
         if *parser.kind() == Kind::End {
             return Ok((source, None));
         }
-        parser.need_word("WHERE")?;
+        parser.expect_word("WHERE")?;
     }
     parser.dialect = Some(Dialect::Rows(source));
     let expression = parser.expression()?;
@@ -91,13 +92,12 @@ impl Parser {
     }
 
     /// The error for an unexpected token.
-    fn expected(&self, what: &str) -> QueryError {
+    fn unexpected_token(&self, what: &str) -> QueryError {
         /// Longer tokens are truncated.
         const SHOWN_CHARS: usize = 32;
-        let shown = |text: &str| text.chars().take(SHOWN_CHARS).collect::<String>();
         let found = match self.kind() {
-            Kind::Name(name) | Kind::Member(name) => shown(name),
-            Kind::Text(text) => format!("the string {:?}", shown(text)),
+            Kind::Name(name) | Kind::Member(name) => truncate(name, SHOWN_CHARS),
+            Kind::Text(text) => format!("the string {:?}", truncate(text, SHOWN_CHARS)),
             Kind::Number(number) => format!("the number {number}"),
             Kind::Symbol(symbol) => format!("'{symbol}'"),
             Kind::End => "end of text".to_owned(),
@@ -115,10 +115,11 @@ impl Parser {
         found
     }
 
-    fn need_symbol(&mut self, symbol: &str) -> Result<(), QueryError> {
-        match self.take_symbol(symbol) {
-            true => Ok(()),
-            false => Err(self.expected(&format!("'{symbol}'"))),
+    fn expect_symbol(&mut self, symbol: &str) -> Result<(), QueryError> {
+        if self.take_symbol(symbol) {
+            Ok(())
+        } else {
+            Err(self.unexpected_token(&format!("'{symbol}'")))
         }
     }
 
@@ -132,31 +133,28 @@ impl Parser {
         found
     }
 
-    fn need_word(&mut self, word: &str) -> Result<(), QueryError> {
-        match self.take_word(word) {
-            true => Ok(()),
-            false => Err(self.expected(word)),
-        }
+    fn expect_word(&mut self, word: &str) -> Result<(), QueryError> {
+        if self.take_word(word) { Ok(()) } else { Err(self.unexpected_token(word)) }
     }
 
     fn end(&self, what: &str) -> Result<(), QueryError> {
         match self.kind() {
             Kind::End => Ok(()),
             Kind::Name(_) | Kind::Member(_) | Kind::Text(_) | Kind::Number(_) | Kind::Symbol(_) => {
-                Err(self.expected(what))
+                Err(self.unexpected_token(what))
             }
         }
     }
 
     /// Whether a word cannot be the first name of a path.
     fn is_reserved(&self, name: &str) -> bool {
-        let is_among = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(name));
-        is_among(&EXPRESSION_WORDS)
-            || (self.dialect != Some(Dialect::Routing) && is_among(&STATEMENT_WORDS))
+        let is_routing = self.dialect == Some(Dialect::Routing);
+        let statement_words: &[&str] = if is_routing { &[] } else { &STATEMENT_WORDS };
+        EXPRESSION_WORDS.iter().chain(statement_words).any(|word| word.eq_ignore_ascii_case(name))
     }
 
     /// Parses an expression one level deeper.
-    fn nested<T>(
+    fn descend<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, QueryError>,
     ) -> Result<T, QueryError> {

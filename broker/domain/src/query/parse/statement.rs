@@ -17,25 +17,16 @@ struct ParsedColumn {
 
 impl Parser {
     pub(super) fn statement(&mut self) -> Result<Query, QueryError> {
-        self.need_word("SELECT")?;
+        self.expect_word("SELECT")?;
         let top = self.top()?;
         let select_at = self.position();
-        let columns = match self.take_symbol("*") {
-            true => None,
-            false => Some(self.parsed_columns()?),
-        };
-        self.need_word("FROM")?;
+        let columns = if self.take_symbol("*") { None } else { Some(self.parsed_columns()?) };
+        self.expect_word("FROM")?;
         let source = self.source()?;
         self.dialect = Some(Dialect::Rows(source));
-        let condition = match self.take_word("WHERE") {
-            true => Some(self.expression()?),
-            false => None,
-        };
+        let condition = if self.take_word("WHERE") { Some(self.expression()?) } else { None };
         let group_at = self.position();
-        let group_by = match self.take_word("GROUP") {
-            true => self.group_by()?,
-            false => Vec::new(),
-        };
+        let group_by = if self.take_word("GROUP") { self.group_by()? } else { Vec::new() };
         self.end(match (&condition, group_by.is_empty()) {
             (None, true) => "WHERE, GROUP BY or the end of the query",
             (Some(_), true) => "an operator, GROUP BY or the end of the query",
@@ -66,7 +57,7 @@ impl Parser {
             Kind::Number(number) => number.as_u64(),
             Kind::Name(_) | Kind::Member(_) | Kind::Text(_) | Kind::Symbol(_) | Kind::End => None,
         };
-        let top = top.ok_or_else(|| self.expected("a number of rows"))?;
+        let top = top.ok_or_else(|| self.unexpected_token("a number of rows"))?;
         self.advance();
         Ok(Some(top))
     }
@@ -81,10 +72,7 @@ impl Parser {
             }
             let position = self.position();
             let value = self.column_value()?;
-            let alias = match self.take_word("AS") {
-                true => Some(self.alias()?),
-                false => None,
-            };
+            let alias = if self.take_word("AS") { Some(self.alias()?) } else { None };
             columns.push(ParsedColumn { alias, value, position });
             if !self.take_symbol(",") {
                 return Ok(columns);
@@ -97,11 +85,13 @@ impl Parser {
             self.tokens.get(self.next + 1).is_some_and(|token| token.kind == Kind::Symbol("("));
         let name = match self.kind() {
             Kind::Name(name) if is_call => name,
-            Kind::Name(name) if self.is_reserved(name) => return Err(self.expected("a column")),
+            Kind::Name(name) if self.is_reserved(name) => {
+                return Err(self.unexpected_token("a column"));
+            }
             Kind::Name(_) => return self.path().map(ColumnValue::Path),
-            _ => return Err(self.expected("a column")),
+            _ => return Err(self.unexpected_token("a column")),
         };
-        let Some(aggregate) = Aggregate::named(name) else {
+        let Some(aggregate) = Aggregate::find(name) else {
             return Err(
                 self.error(format!("unknown aggregate {name}; use COUNT, AVG, SUM, MIN or MAX"))
             );
@@ -111,7 +101,7 @@ impl Parser {
             Aggregate::Count => None,
             Aggregate::Avg | Aggregate::Sum | Aggregate::Min | Aggregate::Max => Some(self.path()?),
         };
-        self.need_symbol(")")?;
+        self.expect_symbol(")")?;
         Ok(ColumnValue::Aggregate(aggregate, path))
     }
 
@@ -119,7 +109,7 @@ impl Parser {
         let alias = match self.kind() {
             Kind::Name(name) | Kind::Member(name) => name.clone(),
             Kind::Text(_) | Kind::Number(_) | Kind::Symbol(_) | Kind::End => {
-                return Err(self.expected("a name for the column"));
+                return Err(self.unexpected_token("a name for the column"));
             }
         };
         self.advance();
@@ -129,13 +119,13 @@ impl Parser {
     pub(super) fn source(&mut self) -> Result<Source, QueryError> {
         let position = self.position();
         let Kind::Name(first) = self.kind() else {
-            return Err(self.expected("devices, devices.modules or devices.jobs"));
+            return Err(self.unexpected_token("devices, devices.modules or devices.jobs"));
         };
         let mut name = first.clone();
         self.advance();
         while self.take_symbol(".") {
             let Kind::Member(next) = self.kind() else {
-                return Err(self.expected("a name after '.'"));
+                return Err(self.unexpected_token("a name after '.'"));
             };
             name.push('.');
             name.push_str(next);
@@ -150,7 +140,7 @@ impl Parser {
     }
 
     fn group_by(&mut self) -> Result<Vec<Path>, QueryError> {
-        self.need_word("BY")?;
+        self.expect_word("BY")?;
         let mut paths = Vec::new();
         loop {
             if paths.len() >= QUERY_GROUP_PATHS_MAX {

@@ -31,31 +31,28 @@ impl RegistryOperation {
         limits: &TwinLimits,
         now: UnixMs,
     ) -> bool {
-        let fresh = |etag: &str| Fresh {
-            generation: String::new(),
-            etag: etag.to_owned(),
-            keys: SymmetricKeys::default(),
-            now,
-        };
-        let is_twin_applied = |twin: &Option<TwinImport>| {
-            twin.as_ref()
-                .is_none_or(|twin| twin.is_already_applied(found.twin.as_ref(), limits, now))
-        };
         match self {
             Self::PutDevice { request, twin, .. } => {
                 let Some(device) = &found.device else { return false };
-                let after = update(Some(device), &IfMatch::Any, request, &fresh(&device.etag));
-                after.is_ok_and(|after| after == *device) && is_twin_applied(twin)
+                let after =
+                    update(Some(device), &IfMatch::Any, request, &keep_etag(&device.etag, now));
+                after.is_ok_and(|after| after == *device)
+                    && twin
+                        .iter()
+                        .all(|twin| twin.is_already_applied(found.twin.as_ref(), limits, now))
             }
             Self::PutModule { request, twin, .. } => {
                 let Some(module) = &found.module else { return false };
                 let put = PutModule {
                     mode: PutMode::Update(IfMatch::Any),
                     request: request.clone(),
-                    fresh: fresh(&module.etag),
+                    fresh: keep_etag(&module.etag, now),
                 };
                 let after = put_module(found.device.as_ref(), std::slice::from_ref(module), &put);
-                after.is_ok_and(|after| after == *module) && is_twin_applied(twin)
+                after.is_ok_and(|after| after == *module)
+                    && twin
+                        .iter()
+                        .all(|twin| twin.is_already_applied(found.twin.as_ref(), limits, now))
             }
             Self::DeleteDevice { .. } => found.device.is_none(),
             Self::DeleteModule { .. } => found.module.is_none(),
@@ -76,4 +73,9 @@ impl TwinImport {
                 && change.twin.reported.values == twin.reported.values
         })
     }
+}
+
+/// Values for an update that generates nothing, so that its result can be compared with the existing identity.
+fn keep_etag(etag: &str, now: UnixMs) -> Fresh {
+    Fresh { generation: String::new(), etag: etag.to_owned(), keys: SymmetricKeys::default(), now }
 }

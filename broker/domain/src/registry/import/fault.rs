@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{ImportItem, ImportMode};
-use crate::HubError;
+use crate::error::{HubError, truncate};
 use crate::limits::{DEVICE_ID_CHARS_MAX, IMPORT_ERROR_CHARS_MAX};
 use crate::twin::Object;
 
@@ -34,17 +34,16 @@ impl ItemFault {
 
     /// An error for an item that is not a JSON object. It has no id, so the error contains the first
     /// [`IMPORT_ERROR_CHARS_MAX`] characters of the text.
-    pub(super) fn unread(json: &[u8], error: &HubError) -> Self {
+    pub(super) fn of_invalid_json(json: &[u8], error: &HubError) -> Self {
         let start = &json[..json.len().min(IMPORT_ERROR_CHARS_MAX * 4)];
-        let start: String =
-            String::from_utf8_lossy(start).chars().take(IMPORT_ERROR_CHARS_MAX).collect();
+        let start = truncate(&String::from_utf8_lossy(start), IMPORT_ERROR_CHARS_MAX);
         let why = format!("{error}, in: {start}");
         Self { device: String::new(), module: None, mode: None, error: HubError::Malformed(why) }
     }
 
     /// An element of `errors` in the response to a bulk request (service-protocols.md 2.5).
     pub fn bulk_json(&self) -> Value {
-        let mut object = self.named("deviceId");
+        let mut object = self.ids_json("deviceId");
         if let Some(mode) = self.mode {
             object.insert("operation".into(), mode.as_str().into());
         }
@@ -54,7 +53,7 @@ impl ItemFault {
 
     /// An element of `errors` in the response to a request for new keys (service-protocols.md 2.3).
     pub fn regenerate_json(&self) -> Value {
-        let mut object = self.named("id");
+        let mut object = self.ids_json("id");
         self.explain(&mut object);
         object.into()
     }
@@ -62,10 +61,8 @@ impl ItemFault {
     /// A line of `importErrors.log`, without line break. The member `line` is the line number in the import file, from
     /// 1. Azure IoT Hub does not have it.
     pub fn log_line(&self, line: u64) -> String {
-        let mut object = match self.device.is_empty() {
-            true => Object::new(),
-            false => self.named("deviceId"),
-        };
+        let mut object =
+            if self.device.is_empty() { Object::new() } else { self.ids_json("deviceId") };
         object.insert("line".into(), line.into());
         self.explain(&mut object);
         Value::Object(object).to_string()
@@ -77,12 +74,11 @@ impl ItemFault {
         object.insert("errorStatus".into(), self.error.client_message().into());
     }
 
-    fn named(&self, name: &str) -> Object {
+    fn ids_json(&self, name: &str) -> Object {
         // The ids may be any text.
-        let short = |text: &str| text.chars().take(DEVICE_ID_CHARS_MAX).collect::<String>();
         let mut object = Object::new();
-        object.insert(name.into(), short(&self.device).into());
-        let module = self.module.as_deref().map(short);
+        object.insert(name.into(), truncate(&self.device, DEVICE_ID_CHARS_MAX).into());
+        let module = self.module.as_deref().map(|id| truncate(id, DEVICE_ID_CHARS_MAX));
         object.insert("moduleId".into(), json!(module));
         object
     }

@@ -5,9 +5,9 @@
 use serde_json::Value;
 
 use super::{ImportMode, ItemFault, RegistryOperation, TwinImport};
-use crate::HubError;
 use crate::auth::SymmetricKeys;
 use crate::device::Thumbprints;
+use crate::error::{HubError, refuse};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
 use crate::json;
 use crate::limits::IMPORT_LINE_BYTES_MAX;
@@ -28,25 +28,24 @@ impl ImportItem {
     /// Parses and checks an item, a JSON object of at most [`IMPORT_LINE_BYTES_MAX`]. An error contains the ids of the
     /// item if possible.
     pub fn parse(json: &[u8]) -> Result<Self, ItemFault> {
-        let mut object =
-            read(json, IMPORT_LINE_BYTES_MAX).map_err(|error| ItemFault::unread(json, &error))?;
-        let named = |name: &str| text(&object, name).ok().flatten();
+        let mut object = read(json, IMPORT_LINE_BYTES_MAX)
+            .map_err(|error| ItemFault::of_invalid_json(json, &error))?;
         let mut fault = ItemFault {
-            device: named("id").unwrap_or_default(),
-            module: named("moduleId"),
+            device: text(&object, "id").ok().flatten().unwrap_or_default(),
+            module: text(&object, "moduleId").ok().flatten(),
             mode: None,
             error: HubError::Malformed(String::new()),
         };
-        mode(&object)
+        read_mode(&object)
             .and_then(|mode| {
                 fault.mode = Some(mode);
-                Ok(Self { mode, operation: operation(&mut object, mode)? })
+                Ok(Self { mode, operation: read_operation(&mut object, mode)? })
             })
             .map_err(|error| ItemFault { error, ..fault })
     }
 }
 
-fn mode(object: &Object) -> Result<ImportMode, HubError> {
+fn read_mode(object: &Object) -> Result<ImportMode, HubError> {
     match text(object, "importMode")? {
         None => Ok(ImportMode::default()),
         Some(word) => ImportMode::parse(&word)
@@ -54,14 +53,10 @@ fn mode(object: &Object) -> Result<ImportMode, HubError> {
     }
 }
 
-fn operation(object: &mut Object, mode: ImportMode) -> Result<RegistryOperation, HubError> {
-    let identity = identity(object)?;
-    let tag = |name: &str| {
-        let tag = text(object, name)?.filter(|tag| !tag.is_empty());
-        Ok::<_, HubError>(tag.map(|tag| IfMatch::parse(&tag)))
-    };
-    let etag = tag("eTag")?;
-    let twin_etag = tag("twinETag")?;
+fn read_operation(object: &mut Object, mode: ImportMode) -> Result<RegistryOperation, HubError> {
+    let identity = read_identity(object)?;
+    let etag = read_etag(object, "eTag")?;
+    let twin_etag = read_etag(object, "twinETag")?;
     let any_twin = IfMatch::Any;
     // As in Azure IoT Hub, an `IfMatch` operation without ETag has no condition.
     match mode {
@@ -88,7 +83,12 @@ fn operation(object: &mut Object, mode: ImportMode) -> Result<RegistryOperation,
     }
 }
 
-fn identity(object: &Object) -> Result<IdentityId, HubError> {
+fn read_etag(object: &Object, name: &str) -> Result<Option<IfMatch>, HubError> {
+    let etag = text(object, name)?.filter(|etag| !etag.is_empty());
+    Ok(etag.map(|etag| IfMatch::parse(&etag)))
+}
+
+fn read_identity(object: &Object) -> Result<IdentityId, HubError> {
     let device = text(object, "id")?.ok_or_else(|| malformed("id is required".into()))?;
     let device = DeviceId::new(&device)?;
     Ok(match text(object, "moduleId")?.filter(|module| !module.is_empty()) {
@@ -103,8 +103,8 @@ fn put(
     mode: PutMode,
     twin_precondition: IfMatch,
 ) -> Result<RegistryOperation, HubError> {
-    let authentication = authentication(member(object, "authentication"))?;
-    let twin = twin(object, SectionChange::Replace, twin_precondition)?;
+    let authentication = read_authentication(member(object, "authentication"))?;
+    let twin = read_twin(object, SectionChange::Replace, twin_precondition)?;
     let Some(module) = identity.module else {
         let request = members::read(object, identity.device, authentication)?;
         request.validate()?;
@@ -117,36 +117,26 @@ fn put(
 }
 
 /// The format is that of the REST API. In older files, `x509Thumbprint` is called `thumbprint`.
-fn authentication(value: Option<&Value>) -> Result<AuthenticationRequest, HubError> {
+fn read_authentication(value: Option<&Value>) -> Result<AuthenticationRequest, HubError> {
     let Some(value) = value else {
         return Ok(AuthenticationRequest::default());
     };
     let Value::Object(object) = value else {
         return Err(malformed("authentication must be an object".into()));
     };
-    let part = |outer: &str, name: &str| match inner(object, outer)? {
-        Some(part) => text(part, name),
-        None => Ok(None),
-    };
     let keys = SymmetricKeys {
-        primary: part("symmetricKey", "primaryKey")?.unwrap_or_default(),
-        secondary: part("symmetricKey", "secondaryKey")?.unwrap_or_default(),
-    };
-    let thumbprint = |name: &str| {
-        let given = match part("x509Thumbprint", name)? {
-            None => part("thumbprint", name)?,
-            given => given,
-        };
-        Ok::<_, HubError>(given.filter(|text| !text.is_empty()))
+        primary: nested_text(object, "symmetricKey", "primaryKey")?.unwrap_or_default(),
+        secondary: nested_text(object, "symmetricKey", "secondaryKey")?.unwrap_or_default(),
     };
     let thumbprints = Thumbprints {
-        primary: thumbprint("primaryThumbprint")?,
-        secondary: thumbprint("secondaryThumbprint")?,
+        primary: read_thumbprint(object, "primaryThumbprint")?,
+        secondary: read_thumbprint(object, "secondaryThumbprint")?,
     };
     let Some(kind) = text(object, "type")? else {
-        return Ok(match thumbprints == Thumbprints::default() {
-            true => AuthenticationRequest::Sas(keys),
-            false => AuthenticationRequest::SelfSigned(thumbprints),
+        return Ok(if thumbprints == Thumbprints::default() {
+            AuthenticationRequest::Sas(keys)
+        } else {
+            AuthenticationRequest::SelfSigned(thumbprints)
         });
     };
     match kind.to_ascii_lowercase().as_str() {
@@ -158,7 +148,19 @@ fn authentication(value: Option<&Value>) -> Result<AuthenticationRequest, HubErr
     }
 }
 
-fn twin(
+fn read_thumbprint(authentication: &Object, name: &str) -> Result<Option<String>, HubError> {
+    let thumbprint = match nested_text(authentication, "x509Thumbprint", name)? {
+        None => nested_text(authentication, "thumbprint", name)?,
+        thumbprint => thumbprint,
+    };
+    Ok(thumbprint.filter(|text| !text.is_empty()))
+}
+
+fn nested_text(object: &Object, outer: &str, name: &str) -> Result<Option<String>, HubError> {
+    inner(object, outer)?.map_or(Ok(None), |inner| text(inner, name))
+}
+
+fn read_twin(
     object: &mut Object,
     change: fn(Object) -> SectionChange,
     precondition: IfMatch,
@@ -177,7 +179,7 @@ fn update_twin(
 ) -> Result<RegistryOperation, HubError> {
     let update = TwinUpdate::take(object, SectionChange::Patch)?;
     if update == TwinUpdate::default() {
-        return Err(invalid("tags or properties.desired is required".into()));
+        return refuse("tags or properties.desired is required");
     }
     let twin = TwinImport { update, precondition, reported: None };
     Ok(RegistryOperation::UpdateTwin { identity, twin })
@@ -221,8 +223,4 @@ pub(in crate::registry) fn shown(word: &str) -> String {
 
 pub(in crate::registry) fn malformed(why: String) -> HubError {
     HubError::Malformed(why)
-}
-
-fn invalid(why: String) -> HubError {
-    HubError::InvalidArgument(why)
 }

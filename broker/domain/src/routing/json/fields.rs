@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::HubError;
+use crate::error::{HubError, refuse};
 use crate::twin::Object;
 
 /// A JSON object with its name for errors.
@@ -19,16 +19,16 @@ impl<'a> Fields<'a> {
         let context = context.into();
         match value {
             Value::Object(members) => Ok(Self { context, members }),
-            _ => Err(HubError::InvalidArgument(format!("{context} must be an object"))),
+            _ => refuse(format!("{context} must be an object")),
         }
     }
 
     pub(in crate::routing) fn invalid<T>(&self, name: &str, why: &str) -> Result<T, HubError> {
-        Err(HubError::InvalidArgument(format!("{}: {name} {why}", self.context)))
+        refuse(format!("{}: {name} {why}", self.context))
     }
 
     /// The same object with another name.
-    pub(super) fn renamed(&self, context: String) -> Self {
+    pub(super) fn with_context(&self, context: String) -> Self {
         Self { context, members: self.members }
     }
 
@@ -44,7 +44,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    pub(in crate::routing) fn needed_text(&self, name: &str) -> Result<&'a str, HubError> {
+    pub(in crate::routing) fn required_text(&self, name: &str) -> Result<&'a str, HubError> {
         match self.text(name)? {
             Some(text) => Ok(text),
             None => self.invalid(name, "is required"),
@@ -78,11 +78,11 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn texts(&self, name: &str) -> Result<Vec<String>, HubError> {
-        let text = |value: &Value| match value {
-            Value::String(text) => Ok(text.clone()),
-            _ => self.invalid(name, "must contain only strings"),
-        };
-        self.list(name)?.iter().map(text).collect()
+        let texts = self.list(name)?.iter().map(|value| value.as_str().map(str::to_owned));
+        match texts.collect() {
+            Some(texts) => Ok(texts),
+            None => self.invalid(name, "must contain only strings"),
+        }
     }
 
     /// The members of a nested object; `None` if it is absent.

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::MASKED;
 use super::fields::Fields;
-use crate::HubError;
+use crate::error::{HubError, check_size, invalid};
 use crate::event::MessageSource;
 use crate::limits::ROUTING_JSON_BYTES_MAX;
 use crate::routing::{
@@ -26,9 +26,9 @@ const BATCH_BYTES: u64 = 10 * 1024 * 1024;
 
 /// The types of endpoints: the name of the list, the `type` in a list with all types, and the parser.
 pub(in crate::routing) const ENDPOINT_KINDS: [(&str, &str, ReadKind); 3] = [
-    ("eventHubs", "eventHub", event_log),
-    ("storageContainers", "storageContainer", storage),
-    ("webhooks", "webhook", webhook),
+    ("eventHubs", "eventHub", read_event_log),
+    ("storageContainers", "storageContainer", read_storage),
+    ("webhooks", "webhook", read_webhook),
 ];
 
 pub(in crate::routing) type ReadKind = fn(&Fields<'_>) -> Result<EndpointKind, HubError>;
@@ -36,17 +36,7 @@ pub(in crate::routing) type ReadKind = fn(&Fields<'_>) -> Result<EndpointKind, H
 impl Routing {
     /// Parses a document. [`RoutingTable::compile`](crate::routing::RoutingTable::compile) checks its content.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
-        if body.len() > ROUTING_JSON_BYTES_MAX {
-            let size = body.len();
-            let max = ROUTING_JSON_BYTES_MAX;
-            return Err(HubError::MessageTooLarge { size, max });
-        }
-        match serde_json::from_slice(body) {
-            Ok(document) => Self::from_json(&document),
-            Err(error) => {
-                Err(HubError::InvalidArgument(format!("the body must be valid JSON: {error}")))
-            }
-        }
+        Self::from_json(&parse_body(body)?)
     }
 
     /// Converts a document from JSON. As in Azure IoT Hub, a missing `fallbackRoute` is disabled, but only if there are
@@ -61,7 +51,7 @@ impl Routing {
             None => routes.is_empty(),
         };
         Ok(Self {
-            endpoints: endpoints(&fields)?,
+            endpoints: read_endpoints(&fields)?,
             enrichments: enrichments.collect::<Result<_, _>>()?,
             fallback: Fallback { enabled },
             routes,
@@ -72,8 +62,10 @@ impl Routing {
     /// change it and send it back. Endpoints are compared by name, and the rest of their URL must be equal.
     pub fn keep_secrets(&mut self, current: &Self) {
         for endpoint in &mut self.endpoints {
-            let of_name = |e: &&Endpoint| e.name.eq_ignore_ascii_case(&endpoint.name);
-            let Some(known) = current.endpoints.iter().find(of_name) else { continue };
+            let Some(known) = current.endpoints.iter().find(|known| known.is_named(&endpoint.name))
+            else {
+                continue;
+            };
             match (&mut endpoint.kind, &known.kind) {
                 (EndpointKind::Webhook(ours), EndpointKind::Webhook(known)) => {
                     if ours.url == super::write::masked_uri(&known.url) {
@@ -93,12 +85,19 @@ impl Routing {
     }
 }
 
+/// Parses the body of a request about routing.
+pub(in crate::routing) fn parse_body(body: &[u8]) -> Result<Value, HubError> {
+    check_size(body.len(), ROUTING_JSON_BYTES_MAX)?;
+    serde_json::from_slice(body)
+        .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))
+}
+
 /// Parses a route.
 pub(in crate::routing) fn read_route(value: &Value) -> Result<Route, HubError> {
     let fields = Fields::of("a route", value)?;
-    let name = fields.needed_text("name")?;
-    let fields = fields.renamed(format!("route {name:?}"));
-    let Some(source) = MessageSource::of_route(fields.needed_text("source")?) else {
+    let name = fields.required_text("name")?;
+    let fields = fields.with_context(format!("route {name:?}"));
+    let Some(source) = MessageSource::of_route(fields.required_text("source")?) else {
         let known = MessageSource::ALL.map(MessageSource::route_name).join(", ");
         return fields.invalid("source", &format!("must be one of: {known}"));
     };
@@ -117,14 +116,13 @@ pub(in crate::routing) fn read_route(value: &Value) -> Result<Route, HubError> {
 /// Parses the fallback route, and returns whether it is enabled.
 pub(in crate::routing) fn read_fallback(value: &Value) -> Result<bool, HubError> {
     let fields = Fields::of("fallbackRoute", value)?;
-    let is_other = |text: &str, wanted: &str| !text.trim().eq_ignore_ascii_case(wanted);
-    if fields.text("source")?.is_some_and(|source| is_other(source, "DeviceMessages")) {
+    if fields.text("source")?.is_some_and(|source| !is_word(source, "DeviceMessages")) {
         return fields.invalid("source", "must be DeviceMessages");
     }
-    if fields.text("condition")?.is_some_and(|c| !c.trim().is_empty() && is_other(c, "true")) {
+    if fields.text("condition")?.is_some_and(|c| !c.trim().is_empty() && !is_word(c, "true")) {
         return fields.invalid("condition", "must be true");
     }
-    if fields.texts("endpointNames")?.iter().any(|name| is_other(name, "events")) {
+    if fields.texts("endpointNames")?.iter().any(|name| !is_word(name, "events")) {
         return fields.invalid("endpointNames", "must be events");
     }
     match fields.flag("isEnabled")? {
@@ -133,19 +131,23 @@ pub(in crate::routing) fn read_fallback(value: &Value) -> Result<bool, HubError>
     }
 }
 
+fn is_word(text: &str, word: &str) -> bool {
+    text.trim().eq_ignore_ascii_case(word)
+}
+
 /// Parses an enrichment.
 pub(in crate::routing) fn read_enrichment(value: &Value) -> Result<Enrichment, HubError> {
     let fields = Fields::of("an enrichment", value)?;
-    let key = fields.needed_text("key")?;
-    let fields = fields.renamed(format!("enrichment {key:?}"));
+    let key = fields.required_text("key")?;
+    let fields = fields.with_context(format!("enrichment {key:?}"));
     Ok(Enrichment {
         key: key.to_owned(),
-        value: fields.needed_text("value")?.to_owned(),
+        value: fields.required_text("value")?.to_owned(),
         endpoints: fields.texts("endpointNames")?,
     })
 }
 
-fn endpoints(fields: &Fields<'_>) -> Result<Vec<Endpoint>, HubError> {
+fn read_endpoints(fields: &Fields<'_>) -> Result<Vec<Endpoint>, HubError> {
     match fields.value("endpoints") {
         None => Ok(Vec::new()),
         Some(Value::Array(list)) => list.iter().map(read_typed_endpoint).collect(),
@@ -159,7 +161,7 @@ fn endpoints(fields: &Fields<'_>) -> Result<Vec<Endpoint>, HubError> {
             let mut endpoints = Vec::new();
             for (name, _, kind) in ENDPOINT_KINDS {
                 for value in lists.list(name)? {
-                    endpoints.push(endpoint(&Fields::of("an endpoint", value)?, kind)?);
+                    endpoints.push(read_endpoint(&Fields::of("an endpoint", value)?, kind)?);
                 }
             }
             Ok(endpoints)
@@ -170,20 +172,20 @@ fn endpoints(fields: &Fields<'_>) -> Result<Vec<Endpoint>, HubError> {
 /// Parses an endpoint with a member `type`.
 pub(in crate::routing) fn read_typed_endpoint(value: &Value) -> Result<Endpoint, HubError> {
     let fields = Fields::of("an endpoint", value)?;
-    let wanted = fields.needed_text("type")?;
+    let wanted = fields.required_text("type")?;
     match ENDPOINT_KINDS.into_iter().find(|(_, kind, _)| kind.eq_ignore_ascii_case(wanted)) {
-        Some((_, _, kind)) => endpoint(&fields, kind),
+        Some((_, _, kind)) => read_endpoint(&fields, kind),
         None => fields.invalid("type", "must be one of: eventHub, storageContainer, webhook"),
     }
 }
 
-fn endpoint(fields: &Fields<'_>, kind: ReadKind) -> Result<Endpoint, HubError> {
-    let name = fields.needed_text("name")?.to_owned();
-    let named = fields.renamed(format!("endpoint {name:?}"));
+fn read_endpoint(fields: &Fields<'_>, kind: ReadKind) -> Result<Endpoint, HubError> {
+    let name = fields.required_text("name")?.to_owned();
+    let named = fields.with_context(format!("endpoint {name:?}"));
     Ok(Endpoint { kind: kind(&named)?, name })
 }
 
-fn event_log(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
+fn read_event_log(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
     for name in ["connectionString", "endpointUri", "entityPath"] {
         if fields.value(name).is_some() {
             return fields
@@ -193,12 +195,12 @@ fn event_log(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
     Ok(EndpointKind::EventLog)
 }
 
-fn webhook(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
+fn read_webhook(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
     let pause_seconds = fields.number("retryDelayInSeconds", PAUSE_SECONDS)?;
     let longest = PAUSE_SECONDS_MAX.max(pause_seconds);
     Ok(EndpointKind::Webhook(Webhook {
-        url: fields.needed_text("url")?.to_owned(),
-        secret: fields.needed_text("secret")?.to_owned(),
+        url: fields.required_text("url")?.to_owned(),
+        secret: fields.required_text("secret")?.to_owned(),
         timeout_seconds: fields.number("timeoutInSeconds", TIMEOUT_SECONDS)?,
         attempts: fields.number("maxDeliveryCount", ATTEMPTS)?,
         pause_seconds,
@@ -207,7 +209,7 @@ fn webhook(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
     }))
 }
 
-fn storage(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
+fn read_storage(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
     for name in ["connectionString", "endpointUri"] {
         if fields.value(name).is_some() {
             return fields.invalid(name, "is not supported; use containerUri with a SAS");

@@ -30,12 +30,11 @@ impl Routing {
             lists[list].push(value);
         }
         let [logs, containers, webhooks] = lists;
-        let enrichment = |Enrichment { key, value, endpoints }: &Enrichment| json!({ "key": key, "value": value, "endpointNames": endpoints });
         json!({
             "routes": self.routes.iter().map(Route::to_json).collect::<Value>(),
             "endpoints":
                 { "eventHubs": logs, "storageContainers": containers, "webhooks": webhooks },
-            "enrichments": self.enrichments.iter().map(enrichment).collect::<Value>(),
+            "enrichments": self.enrichments.iter().map(write_enrichment).collect::<Value>(),
             "fallbackRoute": self.fallback.to_json(),
         })
     }
@@ -66,6 +65,10 @@ impl Fallback {
             "isEnabled": self.enabled,
         })
     }
+}
+
+fn write_enrichment(Enrichment { key, value, endpoints }: &Enrichment) -> Value {
+    json!({ "key": key, "value": value, "endpointNames": endpoints })
 }
 
 fn write_webhook(name: &str, webhook: &Webhook, is_masked: bool) -> Value {
