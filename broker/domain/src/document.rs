@@ -32,7 +32,6 @@ pub enum DocumentKind {
 }
 
 impl DocumentKind {
-    /// All kinds.
     pub const ALL: [Self; 7] = [
         Self::Configuration,
         Self::Job,
@@ -56,7 +55,6 @@ impl DocumentKind {
         }
     }
 
-    /// The kind with this number.
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.number() == number)
     }
@@ -71,7 +69,6 @@ impl DocumentKind {
         }
     }
 
-    /// The error for a document that does not exist.
     pub fn not_found(self, id: &str) -> HubError {
         match self {
             Self::Job | Self::Transfer => HubError::JobNotFound(id.to_owned()),
@@ -107,14 +104,12 @@ impl DocumentKind {
     }
 }
 
-/// A document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
     /// Case-sensitive, without zero bytes.
     pub id: String,
     /// Without quotes. Changes with every update.
     pub etag: String,
-    /// The content.
     pub body: Bytes,
 }
 
@@ -139,7 +134,6 @@ pub fn check_put(
     }
 }
 
-/// Checks whether a document can be deleted.
 pub fn check_delete(
     kind: DocumentKind,
     id: &str,

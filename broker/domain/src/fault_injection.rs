@@ -13,7 +13,6 @@ const DURATION: &str = "AzIoTHub_FaultOperationDurationInSecs";
 /// A type of fault with its effect on each protocol. If a protocol has no effect, the message is normal telemetry.
 #[derive(Debug, PartialEq, Eq)]
 pub struct FaultType {
-    /// The value of the property.
     pub name: &'static str,
     /// Over AMQP, with or without WebSocket.
     pub amqp: Option<AmqpFault>,
@@ -122,10 +121,8 @@ static TYPES: [FaultType; 16] = [
     refusal("InvokeAuthError", Refusal::Unauthorized),
 ];
 
-/// A fault that a device requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultRequest {
-    /// The type of the fault.
     pub kind: &'static FaultType,
     /// The time from the receipt of the message to the fault, at most [`FAULT_TIME_MAX`].
     pub delay: Duration,

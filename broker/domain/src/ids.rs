@@ -8,16 +8,12 @@ use uuid::fmt::Hyphenated;
 
 use crate::limits::DEVICE_ID_CHARS_MAX;
 
-/// An invalid id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// The id is empty.
     #[error("id must not be empty")]
     Empty,
-    /// The id is too long.
     #[error("id too long: {0} characters, the maximum is {DEVICE_ID_CHARS_MAX}")]
     TooLong(usize),
-    /// The id contains an invalid character.
     #[error(
         "id contains the invalid character {0:?}; allowed are ASCII letters, digits and - : . + % _ # * ? ! ( ) , = @ $ '"
     )]
@@ -29,13 +25,11 @@ pub enum IdError {
 pub struct DeviceId(Arc<str>);
 
 impl DeviceId {
-    /// Checks the id.
     pub fn new(text: &str) -> Result<Self, IdError> {
         check(text)?;
         Ok(Self(text.into()))
     }
 
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -46,13 +40,11 @@ impl DeviceId {
 pub struct ModuleId(Arc<str>);
 
 impl ModuleId {
-    /// Checks the id.
     pub fn new(text: &str) -> Result<Self, IdError> {
         check(text)?;
         Ok(Self(text.into()))
     }
 
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -61,19 +53,16 @@ impl ModuleId {
 /// A device or a module of a device.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct IdentityId {
-    /// The id of the device.
     pub device: DeviceId,
     /// The id of the module; `None` for the device itself.
     pub module: Option<ModuleId>,
 }
 
 impl IdentityId {
-    /// The identity of a device.
     pub fn device(device: DeviceId) -> Self {
         Self { device, module: None }
     }
 
-    /// The identity of a module.
     pub fn module(device: DeviceId, module: ModuleId) -> Self {
         Self { device, module: Some(module) }
     }

@@ -14,7 +14,6 @@ pub struct PeerCertificate {
     pub sha1: String,
     /// SHA-256 of the DER encoding, 64 upper-case hex digits.
     pub sha256: String,
-    /// The common name of the subject.
     pub common_name: Option<String>,
     /// The chain that the client sent, in DER format: its own certificate, then the issuer of each preceding one.
     pub chain: Vec<Bytes>,
@@ -29,20 +28,16 @@ pub struct Authority {
     pub name: String,
     /// The certificate in DER format.
     pub certificate: Bytes,
-    /// The subject as text.
     pub subject: String,
     /// SHA-1 of the DER encoding, 40 upper-case hex digits.
     pub thumbprint: String,
-    /// The time at which the certificate expires.
     pub expires: UnixMs,
     /// Whether the owner has proved possession of the private key, or `isVerified` was set. Devices can only use
     /// verified authorities.
     pub verified: bool,
     /// Without quotes. Changes with every update.
     pub etag: String,
-    /// The time at which the authority was created.
     pub created: UnixMs,
-    /// The time of the last change.
     pub updated: UnixMs,
 }
 

@@ -27,7 +27,6 @@ pub struct Authenticated {
     /// The key that signed the token: a key of the device or module, or one of a policy
     /// ([`Policy::mark`](crate::auth::Policy::mark)).
     pub key: KeyMark,
-    /// The time at which the token expires.
     pub expires: UnixMs,
 }
 

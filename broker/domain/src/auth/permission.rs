@@ -5,12 +5,10 @@ use std::ops::BitOr;
 
 use crate::error::{HubError, truncate};
 
-/// A set of permissions.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Permissions(u8);
 
 impl Permissions {
-    /// No permissions.
     pub const NONE: Self = Self(0);
     /// Read identities.
     pub const REGISTRY_READ: Self = Self(1);

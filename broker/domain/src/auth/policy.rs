@@ -93,7 +93,6 @@ impl PolicySet {
         Self(policies.into())
     }
 
-    /// The policy with this name.
     pub fn get(&self, name: &str) -> Option<&Policy> {
         self.0.iter().find(|policy| policy.name == name)
     }
@@ -104,7 +103,6 @@ impl PolicySet {
         signer.map_or(Permissions::NONE, |policy| policy.permissions)
     }
 
-    /// Adds or replaces a policy.
     pub fn put(&mut self, policy: Policy) {
         match self.0.iter_mut().find(|known| known.name == policy.name) {
             Some(known) => *known = policy,
@@ -119,7 +117,6 @@ impl PolicySet {
         self.0.len() < before
     }
 
-    /// All policies in order.
     pub fn iter(&self) -> impl Iterator<Item = &Policy> {
         self.0.iter()
     }

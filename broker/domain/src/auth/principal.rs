@@ -9,16 +9,12 @@ use crate::time::UnixMs;
 /// A client with a valid token of a shared access policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// The name of the policy.
     pub policy: String,
     /// The key that signed the token. [`PolicySet::permissions_of`](crate::auth::PolicySet::permissions_of) tells
     /// whether it is still valid.
     pub key: KeyMark,
-    /// The scope of the token.
     pub(crate) scope: Resource,
-    /// The permissions of the policy.
     pub permissions: Permissions,
-    /// The time at which the token expires.
     pub expires: UnixMs,
 }
 

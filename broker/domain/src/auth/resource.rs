@@ -24,11 +24,8 @@ pub struct Resource {
 /// The set of ids in which an id is unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdSpace<'a> {
-    /// The device ids of the hub.
     Devices,
-    /// The module ids of this device.
     Modules(&'a str),
-    /// The ids of automatic device configurations.
     Configurations,
 }
 

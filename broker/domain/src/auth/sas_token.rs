@@ -9,16 +9,12 @@ use crate::auth::symmetric_keys::BASE64;
 use crate::limits::{SAS_CLOCK_SKEW_MS, SAS_TOKEN_BYTES_MAX};
 use crate::time::UnixMs;
 
-/// An invalid SAS token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SasError {
-    /// The token is too long.
     #[error("token too long: {0} bytes, the maximum is {SAS_TOKEN_BYTES_MAX}")]
     TooLong(usize),
-    /// The token has another scheme.
     #[error("token must begin with SharedAccessSignature")]
     Scheme,
-    /// A field is missing.
     #[error("token without field {0:?}")]
     Missing(&'static str),
     /// A field occurs twice, so it is not clear what was signed.
@@ -99,7 +95,6 @@ impl SasToken {
         self.key_name.as_deref()
     }
 
-    /// The time at which the token expires.
     pub fn expires(&self) -> UnixMs {
         self.expires
     }

@@ -31,7 +31,6 @@ impl SymmetricKeys {
         [&self.primary, &self.secondary].into_iter().any(|key| KeyMark::new(&[key]) == mark)
     }
 
-    /// Checks both keys.
     pub fn validate(&self) -> Result<(), HubError> {
         Self::check_key(&self.primary)?;
         Self::check_key(&self.secondary)

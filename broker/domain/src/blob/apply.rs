@@ -23,12 +23,9 @@ pub trait BlobRecords {
 
     /// The latest time of the lease clock that the partition has stored. Initially 0.
     fn lease_clock(&self) -> Result<UnixMs, Self::Error>;
-    /// Stores the time of the lease clock.
     fn put_lease_clock(&mut self, time: UnixMs);
 
-    /// A container.
     fn container(&self, name: &str) -> Result<Option<Container>, Self::Error>;
-    /// Stores a container.
     fn put_container(&mut self, container: &Container);
     /// Deletes a container, and remembers that it may still have blobs.
     fn delete_container(&mut self, id: &ContainerId);
@@ -37,7 +34,6 @@ pub trait BlobRecords {
     fn clear_container(&mut self, id: &ContainerId, max: usize) -> Result<bool, Self::Error>;
     /// The size of a container's blobs.
     fn usage(&self, id: &ContainerId) -> Result<Usage, Self::Error>;
-    /// Stores the size of a container's blobs.
     fn put_usage(&mut self, id: &ContainerId, usage: Usage);
 
     /// A blob without its content.
@@ -56,7 +52,6 @@ pub trait BlobRecords {
 
 type ApplyResult<E> = Result<Result<BlobOutcome, BlobRefusal>, E>;
 
-/// Applies a command.
 pub fn apply<R: BlobRecords + ?Sized>(
     command: BlobCommand,
     records: &mut R,

@@ -26,43 +26,35 @@ pub struct BlobCommand {
     pub container: ContainerId,
     /// The time at which the command was proposed.
     pub stamp: Stamp,
-    /// The change.
     pub action: BlobAction,
 }
 
 /// The change of a [`BlobCommand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlobAction {
-    /// Creates the container.
     Create {
         /// The ETag, quoted.
         etag: String,
         /// `x-ms-meta-*` headers.
         metadata: BTreeMap<String, String>,
     },
-    /// Replaces the metadata of the container.
     SetMetadata {
         /// The new ETag, quoted.
         etag: String,
         /// `x-ms-meta-*` headers.
         metadata: BTreeMap<String, String>,
-        /// Conditions for the container.
         conditions: Conditions,
     },
     /// Deletes the container. Its blobs can no longer be read; [`BlobAction::Clear`] deletes them.
     Delete(Conditions),
     /// Deletes some blobs of a deleted container.
     Clear,
-    /// Changes a blob.
     Blob {
-        /// Its name.
         name: String,
-        /// The change.
         change: BlobChange,
     },
 }
 
-/// A change of a small blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlobChange {
     /// Creates or replaces the blob.
@@ -71,32 +63,24 @@ pub enum BlobChange {
     Place {
         /// The blob. `content_tag` is its ETag.
         blob: Box<Blob>,
-        /// The content.
         content: Bytes,
     },
     /// Removes the record of the blob, because a larger version was stored as a file.
     Remove,
-    /// Changes the headers.
     Describe {
-        /// The new headers.
         headers: HeaderChange,
         /// The new ETag, quoted.
         etag: String,
-        /// Conditions for the blob.
         conditions: Conditions,
     },
     /// Acquires, renews, changes, releases or breaks the lease. The ETag and the time of the last write do not change.
     Lease {
-        /// The request.
         action: lease::Action,
-        /// Conditions for the blob.
         conditions: Conditions,
     },
-    /// Deletes the blob.
     Delete(Conditions),
 }
 
-/// The new content of a blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewContent {
     /// The new ETag, quoted.
@@ -105,18 +89,14 @@ pub struct NewContent {
     pub headers: BTreeMap<String, String>,
     /// See [`Blob::md5`].
     pub md5: Option<String>,
-    /// The content.
     pub content: Bytes,
-    /// Conditions for the current blob.
     pub conditions: Conditions,
 }
 
 /// The outcome of a successful [`BlobCommand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlobOutcome {
-    /// The new state of the container.
     Container(Container),
-    /// The new state of the blob.
     Blob(Box<Blob>),
     /// The container, blob or record was deleted.
     Deleted,
@@ -127,25 +107,20 @@ pub enum BlobOutcome {
 /// Why a change or a request was refused. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BlobRefusal {
-    /// The container does not exist.
     #[error("the container does not exist")]
     ContainerNotFound,
-    /// The container already exists.
     #[error("the container already exists")]
     ContainerExists,
-    /// The blob does not exist.
     #[error("the blob does not exist")]
     NotFound,
     /// The blob already exists, and the request may only create it.
     #[error("the blob already exists")]
     AlreadyExists,
-    /// A condition of the request is not met.
     #[error("a condition of the request is not met")]
     ConditionNotMet,
     /// The client already has the current version of the blob.
     #[error("the blob was not modified")]
     NotModified,
-    /// The blob's lease does not permit the operation.
     #[error("{0}")]
     Lease(#[from] LeaseError),
     /// The container has as many replicated blobs as it may have. The blob can be stored as a file.

@@ -30,9 +30,7 @@ pub struct Claim(pub Option<String>);
 pub struct Current<'a> {
     /// Its ETag, quoted.
     pub etag: &'a str,
-    /// Its last write.
     pub modified: UnixMs,
-    /// Its lease.
     pub lease: Option<&'a Lease>,
 }
 

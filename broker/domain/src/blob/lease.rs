@@ -21,14 +21,12 @@ pub struct Lease {
     pub broken: bool,
 }
 
-/// The state of a lease at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// The blob was never leased, or the lease was released.
     Available,
     /// The lease is active.
     Leased,
-    /// The lease has expired.
     Expired,
     /// The lease was broken and is active until its break period ends.
     Breaking,
@@ -51,7 +49,6 @@ pub enum Action {
     Break(Option<u32>),
 }
 
-/// Why a lease does not permit an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseError {
     /// Another client has the lease.
@@ -63,19 +60,15 @@ pub enum LeaseError {
     /// There is no lease to change or break.
     #[error("there is no lease")]
     Absent,
-    /// The lease was broken.
     #[error("the lease was broken")]
     Broken,
-    /// There is a lease, and the request has no lease id.
     #[error("there is a lease, and the request has no lease id")]
     IdMissing,
     /// There is a lease, and the request has another lease id.
     #[error("the lease id of the request does not match the lease")]
     IdMismatch,
-    /// The request has a lease id, but there is no lease.
     #[error("the request has a lease id, but there is no lease")]
     NotLeased,
-    /// The request has a lease id, but the lease has ended.
     #[error("the lease of the request has ended")]
     Lost,
 }

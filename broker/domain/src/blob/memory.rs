@@ -9,10 +9,8 @@ use super::apply::BlobRecords;
 use super::record::{Blob, Container, ContainerId, Usage};
 use crate::time::UnixMs;
 
-/// The records in memory.
 #[derive(Debug, Default)]
 pub struct MemoryBlobs {
-    /// The stored lease clock.
     pub clock: UnixMs,
     /// The containers by name.
     pub containers: BTreeMap<String, Container>,

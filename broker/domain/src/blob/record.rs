@@ -34,7 +34,6 @@ pub struct ContainerId {
 /// The properties of a container that clients can read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
-    /// Name and number.
     pub id: ContainerId,
     /// Quoted. Changes with every change of the container itself, but not with writes of its blobs.
     pub etag: String,
@@ -57,9 +56,7 @@ impl Container {
 pub struct Blob {
     /// Quoted. Changes with every write.
     pub etag: String,
-    /// Time of the first write.
     pub created: UnixMs,
-    /// Time of the last write.
     pub modified: UnixMs,
     /// MD5 of the content in base64.
     pub md5: Option<String>,
@@ -76,7 +73,6 @@ pub struct Blob {
     pub blocks: Vec<Block>,
 }
 
-/// A block of a replicated blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
     /// The block id in base64.
@@ -103,7 +99,6 @@ impl Blob {
 /// The replicated blobs of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Their number.
     pub blobs: u64,
     /// Their size in bytes.
     pub bytes: u64,

@@ -24,15 +24,10 @@ pub enum AckMode {
 pub struct C2dProperties {
     /// The address in the message; `None` for the default address, `/devices/{id}/messages/devicebound`.
     pub to: Option<String>,
-    /// Message id.
     pub message_id: Option<String>,
-    /// Correlation id.
     pub correlation_id: Option<String>,
-    /// User id.
     pub user_id: Option<String>,
-    /// Content type.
     pub content_type: Option<String>,
-    /// Content encoding.
     pub content_encoding: Option<String>,
     /// Set by the sender.
     pub creation_time: Option<UnixMs>,
@@ -43,12 +38,10 @@ pub struct C2dProperties {
 /// A cloud-to-device message for a device or module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct C2dMessage {
-    /// System properties.
     pub system: C2dProperties,
     /// The outcomes for which the sender requests feedback.
     pub ack: AckMode,
     /// Application properties, in the order of the sender.
     pub properties: Vec<AppProperty>,
-    /// Body.
     pub body: Bytes,
 }

@@ -65,11 +65,8 @@ pub struct DeliveryPolicy {
 /// The lock of a message that is being delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lock {
-    /// The lock token.
     pub token: LockToken,
-    /// The time at which the lock expires.
     pub until: UnixMs,
-    /// The owner of the lock.
     pub holder: Holder,
 }
 
@@ -81,7 +78,6 @@ pub struct Entry {
     pub sequence: u64,
     /// The time at which the hub received the message.
     pub enqueued: UnixMs,
-    /// The time at which the message expires.
     pub expires: UnixMs,
     /// The number of deliveries that did not complete or reject the message.
     pub delivery_count: u32,
@@ -119,11 +115,8 @@ pub enum Settlement {
 /// A locked message for a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// The sequence number in the queue.
     pub sequence: u64,
-    /// The lock token.
     pub lock: LockToken,
-    /// The time at which the lock expires.
     pub locked_until: UnixMs,
     /// See [`Entry::delivery_count`].
     pub delivery_count: u32,
@@ -131,8 +124,6 @@ pub struct Delivery {
     pub sent_before: bool,
     /// The time at which the hub received the message.
     pub enqueued: UnixMs,
-    /// The time at which the message expires.
     pub expires: UnixMs,
-    /// The message.
     pub message: C2dMessage,
 }

@@ -13,7 +13,6 @@ use crate::time::UnixMs;
 /// A message that was removed from its queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovedMessage {
-    /// The sequence number of the message.
     pub sequence: u64,
     /// The reason for the removal.
     pub status: FeedbackStatus,

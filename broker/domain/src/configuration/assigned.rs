@@ -30,7 +30,6 @@ impl AssignmentStatus {
 /// The state of a configuration on a twin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
-    /// The status of the configuration.
     pub status: AssignmentStatus,
     /// Paths of the desired properties that this configuration has set, sorted.
     pub owned: Vec<DesiredPath>,

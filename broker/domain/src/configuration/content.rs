@@ -218,7 +218,6 @@ impl PreparedConfiguration {
         Self { id, priority, created, for_modules, own, modules }
     }
 
-    /// The id of the configuration.
     pub fn id(&self) -> &ConfigurationId {
         &self.id
     }

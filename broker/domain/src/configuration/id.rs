@@ -12,7 +12,6 @@ use crate::limits::CONFIGURATION_ID_CHARS_MAX;
 pub struct ConfigurationId(Arc<str>);
 
 impl ConfigurationId {
-    /// Checks the id.
     pub fn new(text: &str) -> Result<Self, HubError> {
         if (1..=CONFIGURATION_ID_CHARS_MAX).contains(&text.len()) && text.chars().all(is_id_char) {
             return Ok(Self(text.into()));
@@ -23,7 +22,6 @@ impl ConfigurationId {
         ))
     }
 
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -27,7 +27,6 @@ pub struct ConfigurationItem {
 pub struct ConfigurationFault {
     /// The id in the line, which may be invalid. Empty if it is missing.
     pub id: String,
-    /// The reason.
     pub error: HubError,
 }
 

@@ -22,7 +22,6 @@ pub struct ConfigurationRequest {
     pub id: ConfigurationId,
     /// `schemaVersion`; `1.0` if absent.
     pub schema_version: String,
-    /// `labels`
     pub labels: BTreeMap<String, String>,
     /// `content`; empty if absent.
     pub content: Content,

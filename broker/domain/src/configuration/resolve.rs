@@ -28,13 +28,11 @@ use crate::twin::merge::{difference, merge};
 /// A configuration that targets the twin, with its settings for this twin.
 #[derive(Clone, Copy, Debug)]
 pub struct ApplicableConfiguration<'a> {
-    /// The id of the configuration.
     pub id: &'a ConfigurationId,
     /// The configuration with the highest priority wins.
     pub priority: u32,
     /// If priorities are equal, the latest one wins.
     pub created: UnixMs,
-    /// The settings for this twin.
     pub settings: &'a Settings,
     /// Whether this is a base deployment of an IoT Edge device.
     pub is_deployment: bool,

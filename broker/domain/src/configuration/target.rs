@@ -12,7 +12,6 @@ pub enum TargetSource {
     Modules,
 }
 
-/// The condition of a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TargetCondition {
     /// An empty condition, which matches nothing.
@@ -28,7 +27,6 @@ pub enum TargetCondition {
 pub struct Target {
     /// The type of the twins.
     pub source: TargetSource,
-    /// The condition.
     pub condition: TargetCondition,
 }
 

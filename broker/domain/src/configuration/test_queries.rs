@@ -21,7 +21,6 @@ pub struct TestQueries {
 }
 
 impl TestQueries {
-    /// Parses the body.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
         let target = read_query(&body, "targetCondition")?;

@@ -34,7 +34,6 @@ impl<S> SessionTable<S> {
         before.map(|(_, taken_over)| taken_over)
     }
 
-    /// Whether a session is live.
     pub fn is_live(&self, module: Option<&ModuleId>, number: u64) -> bool {
         self.live(module, number).is_some()
     }
@@ -84,7 +83,6 @@ impl<S> SessionTable<S> {
         self.device.iter().map(|_| None).chain(self.modules.keys().map(Some))
     }
 
-    /// Ends all sessions.
     pub fn end_all(&mut self) -> Vec<S> {
         let modules = std::mem::take(&mut self.modules).into_values();
         self.device.take().into_iter().chain(modules).map(|(_, session)| session).collect()

@@ -8,9 +8,7 @@ use crate::time::UnixMs;
 /// A module identity. It has no status: a module may connect if its device is enabled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModuleIdentity {
-    /// The id of the device.
     pub device: DeviceId,
-    /// The module id.
     pub id: ModuleId,
     /// The generation id. It changes if the module is deleted and created again.
     pub generation: String,
@@ -20,7 +18,6 @@ pub struct ModuleIdentity {
     pub authentication: Authentication,
     /// `managedBy`
     pub managed_by: Option<String>,
-    /// The time at which the module was created.
     pub created: UnixMs,
 }
 

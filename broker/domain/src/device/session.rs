@@ -20,7 +20,6 @@ pub enum FilterKind {
     Methods,
 }
 
-/// A subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription {
     /// The topics that the filter matches.

@@ -21,7 +21,6 @@ pub struct Ancestors {
     parent: Option<Parent>,
 }
 
-/// The parent of a device.
 #[derive(Clone, Debug)]
 struct Parent {
     id: DeviceId,

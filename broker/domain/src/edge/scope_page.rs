@@ -53,7 +53,6 @@ pub struct ScopePage {
     edge: DeviceIdentity,
     entries_max: usize,
     at: ScopePosition,
-    /// The devices on the page.
     pub devices: Vec<DeviceIdentity>,
     /// The modules on the page. Their devices can be on an earlier page.
     pub modules: Vec<ModuleIdentity>,
@@ -65,7 +64,6 @@ impl ScopePage {
         Self { edge, entries_max, at: from, devices: Vec::new(), modules: Vec::new() }
     }
 
-    /// The edge device.
     pub fn edge(&self) -> &DeviceIdentity {
         &self.edge
     }

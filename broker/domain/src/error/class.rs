@@ -5,19 +5,16 @@ use super::HubError;
 /// The meaning of an error for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorClass {
-    /// The request is invalid.
     Invalid,
     /// The credentials are missing or wrong, or do not permit the request.
     Unauthorized,
     /// Something that the request names does not exist or is not connected.
     NotFound,
-    /// Something with this name exists already.
     AlreadyExists,
     /// The ETag in the request is not the current one.
     PreconditionFailed,
     /// The lock of a message has ended.
     LockLost,
-    /// The request or message is too large.
     TooLarge,
     /// The device or the hub has the maximum number of these items.
     LimitReached,
@@ -31,7 +28,6 @@ pub enum ErrorClass {
     NoLeader,
     /// The disk is almost full.
     StorageFull,
-    /// The node is stopping.
     ShuttingDown,
     /// An unexpected error.
     Internal,
@@ -58,7 +54,6 @@ impl ErrorClass {
 }
 
 impl HubError {
-    /// The class of this error.
     pub fn class(&self) -> ErrorClass {
         self.class_and_label().0
     }

@@ -4,7 +4,6 @@
 use super::HubError;
 use crate::time::UnixMs;
 
-/// A numeric code and its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ErrorCode {
     /// Six digits.
@@ -25,7 +24,6 @@ const fn code(number: u32, name: &'static str) -> ErrorCode {
 }
 
 impl HubError {
-    /// The code of this error.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::InvalidId(_) | Self::InvalidArgument(_) => code(400_004, "ArgumentInvalid"),

@@ -11,91 +11,59 @@ pub use code::ErrorCode;
 /// The reason for which a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HubError {
-    /// The id is invalid.
     #[error("{0}")]
     InvalidId(#[from] IdError),
-    /// The device does not exist.
     #[error("device {0:?} not found")]
     DeviceNotFound(String),
-    /// A device with this id already exists.
     #[error("device {0:?} already exists")]
     DeviceAlreadyExists(String),
     /// The module does not exist. The text contains the ids of the device and the module.
     #[error("module {0:?} not found")]
     ModuleNotFound(String),
-    /// A module with this id already exists.
     #[error("module {0:?} already exists")]
     ModuleAlreadyExists(String),
-    /// The device has the maximum number of modules.
     #[error("too many modules, the maximum is {max} per device")]
-    TooManyModules {
-        /// The limit.
-        max: usize,
-    },
-    /// The certificate authority does not exist.
+    TooManyModules { max: usize },
     #[error("certificate authority {0:?} not found")]
     CertificateNotFound(String),
-    /// The job does not exist.
     #[error("job {0:?} not found")]
     JobNotFound(String),
-    /// A job with this id already exists.
     #[error("job {0:?} already exists")]
     JobAlreadyExists(String),
     /// The job has ended, so it cannot be canceled.
     #[error("job {0:?} has already ended")]
     JobFinished(String),
-    /// The hub has the maximum number of jobs.
     #[error("too many jobs, the maximum is {max}")]
-    TooManyJobs {
-        /// The limit.
-        max: usize,
-    },
-    /// The configuration does not exist.
+    TooManyJobs { max: usize },
     #[error("configuration {0:?} not found")]
     ConfigurationNotFound(String),
-    /// A configuration with this id already exists.
     #[error("configuration {0:?} already exists")]
     ConfigurationAlreadyExists(String),
-    /// The hub has the maximum number of configurations.
     #[error("too many configurations, the maximum is {max}")]
-    TooManyConfigurations {
-        /// The limit.
-        max: usize,
-    },
+    TooManyConfigurations { max: usize },
     /// A bulk request contains the same identity twice.
     #[error("duplicate id {0:?} in the request")]
     DefinedTwice(String),
     /// A bulk request has too many items.
     #[error("too many items in the request, the maximum is {max}")]
-    TooManyItems {
-        /// The limit.
-        max: usize,
-    },
+    TooManyItems { max: usize },
     /// An item of a bulk request or a line of an import is invalid.
     #[error("{0}")]
     Malformed(String),
-    /// The shared access policy does not exist.
     #[error("shared access policy {0:?} not found")]
     PolicyNotFound(String),
-    /// The device is disabled.
     #[error("device {0:?} is disabled")]
     DeviceDisabled(String),
-    /// The ETag in the request is not the current one.
     #[error("ETag does not match, the current ETag is {current:?}")]
-    PreconditionFailed {
-        /// The current ETag.
-        current: String,
-    },
+    PreconditionFailed { current: String },
     /// The credentials are missing, malformed, expired or wrong.
     #[error("unauthorized: {0}")]
     Unauthorized(String),
     /// The credentials are valid, but do not permit this request.
     #[error("access denied: {0}")]
     Forbidden(String),
-    /// A field or parameter is invalid.
     #[error("invalid argument: {0}")]
     InvalidArgument(String),
-    /// A message or request is too large.
     #[error("message too large: {size} bytes, the maximum is {max}")]
     MessageTooLarge {
         /// The size in bytes.
@@ -105,10 +73,7 @@ pub enum HubError {
     },
     /// The queue of the device has the maximum number of messages (device-protocols.md 7.4).
     #[error("the device's queue is full ({max} messages)")]
-    QueueFull {
-        /// The limit.
-        max: usize,
-    },
+    QueueFull { max: usize },
     /// The message is not locked with this lock token, or no longer.
     #[error("message lock lost: the lock token is unknown or expired")]
     LockLost,
@@ -121,7 +86,6 @@ pub enum HubError {
         /// The time for which the call waited.
         waited_seconds: u32,
     },
-    /// The device disconnected during a direct method call.
     #[error("Device unavailable")]
     DeviceDisconnected,
     /// The device did not respond to a direct method in time.
@@ -132,11 +96,7 @@ pub enum HubError {
     },
     /// The device has the maximum number of concurrent method calls.
     #[error("too many concurrent direct method calls, the maximum is {max} per device")]
-    TooManyMethods {
-        /// The limit.
-        max: usize,
-    },
-    /// The device has no upload with this correlation id.
+    TooManyMethods { max: usize },
     #[error("upload with correlation id {0:?} not found")]
     UploadNotFound(String),
     /// The upload was completed or replaced, or its SAS URL has expired.
@@ -147,10 +107,7 @@ pub enum HubError {
     UploadBlobMissing(String),
     /// The device has the maximum number of unfinished uploads.
     #[error("too many active uploads, the maximum is {max} per device")]
-    TooManyUploads {
-        /// The limit.
-        max: usize,
-    },
+    TooManyUploads { max: usize },
     /// A newer connection of the same identity has replaced this one.
     #[error("replaced by a newer connection of this device")]
     SessionFenced,
@@ -169,7 +126,6 @@ pub enum HubError {
     /// The disk is almost full. The hub refuses writes until there is free space.
     #[error("disk full: writes are refused until there is free space")]
     StorageFull,
-    /// The node is stopping.
     #[error("the hub is shutting down")]
     ShuttingDown,
     /// An unexpected error. Details are in the log.

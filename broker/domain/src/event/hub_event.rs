@@ -12,11 +12,9 @@ use crate::twin::{Object, Section, SectionChange, Twin, TwinUpdate};
 /// Common data of an event. The methods create the message for each type of event.
 #[derive(Clone, Copy, Debug)]
 pub struct HubEvent<'a> {
-    /// The name of the hub.
     pub hub: &'a str,
     /// The device or module that the event is about.
     pub identity: &'a IdentityId,
-    /// The time of the event.
     pub now: UnixMs,
     /// A random id for this event.
     pub correlation_id: &'a str,

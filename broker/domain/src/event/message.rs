@@ -11,7 +11,6 @@ use crate::time::UnixMs;
 pub struct AppProperty {
     /// The name, which can be any text.
     pub name: String,
-    /// The value.
     pub value: Option<String>,
 }
 
@@ -56,11 +55,9 @@ pub struct SystemProperties {
 /// A message from a device.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct D2cMessage {
-    /// System properties.
     pub system: SystemProperties,
     /// Application properties, in the order of the sender. Names may occur more than once.
     pub properties: Vec<AppProperty>,
-    /// Body.
     pub body: Bytes,
 }
 
@@ -69,9 +66,7 @@ pub struct D2cMessage {
 pub enum AuthScope {
     /// A shared access policy of the hub.
     Hub,
-    /// The device.
     Device,
-    /// The module.
     Module,
 }
 
@@ -99,17 +94,14 @@ pub struct AuthMethod {
 /// events that the hub creates, this is the device or module that the event is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The device.
     pub device: DeviceId,
     /// The module; `None` if the device itself is the sender.
     pub module: Option<ModuleId>,
-    /// The generation id of the device or module.
     pub generation: String,
     /// The credential that the sender used.
     pub auth: AuthMethod,
     /// The model id that the device sent when it connected (`dt-dataschema`).
     pub model_id: Option<String>,
-    /// The message source.
     pub source: MessageSource,
 }
 
@@ -122,8 +114,6 @@ pub struct Event {
     pub offset: u64,
     /// The time at which the hub stored the event.
     pub enqueued: UnixMs,
-    /// The sender.
     pub origin: Origin,
-    /// The message.
     pub message: D2cMessage,
 }

@@ -10,14 +10,11 @@ pub enum StartPosition {
     Earliest,
     /// Only new events.
     Latest,
-    /// By offset.
     Offset {
-        /// The offset.
         value: u64,
         /// Whether to include the event at this offset.
         inclusive: bool,
     },
-    /// By sequence number.
     Sequence {
         value: u64,
         /// Whether to include the event with this number.
@@ -25,7 +22,6 @@ pub enum StartPosition {
     },
     /// By the time at which the hub stored the event.
     EnqueuedTime {
-        /// The time.
         time: UnixMs,
         /// Whether to include events of this millisecond.
         inclusive: bool,

@@ -6,7 +6,6 @@ pub enum MessageSource {
     /// A message of a device or module.
     #[default]
     Telemetry,
-    /// A twin changed.
     TwinChange,
     /// An identity was created or deleted.
     DeviceLifecycle,
@@ -17,7 +16,6 @@ pub enum MessageSource {
 }
 
 impl MessageSource {
-    /// All sources.
     pub const ALL: [Self; 5] = [
         Self::Telemetry,
         Self::TwinChange,

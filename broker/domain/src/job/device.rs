@@ -13,7 +13,6 @@ use crate::time::UnixMs;
 pub struct DeviceJobError {
     /// The name of the error code.
     pub code: String,
-    /// The error message.
     pub description: String,
 }
 
@@ -32,25 +31,18 @@ impl DeviceJobError {
 /// The state of a job on one device or module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceJob {
-    /// The device or module.
     pub identity: IdentityId,
-    /// The job id.
     pub job: JobId,
-    /// The type of the job.
     pub job_type: JobType,
     /// The status on this device or module.
     pub status: DeviceJobStatus,
     /// The time at which the job started on this device or module.
     pub start: Option<UnixMs>,
-    /// The time at which it ended.
     pub end: Option<UnixMs>,
-    /// The time at which this row was created.
     pub created: UnixMs,
-    /// The time of the last change.
     pub updated: UnixMs,
     /// The response to a direct method.
     pub outcome: Option<MethodAnswer>,
-    /// The reason for a failure.
     pub error: Option<DeviceJobError>,
 }
 

@@ -12,7 +12,6 @@ use crate::limits::JOB_ID_CHARS_MAX;
 pub struct JobId(Arc<str>);
 
 impl JobId {
-    /// Checks the id.
     pub fn new(text: &str) -> Result<Self, HubError> {
         let good = !text.is_empty()
             && text.len() <= JOB_ID_CHARS_MAX
@@ -25,7 +24,6 @@ impl JobId {
         ))
     }
 
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

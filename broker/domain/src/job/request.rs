@@ -20,13 +20,11 @@ use crate::twin::TwinUpdate;
 pub struct JobRequest {
     /// The id from the path.
     pub id: JobId,
-    /// The operation.
     pub action: JobAction,
     /// The condition for the targets, as the service sent it. The caller must check its syntax.
     pub query_condition: String,
     /// The start time; `None` for now.
     pub start: Option<UnixMs>,
-    /// The maximum execution time.
     pub max_execution: Duration,
 }
 

@@ -1,6 +1,5 @@
 //! Types and statuses of jobs (service-protocols.md 2.7, 2.9, 2.10).
 
-/// The type of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum JobType {
     /// `scheduleUpdateTwin`
@@ -36,7 +35,6 @@ impl JobType {
     }
 }
 
-/// The status of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum JobStatus {
     /// `enqueued`: an import or export waits for another one.

@@ -15,7 +15,6 @@ pub enum JobEvent {
     Begin,
     /// The number of targets is known, and their rows are stored.
     Targets {
-        /// The number of targets.
         devices: u64,
     },
     /// The status of some targets changed since the last event of this type.
@@ -33,10 +32,8 @@ pub enum JobEvent {
     Deadline,
     /// The job failed for a reason that is not related to a single target.
     Fail {
-        /// The reason.
         reason: String,
     },
-    /// A service canceled the job.
     Cancel,
 }
 

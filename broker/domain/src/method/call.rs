@@ -13,21 +13,18 @@ use crate::limits::{
     METHOD_RESPONSE_SECONDS,
 };
 
-/// A call of a direct method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MethodCall {
     /// The name of the method; case-sensitive.
     pub name: String,
     /// The payload as JSON; empty if the body has no payload.
     pub payload: Bytes,
-    /// The time to wait for the response.
     pub response_timeout: Duration,
     /// The time to wait for the device to connect; 0 means that the device must be connected.
     pub connect_timeout: Duration,
 }
 
 impl MethodCall {
-    /// The default response timeout.
     pub const RESPONSE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
     /// Parses the JSON of a service: `methodName`, and optionally `payload`, `responseTimeoutInSeconds` (or

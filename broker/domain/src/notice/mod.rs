@@ -15,7 +15,6 @@ pub use json::{FEEDBACK_TYPE, FILE_UPLOAD_TYPE};
 pub enum NoticeKind {
     /// The outcomes of cloud-to-device messages.
     Feedback,
-    /// Uploaded files.
     FileUpload,
 }
 
@@ -24,11 +23,9 @@ pub enum NoticeKind {
 pub enum FeedbackStatus {
     /// The device completed the message.
     Success,
-    /// The message expired.
     Expired,
     /// The message was delivered too often without being completed or rejected.
     DeliveryCountExceeded,
-    /// The device rejected the message.
     Rejected,
     /// A service purged the queue.
     Purged,
@@ -47,31 +44,24 @@ impl FeedbackStatus {
     }
 }
 
-/// A notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// The feedback for a cloud-to-device message.
     Feedback {
-        /// The message id of the cloud-to-device message.
         original_message_id: String,
         /// The receiver of the message.
         identity: IdentityId,
         /// The generation id of the device.
         generation: String,
-        /// The outcome.
         status: FeedbackStatus,
-        /// The time of the outcome.
         at: UnixMs,
     },
     /// A device uploaded a file.
     FileUpload {
-        /// The device.
         device: DeviceId,
-        /// The URI of the blob.
         blob_uri: String,
         /// `{deviceId}/{name}`
         blob_name: String,
-        /// The time of the last change of the blob.
         last_updated: UnixMs,
         /// The size of the blob.
         bytes: u64,

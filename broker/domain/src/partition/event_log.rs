@@ -47,16 +47,11 @@ pub struct NewBatch {
     pub stamped: UnixMs,
 }
 
-/// The position of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchPosition {
-    /// The sequence number of the first event.
     pub first_sequence: u64,
-    /// The sequence number of the last event.
     pub last_sequence: u64,
-    /// The offset of the first event.
     pub first_offset: u64,
-    /// The offset of the last event.
     pub last_offset: u64,
     /// The time of all events.
     pub enqueued: UnixMs,
@@ -65,7 +60,6 @@ pub struct BatchPosition {
 /// The position up to which events are deleted. It must be the start of a stored row or the end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrimMark {
-    /// The log.
     pub stream: Stream,
     /// The first event to keep.
     pub sequence: u64,
@@ -133,7 +127,6 @@ impl EventLog {
         ))
     }
 
-    /// Whether the log contains no events.
     pub fn is_empty(&self) -> bool {
         self.first_sequence == self.next_sequence
     }

@@ -13,7 +13,6 @@ pub struct HubInfo {
     pub entity: String,
     /// The number of device partitions.
     pub partitions: u32,
-    /// The time at which the hub was created.
     pub created: UnixMs,
 }
 
@@ -25,7 +24,6 @@ pub const DEFAULT_CONSUMER_GROUP: &str = "$Default";
 pub struct ConsumerGroup {
     /// Case-insensitive.
     pub name: String,
-    /// The time at which the group was created.
     pub created: UnixMs,
 }
 

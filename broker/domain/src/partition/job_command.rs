@@ -6,47 +6,26 @@ use crate::method::MethodAnswer;
 use crate::partition::command::UpdateTwin;
 use crate::time::UnixMs;
 
-/// A change of the rows of a job.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JobCommand {
     /// Adds targets to a job. Existing ones stay unchanged.
     Target {
-        /// The job id.
         job: JobId,
-        /// The type of the job.
         job_type: JobType,
         /// At most [`JOB_ROWS_AT_ONCE`](crate::limits::JOB_ROWS_AT_ONCE).
         identities: Vec<IdentityId>,
-        /// The time at which the command was proposed.
         now: UnixMs,
     },
     /// Updates a twin for a job, and the row of the job. Has no effect if the row is final.
-    UpdateTwin {
-        /// The job id.
-        job: JobId,
-        /// The change of the twin.
-        update: Box<UpdateTwin>,
-    },
+    UpdateTwin { job: JobId, update: Box<UpdateTwin> },
     /// Updates the row of a job that calls a direct method.
-    UpdateDeviceJob {
-        /// The job id.
-        job: JobId,
-        /// The target.
-        identity: IdentityId,
-        /// The change of the row.
-        update: DeviceJobUpdate,
-        /// The time at which the command was proposed.
-        now: UnixMs,
-    },
+    UpdateDeviceJob { job: JobId, identity: IdentityId, update: DeviceJobUpdate, now: UnixMs },
     /// Updates or deletes [`JOB_ROWS_AT_ONCE`](crate::limits::JOB_ROWS_AT_ONCE) rows of a job.
     UpdateRows {
-        /// The job id.
         job: JobId,
-        /// The change of the rows.
         action: JobRowsAction,
         /// Starts after the row of this device or module; `None` starts at the first row.
         after: Option<IdentityId>,
-        /// The time at which the command was proposed.
         now: UnixMs,
     },
 }
@@ -54,13 +33,11 @@ pub enum JobCommand {
 /// A change of the row of a job that calls a direct method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeviceJobUpdate {
-    /// The call starts.
     Start,
     /// The call ended with this result.
     Finish(Result<MethodAnswer, DeviceJobError>),
 }
 
-/// A change of many rows of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobRowsAction {
     /// The job was canceled: cancels rows that have not ended.

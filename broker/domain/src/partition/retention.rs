@@ -3,7 +3,6 @@
 use crate::partition::event_log::EventLog;
 use crate::time::UnixMs;
 
-/// The retention settings of an event log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// Events are deleted after this time, in milliseconds.
@@ -15,7 +14,6 @@ pub struct Retention {
 /// A range of events that are deleted together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventRange {
-    /// The offset of the first event.
     pub first_offset: u64,
     /// The time of the last event.
     pub last_enqueued: UnixMs,

@@ -21,18 +21,13 @@ use super::statement::{Column, ColumnValue};
 use crate::limits::{QUERY_GROUP_BYTES_MAX, QUERY_GROUPS_MAX};
 use crate::twin::Object;
 
-/// An aggregate function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aggregate {
     /// The number of rows.
     Count,
-    /// The mean of the numbers.
     Avg,
-    /// The sum of the numbers.
     Sum,
-    /// The smallest value.
     Min,
-    /// The largest value.
     Max,
 }
 

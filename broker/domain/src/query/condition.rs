@@ -24,12 +24,10 @@ impl Condition {
         Ok(Self { expression: parse::condition(text, dialect)? })
     }
 
-    /// Whether a row meets the condition.
     pub fn is_met(&self, row: &dyn Row) -> bool {
         self.expression.is_met(row)
     }
 
-    /// The expression tree.
     pub fn expression(&self) -> &Expression {
         &self.expression
     }

@@ -11,11 +11,8 @@ use serde_json::{Number, Value};
 pub enum Datum<'a> {
     /// `null`
     Null,
-    /// A boolean.
     Bool(bool),
-    /// A number.
     Number(Number),
-    /// A string.
     Text(Cow<'a, str>),
     /// An object or array. It cannot be compared.
     Composite(Cow<'a, Value>),
@@ -43,7 +40,6 @@ impl<'a> Datum<'a> {
         }
     }
 
-    /// Converts the datum to JSON.
     pub fn into_value(self) -> Value {
         match self {
             Self::Null => Value::Null,

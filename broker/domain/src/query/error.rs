@@ -6,7 +6,6 @@
 pub struct QueryError {
     /// The position in the text, in characters from 1. Errors at the end have the position after the last character.
     pub position: usize,
-    /// The error message.
     pub cause: String,
 }
 

@@ -33,7 +33,6 @@ pub struct Path {
 }
 
 impl Path {
-    /// The last name in the path.
     pub fn last_name(&self) -> Option<&str> {
         self.steps.iter().rev().find_map(|step| match step {
             Step::Name(name) => Some(name.as_str()),
@@ -50,7 +49,6 @@ impl Path {
     }
 }
 
-/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
     /// `=`
@@ -67,7 +65,6 @@ pub enum Comparison {
     GreaterOrEqual,
 }
 
-/// An arithmetic operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arithmetic {
     /// `+`
@@ -93,9 +90,7 @@ pub enum Expression {
     Or(Vec<Expression>),
     /// True if all operands are true.
     And(Vec<Expression>),
-    /// The negation.
     Not(Box<Expression>),
-    /// A comparison.
     Compare(Box<Expression>, Comparison, Box<Expression>),
     /// IN (`true`) or NIN (`false`) with an array of constants.
     In(Box<Expression>, bool, Vec<Option<Value>>),

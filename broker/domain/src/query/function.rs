@@ -9,7 +9,6 @@ use super::expression::Expression;
 use super::lexer::parse_number;
 use crate::limits::QUERY_TEXT_BYTES_MAX;
 
-/// A function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Function {
     Abs,

@@ -10,7 +10,6 @@ use super::parse;
 use super::plan::{self, Plan};
 use crate::twin::Object;
 
-/// The source of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// Twins of devices.
@@ -48,18 +47,15 @@ pub enum Select {
     Columns(Vec<Column>),
 }
 
-/// A column.
 #[derive(Clone, Debug)]
 pub struct Column {
     /// The alias, or the last name of the path: `tags.location.floor` is `floor`, and `tags.list[0]` is `list`. Names
     /// of the hub have their canonical form. Aggregates without alias are `$1`, `$2` and so on. Azure's documentation
     /// does not define these names.
     pub name: String,
-    /// The value of the column.
     pub value: ColumnValue,
 }
 
-/// The value of a column.
 #[derive(Clone, Debug)]
 pub enum ColumnValue {
     /// The value at this path in the row, or in the group if the query has groups.
@@ -68,23 +64,17 @@ pub enum ColumnValue {
     Aggregate(Aggregate, Option<Path>),
 }
 
-/// A parsed query.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// SELECT
     pub select: Select,
     /// TOP: the maximum number of rows.
     pub top: Option<u64>,
-    /// FROM
     pub source: Source,
-    /// WHERE
     pub condition: Option<Expression>,
-    /// GROUP BY
     pub group_by: Vec<Path>,
 }
 
 impl Query {
-    /// Parses a query.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         parse::query(text)
     }

@@ -5,7 +5,6 @@ use crate::device::DeviceIdentity;
 use crate::ids::DeviceId;
 use crate::registry::etag::IfMatch;
 
-/// Checks whether a device identity can be deleted.
 pub fn delete(
     existing: Option<&DeviceIdentity>,
     id: &DeviceId,

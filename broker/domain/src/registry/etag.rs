@@ -6,7 +6,6 @@ use crate::device::DeviceIdentity;
 /// The condition for the ETag of an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IfMatch {
-    /// Accepts any ETag.
     Any,
     /// Accepts one of these ETags, without quotes.
     Tags(Vec<String>),

@@ -42,7 +42,6 @@ pub enum PutMode {
     CreateOrUpdate(IfMatch),
 }
 
-/// Creates or updates a device identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutDevice {
     /// Whether the device must exist or not.

@@ -11,17 +11,13 @@ use crate::registry::request::{AuthenticationRequest, Fresh};
 /// The fields of a module that clients can set. An update replaces all of them, except for a missing `managedBy`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModuleRequest {
-    /// The device id.
     pub device: DeviceId,
-    /// The module id.
     pub id: ModuleId,
-    /// `authentication`
     pub authentication: AuthenticationRequest,
     /// `managedBy`
     pub managed_by: Option<String>,
 }
 
-/// Creates or updates a module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutModule {
     /// Whether the module must exist or not.
@@ -33,7 +29,6 @@ pub struct PutModule {
 }
 
 impl ModuleRequest {
-    /// Checks the fields.
     pub fn validate(&self) -> Result<(), HubError> {
         let managed_by = self.managed_by.as_deref().unwrap_or_default();
         if managed_by.chars().count() > MANAGED_BY_CHARS_MAX {

@@ -77,7 +77,6 @@ pub struct RegenerateRequest {
 /// The keys of a device or module after the operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RotatedKeys {
-    /// The device or module.
     pub identity: IdentityId,
     /// Both keys, including an unchanged one.
     pub keys: SymmetricKeys,

@@ -7,7 +7,6 @@ use crate::device::DeviceIdentity;
 use crate::ids::DeviceId;
 use crate::registry::request::DeviceRequest;
 
-/// The prefix of a scope.
 const EDGE: &str = "ms-azure-iot-edge://";
 
 /// The edge device with this scope: `ms-azure-iot-edge://{id}-{generation}`.

@@ -21,7 +21,6 @@ impl Default for BlobNameFormat {
 }
 
 impl BlobNameFormat {
-    /// Checks a format.
     pub fn new(format: &str) -> Result<Self, HubError> {
         if let Some(part) = PARTS.iter().find(|part| format.matches(**part).count() != 1) {
             return refuse(format!("fileNameFormat: must contain {part} exactly once"));
@@ -43,7 +42,6 @@ impl BlobNameFormat {
         Ok(Self(format.to_owned()))
     }
 
-    /// The text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

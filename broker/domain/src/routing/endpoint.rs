@@ -3,7 +3,6 @@
 use super::blob_name::BlobNameFormat;
 use super::json::write::masked_uri;
 
-/// A custom endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// Letters, digits, `-`, `.` and `_`. Must be unique, ignoring letter case, and not `events`, `fileNotifications`
@@ -13,7 +12,6 @@ pub struct Endpoint {
     pub kind: EndpointKind,
 }
 
-/// The type of an endpoint with its settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndpointKind {
     /// An event log of this hub with the name of the endpoint. Event Hubs clients read it like the built-in one.
@@ -24,14 +22,12 @@ pub enum EndpointKind {
     Storage(Storage),
 }
 
-/// The settings of a webhook.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Webhook {
     /// The URL, with `https://` or `http://`.
     pub url: String,
     /// The key for the signatures of the messages.
     pub secret: String,
-    /// The response timeout.
     pub timeout_seconds: u64,
     /// The maximum number of delivery attempts. After that, the message becomes a dead letter.
     pub attempts: u64,
@@ -53,9 +49,7 @@ impl std::fmt::Debug for Webhook {
 /// The settings of a storage endpoint. Each blob contains the messages of some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Storage {
-    /// The container for the blobs.
     pub container: Container,
-    /// The format of blob names.
     pub name_format: BlobNameFormat,
     /// Maximum time for which messages are collected for one blob.
     pub batch_seconds: u64,
@@ -65,7 +59,6 @@ pub struct Storage {
     pub encoding: Encoding,
 }
 
-/// A blob container.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Container {
     /// The name of a container in the hub's own storage.

@@ -8,7 +8,6 @@ use super::json::read::{
 use super::route::Routing;
 use crate::error::{HubError, refuse};
 
-/// The name of the fallback route.
 const FALLBACK: &str = "$fallback";
 
 /// The name of a part of a routing document. Names are case-insensitive.
@@ -16,7 +15,6 @@ const FALLBACK: &str = "$fallback";
 pub enum Part<'a> {
     /// A route. `$fallback` is the fallback route, which always exists.
     Route(&'a str),
-    /// An endpoint.
     Endpoint(&'a str),
     /// All enrichments with this key. There can be several for different endpoints.
     Enrichment(&'a str),

@@ -3,7 +3,6 @@
 use super::endpoint::Endpoint;
 use crate::event::MessageSource;
 
-/// The name of the built-in endpoint.
 pub(super) const BUILT_IN: &str = "events";
 
 /// A route. It sends the messages from a source that meet a condition to one or more endpoints.
@@ -11,21 +10,18 @@ pub(super) const BUILT_IN: &str = "events";
 pub struct Route {
     /// Letters, digits, `-`, `.` and `_`. Must be unique.
     pub name: String,
-    /// The message source.
     pub source: MessageSource,
     /// The condition, see [`Dialect::Routing`](crate::query::Dialect::Routing). If it is empty, all messages match.
     pub condition: String,
     /// The names of the endpoints, at least one. `events` is the built-in endpoint. Azure IoT Hub allows only one
     /// endpoint.
     pub endpoints: Vec<String>,
-    /// Whether the route is enabled.
     pub enabled: bool,
 }
 
 /// The fallback route: sends device messages that match no other route to the built-in endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fallback {
-    /// Whether the route is enabled.
     pub enabled: bool,
 }
 
@@ -37,7 +33,6 @@ pub struct Enrichment {
     /// The value: a text, `$iothubname`, or a path in the twin of the sender that starts with `$twin.tags.`,
     /// `$twin.properties.desired.` or `$twin.properties.reported.`.
     pub value: String,
-    /// The names of the endpoints.
     pub endpoints: Vec<String>,
 }
 
@@ -46,11 +41,8 @@ pub struct Enrichment {
 pub struct Routing {
     /// The routes. A message is sent to the endpoints of all matching routes.
     pub routes: Vec<Route>,
-    /// The custom endpoints.
     pub endpoints: Vec<Endpoint>,
-    /// The enrichments.
     pub enrichments: Vec<Enrichment>,
-    /// The fallback route.
     pub fallback: Fallback,
 }
 

@@ -16,7 +16,6 @@ pub enum Destination {
     Endpoint(usize),
 }
 
-/// A set of endpoints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Destinations(u16);
 
@@ -33,12 +32,10 @@ impl Destinations {
         self.0 |= Self::bit(destination);
     }
 
-    /// Whether the set is empty.
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// Whether the set contains an endpoint.
     pub fn contains(self, destination: Destination) -> bool {
         self.0 & Self::bit(destination) != 0
     }
@@ -129,17 +126,14 @@ impl RoutingTable {
         Ok(table)
     }
 
-    /// The document of this table.
     pub fn routing(&self) -> &Routing {
         &self.routing
     }
 
-    /// The custom endpoints.
     pub fn endpoints(&self) -> &[Endpoint] {
         &self.routing.endpoints
     }
 
-    /// The name of an endpoint.
     pub fn name(&self, destination: Destination) -> &str {
         match destination {
             Destination::BuiltIn => BUILT_IN,

@@ -19,7 +19,6 @@ pub fn check(name: &str, section: &Object) -> Result<(), HubError> {
     check_members(section, &MemberPath { parent: None, name }, 0)
 }
 
-/// The path of a member.
 struct MemberPath<'a> {
     parent: Option<&'a MemberPath<'a>>,
     name: &'a str,

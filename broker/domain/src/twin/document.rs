@@ -7,7 +7,6 @@ use crate::configuration::Assignments;
 use crate::time::UnixMs;
 use crate::twin::metadata::{Metadata, Stamp};
 
-/// A JSON object.
 pub type Object = serde_json::Map<String, serde_json::Value>;
 
 /// `properties.desired` or `properties.reported`.
@@ -21,14 +20,12 @@ pub struct Section {
     pub metadata: Metadata,
 }
 
-/// The twin of a device or module.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Twin {
     /// `version`. Increases with every change of the twin.
     pub version: u64,
     /// The ETag is derived from this number. Increases with every change of tags or desired properties.
     pub etag_counter: u64,
-    /// `tags`
     pub tags: Object,
     /// `properties.desired`
     pub desired: Section,

@@ -39,7 +39,6 @@ fn characters(text: &str) -> usize {
 /// The size of the section as JSON. It has a limit of its own, [`TWIN_JSON_BYTES_MAX`], because some values have the
 /// size 0 above: nulls in arrays, control characters and empty strings.
 pub fn json_bytes(object: &Object) -> usize {
-    /// A writer that counts bytes.
     struct Count(usize);
     impl io::Write for Count {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

@@ -25,7 +25,6 @@ pub enum SectionChange {
 /// A change by a service. A section that is `None` stays unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TwinUpdate {
-    /// `tags`
     pub tags: Option<SectionChange>,
     /// `properties.desired`
     pub desired: Option<SectionChange>,
@@ -43,7 +42,6 @@ pub struct DesiredNotice {
 /// The result of a change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TwinChange {
-    /// The new twin.
     pub twin: Twin,
     /// The notification for the device, if the desired properties changed.
     pub notice: Option<DesiredNotice>,

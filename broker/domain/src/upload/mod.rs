@@ -22,13 +22,10 @@ pub struct UploadTicket {
 pub enum UploadResult {
     /// The blob exists.
     Stored {
-        /// The URI of the blob.
         blob_uri: String,
         /// The size of the blob.
         bytes: u64,
-        /// The time of the last change of the blob.
         last_updated: UnixMs,
     },
-    /// The upload failed.
     Failed,
 }

@@ -14,13 +14,9 @@ use crate::time::UnixMs;
 pub struct TransferJob {
     /// The job id, which the hub creates.
     pub id: JobId,
-    /// The request.
     pub request: TransferRequest,
-    /// The time at which the job was created.
     pub created: UnixMs,
-    /// The time at which it started.
     pub started: Option<UnixMs>,
-    /// The time at which it ended.
     pub end: Option<UnixMs>,
     /// The status: `enqueued`, `running`, `completed`, `failed` or `cancelled`.
     pub status: JobStatus,
@@ -36,14 +32,12 @@ pub struct TransferJob {
     pub restarted: bool,
     /// The progress in percent.
     pub progress: u8,
-    /// The reason for a failure.
     pub failure_reason: Option<String>,
 }
 
 /// An event that changes the state of an import or export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransferEvent {
-    /// The job starts.
     Begin,
     /// Some lines were processed.
     Progress {
@@ -60,17 +54,13 @@ pub enum TransferEvent {
     Restart,
     /// All lines were processed, with or without errors.
     Complete,
-    /// The job failed.
     Fail {
-        /// The reason.
         reason: String,
     },
-    /// A service canceled the job.
     Cancel,
 }
 
 impl TransferJob {
-    /// A new job.
     pub fn new(id: JobId, request: TransferRequest, now: UnixMs) -> Self {
         Self {
             id,

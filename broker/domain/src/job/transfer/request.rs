@@ -60,7 +60,6 @@ impl fmt::Debug for Container {
 /// The type of the job with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransferDirection {
-    /// An export of the registry.
     Export {
         /// `outputBlobContainerUri`
         output: Container,
@@ -69,7 +68,6 @@ pub enum TransferDirection {
         /// `excludeKeysInExport`
         without_keys: bool,
     },
-    /// An import into the registry.
     Import {
         /// `inputBlobContainerUri`
         input: Container,
@@ -81,7 +79,6 @@ pub enum TransferDirection {
 }
 
 impl TransferDirection {
-    /// The type of the job.
     pub const fn job_type(&self) -> JobType {
         match self {
             Self::Export { .. } => JobType::Export,

@@ -91,7 +91,6 @@ impl Parser {
         QueryError { position: self.position(), cause: cause.into() }
     }
 
-    /// The error for an unexpected token.
     fn unexpected_token(&self, what: &str) -> QueryError {
         /// Longer tokens are truncated.
         const SHOWN_CHARS: usize = 32;

@@ -19,7 +19,6 @@ pub struct ExistingIdentity {
     pub device: Option<DeviceIdentity>,
     /// The module, if the item is for a module.
     pub module: Option<ModuleIdentity>,
-    /// The twin of the device or module.
     pub twin: Option<Twin>,
 }
 

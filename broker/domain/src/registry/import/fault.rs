@@ -16,7 +16,6 @@ pub struct ItemFault {
     pub module: Option<String>,
     /// The requested operation, if it is known.
     pub mode: Option<ImportMode>,
-    /// The reason.
     pub error: HubError,
 }
 

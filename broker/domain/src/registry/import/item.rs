@@ -20,7 +20,6 @@ use crate::twin::{Object, SectionChange, TwinUpdate};
 pub struct ImportItem {
     /// `importMode`
     pub mode: ImportMode,
-    /// The requested operation.
     pub operation: RegistryOperation,
 }
 

@@ -52,7 +52,6 @@ pub enum RegistryOperation {
     PutDevice {
         /// Whether the device must exist or not.
         mode: PutMode,
-        /// The device.
         request: DeviceRequest,
         /// The twin, if the item contains one.
         twin: Option<TwinImport>,
@@ -61,38 +60,19 @@ pub enum RegistryOperation {
     PutModule {
         /// Whether the module must exist or not.
         mode: PutMode,
-        /// The module.
         request: ModuleRequest,
         /// The twin, if the item contains one.
         twin: Option<TwinImport>,
     },
     /// Deletes a device with its modules, twins, queues and jobs.
-    DeleteDevice {
-        /// The device id.
-        id: DeviceId,
-        /// The condition for its ETag.
-        precondition: IfMatch,
-    },
+    DeleteDevice { id: DeviceId, precondition: IfMatch },
     /// Deletes a module with its twin, queue and jobs.
-    DeleteModule {
-        /// The device id.
-        device: DeviceId,
-        /// The module id.
-        module: ModuleId,
-        /// The condition for its ETag.
-        precondition: IfMatch,
-    },
+    DeleteModule { device: DeviceId, module: ModuleId, precondition: IfMatch },
     /// Changes only the twin of an identity.
-    UpdateTwin {
-        /// The device or module.
-        identity: IdentityId,
-        /// The change of the twin.
-        twin: TwinImport,
-    },
+    UpdateTwin { identity: IdentityId, twin: TwinImport },
 }
 
 impl RegistryOperation {
-    /// The device or module.
     pub fn identity(&self) -> IdentityId {
         match self {
             Self::PutDevice { request, .. } => request.id.clone().into(),

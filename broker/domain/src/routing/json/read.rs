@@ -92,7 +92,6 @@ pub(in crate::routing) fn parse_body(body: &[u8]) -> Result<Value, HubError> {
         .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))
 }
 
-/// Parses a route.
 pub(in crate::routing) fn read_route(value: &Value) -> Result<Route, HubError> {
     let fields = Fields::of("a route", value)?;
     let name = fields.required_text("name")?;
@@ -135,7 +134,6 @@ fn is_word(text: &str, word: &str) -> bool {
     text.trim().eq_ignore_ascii_case(word)
 }
 
-/// Parses an enrichment.
 pub(in crate::routing) fn read_enrichment(value: &Value) -> Result<Enrichment, HubError> {
     let fields = Fields::of("an enrichment", value)?;
     let key = fields.required_text("key")?;

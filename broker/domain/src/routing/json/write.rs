@@ -55,7 +55,6 @@ impl Route {
 }
 
 impl Fallback {
-    /// The fallback route in JSON.
     pub fn to_json(&self) -> Value {
         json!({
             "name": "$fallback",
