@@ -10,23 +10,23 @@
 
 mod account_key;
 mod bearer;
-pub mod blocks;
-pub mod checksum;
-pub mod conditions;
-pub mod containers;
+mod blocks;
+mod checksum;
+mod conditions;
+mod containers;
 pub mod disk_space;
-pub mod error;
-pub mod exchange;
-pub mod filesystem;
+mod error;
+mod exchange;
+mod filesystem;
 pub mod http;
-pub mod name;
-pub mod permission;
-pub mod query;
+mod name;
+mod permission;
+mod query;
 mod quota;
 mod reading;
 #[cfg_attr(not(feature = "cloud-storage"), path = "remote_absent.rs")]
 mod remote;
-pub mod sas;
+mod sas;
 mod service;
 mod settings;
 mod signing_key;

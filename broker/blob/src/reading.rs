@@ -48,7 +48,7 @@ impl From<Segment> for CompactSegment {
 }
 
 impl Download {
-    /// Reads the range `range` of a blob, which must have its content or all its segments. `slot` is the slot of the
+    /// Reads a range of a blob, which must have its content or all its segments. `slot` is the slot of the
     /// transfer.
     pub(super) fn new(
         container: Arc<Container>,

@@ -150,8 +150,8 @@ impl Authorization {
             || self.bearer.as_mut().is_some_and(Bearer::is_revoked)
     }
 
-    /// Wraps a body so that it fails when the authorization ends. If the body is long, this also aborts the connection, so that
-    /// buffered data is not sent any more.
+    /// Wraps a body so that it fails when the authorization ends. If the body is long, this also aborts the connection,
+    /// so that buffered data is not sent any more.
     pub(super) fn guard_body<B: Body>(self, body: B, connection: Option<Abort>) -> GuardedBody<B> {
         let is_long = body.size_hint().upper().is_none_or(|bytes| bytes > BUFFERED_BYTES_MAX);
         let connection = connection.filter(|_| is_long);

@@ -22,7 +22,7 @@ use ironhub_net::outbound::Outbound;
 use super::error::BlobError;
 use super::name::BlobName;
 use super::service::{BlobService, account_host};
-pub use lines::{LINE_BYTES_MAX, Lines};
+pub use lines::Lines;
 use url::ContainerUrl;
 
 /// A container, with the access that the signature of its URL grants.

@@ -11,6 +11,7 @@ use ironhub_client::percent;
 use ironhub_net::outbound::Networks;
 use sha2::Sha256;
 
+use super::lines::LINE_BYTES_MAX;
 use super::*;
 use crate::ContainerName;
 use crate::containers::Containers;

@@ -18,6 +18,7 @@
 //! `sweep.rs`, `moving.rs`.
 
 mod copy;
+mod dirs;
 pub mod folder;
 pub mod incoming;
 mod listing;
@@ -46,6 +47,8 @@ use super::containers::new_etag;
 use super::error::BlobError;
 use super::name::BlobName;
 pub(crate) use copy::{check_source, with_headers_of};
+use dirs::create_dir;
+pub(crate) use dirs::{names_in, remove_dir, sync_dir};
 use incoming::Incoming;
 use manifest::{Manifest, Segment};
 use pending::{PendingCache, file_name, pending_files};
@@ -369,33 +372,4 @@ fn new_segment(block: Option<String>, bytes: u64) -> Segment {
 
 fn new_segment_name() -> String {
     segment_name(rand::random())
-}
-
-/// The names of the entries in a folder. Empty if the folder does not exist.
-pub(crate) fn names_in(dir: &Path) -> io::Result<Vec<String>> {
-    let entries = match fs::read_dir(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
-    };
-    entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-}
-
-/// Creates a folder. Returns false if it already existed.
-fn create_dir(dir: &Path) -> io::Result<bool> {
-    match fs::create_dir(dir) {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
-pub(crate) fn remove_dir(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        outcome => outcome,
-    }
-}
-
-pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }

@@ -56,8 +56,8 @@ pub(super) fn text<'h>(headers: &'h HeaderMap, name: &str) -> Result<Option<&'h 
     value.to_str().map(Some).map_err(|_| BlobError::HeaderValue(name.to_owned()))
 }
 
-/// The properties that a request sets. `with_standard_headers` also accepts the standard HTTP headers: Put Blob permits them, but
-/// in Put Block List they describe the list itself. The size is limited by the longest request head.
+/// The properties that a request sets. `with_standard_headers` also accepts the standard HTTP headers: Put Blob
+/// permits them, but in Put Block List they describe the list itself. The size is limited by the longest request head.
 pub(super) fn properties(
     headers: &HeaderMap,
     with_standard_headers: bool,
