@@ -144,6 +144,7 @@ pub(crate) fn refuse<T>(why: impl Into<String>) -> Result<T, HubError> {
 }
 
 /// Fails with [`HubError::MessageTooLarge`] if `size` is more than `max` bytes.
+#[inline]
 pub(crate) fn check_size(size: usize, max: usize) -> Result<(), HubError> {
     if size > max { Err(HubError::MessageTooLarge { size, max }) } else { Ok(()) }
 }

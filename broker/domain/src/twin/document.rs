@@ -20,6 +20,13 @@ pub struct Section {
     pub metadata: Metadata,
 }
 
+impl Section {
+    fn new(created: UnixMs) -> Self {
+        let metadata = Metadata::new(Stamp { updated: created, version: None });
+        Self { version: 1, values: Object::new(), metadata }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Twin {
     /// `version`. Increases with every change of the twin.
@@ -41,17 +48,12 @@ impl Twin {
     /// The twin of a new identity: empty, both `$version` 1, and `version` 2 (device-protocols.md 7.3,
     /// service-protocols.md 2.6). Its empty desired properties count as received.
     pub fn new(created: UnixMs) -> Self {
-        let section = Section {
-            version: 1,
-            values: Object::new(),
-            metadata: Metadata::new(Stamp { updated: created, version: None }),
-        };
         Self {
             version: 2,
             etag_counter: 1,
             tags: Object::new(),
-            desired: section.clone(),
-            reported: section,
+            desired: Section::new(created),
+            reported: Section::new(created),
             desired_seen: 1,
             assigned: Assignments::default(),
         }

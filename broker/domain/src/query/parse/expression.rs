@@ -8,7 +8,7 @@ use crate::query::error::QueryError;
 use crate::query::expression::{Arithmetic, Comparison, Expression, Path, Step};
 use crate::query::function::Function;
 use crate::query::lexer::Kind;
-use crate::query::names;
+use crate::query::{Aggregate, names};
 
 const COMPARISONS: [(&str, Comparison); 7] = [
     ("=", Comparison::Equal),
@@ -202,7 +202,7 @@ impl Parser {
         }
         let name = name.to_ascii_uppercase();
         let Some((function, min, max)) = Function::find(&name) else {
-            let cause = if ["COUNT", "AVG", "SUM", "MIN", "MAX"].contains(&name.as_str()) {
+            let cause = if Aggregate::find(&name).is_some() {
                 format!("{name} is only allowed in SELECT")
             } else {
                 format!("unknown function {name}")
