@@ -7,9 +7,12 @@ use std::time::{Duration, Instant};
 use ironhub_cluster::storage::StorageError;
 
 use super::{Environment, Figures};
+use crate::leader::Leader;
 use crate::leader::actor::Directory;
 use crate::leader::context::{NodeFacts, PartitionContext};
+use crate::leader::previous_format::convert_documents;
 use crate::leader::sweep::{reset_stale_connections, sweep};
+
 use crate::leader::trimming::trim;
 use crate::metrics;
 use crate::net::admission::Gate;
@@ -37,14 +40,13 @@ pub(super) fn start(
     actix_rt::spawn(count_queued(state.clone()));
     actix_rt::spawn(jobs::run(Router::new(state.clone())));
     actix_rt::spawn(reset_stale_connections(state.clone()));
+    actix_rt::spawn(convert_documents(Leader::new(state.clone())));
     actix_rt::spawn(sweep(state.clone()));
     actix_rt::spawn(passivate(state.clone(), environment.config.passivate_after));
     for partition in environment.partitions[1..].iter().cloned() {
         let store = environment.store.clone();
         let watermarks = environment.watermarks.clone();
-        let figures = environment.figures.clone();
-        let can_set_event_time = move || figures.can_set_event_time.load(Ordering::Relaxed);
-        actix_rt::spawn(trim(partition, facts.clone(), store, watermarks, can_set_event_time));
+        actix_rt::spawn(trim(partition, facts.clone(), store, watermarks));
     }
 }
 

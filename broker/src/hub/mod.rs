@@ -72,8 +72,6 @@ pub(crate) struct Figures {
     pub(crate) ready: AtomicBool,
     /// Open client connections.
     pub(crate) connections: AtomicUsize,
-    /// All nodes know `Command::SetEventTime`.
-    pub(crate) can_set_event_time: AtomicBool,
 }
 
 /// How the hub closes its connections when it ends.

@@ -1,7 +1,7 @@
 //! Import and export jobs, which are documents of the system partition (service-protocols.md 2.10).
 
 use ironhub_domain::HubError;
-use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::job::JobId;
 use ironhub_domain::job::transfer::{TransferEvent, TransferJob, TransferRequest, admit};
@@ -10,6 +10,7 @@ use ironhub_domain::twin::Twin;
 use uuid::Uuid;
 
 use super::Leader;
+use super::documents::read;
 use crate::clock;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
@@ -27,14 +28,14 @@ impl Leader {
         }
         let id = Uuid::from_bytes(rand::random()).to_string();
         let job = TransferJob::new(JobId::new(&id)?, request, now);
-        self.put_document(KIND, &id, job.to_stored().into(), PutMode::Create).await?;
+        self.put_body(&job, PutMode::Create).await?;
         Ok(job)
     }
 
     /// All stored import and export jobs, the newest first.
     pub fn transfers(&self) -> Result<Vec<TransferJob>, HubError> {
         let documents = self.documents(KIND)?;
-        let mut jobs = documents.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+        let mut jobs = documents.iter().map(read).collect::<Result<Vec<TransferJob>, _>>()?;
         jobs.sort_by_key(|job| std::cmp::Reverse(job.created));
         Ok(jobs)
     }
@@ -52,14 +53,14 @@ impl Leader {
     ) -> Result<TransferJob, HubError> {
         loop {
             let document = self.document(KIND, id)?;
-            let before = read(&document)?;
+            let before: TransferJob = read(&document)?;
             let after = before.clone().after(event.clone(), clock::now())?;
             if after == before {
                 return Ok(after);
             }
             let mode = PutMode::Update(IfMatch::Tags(vec![document.etag]));
-            match self.put_document(KIND, id, after.to_stored().into(), mode).await {
-                Ok(_) => return Ok(after),
+            match self.put_body(&after, mode).await {
+                Ok(()) => return Ok(after),
                 // The job was changed concurrently, most likely by a cancellation.
                 Err(HubError::PreconditionFailed { .. }) => {}
                 Err(error) => return Err(error),
@@ -112,8 +113,4 @@ impl Leader {
     pub fn release_device(&self, device: &DeviceId) {
         self.state.directory(device).release(device);
     }
-}
-
-fn read(document: &Document) -> Result<TransferJob, HubError> {
-    TransferJob::from_stored(&document.id, &document.body)
 }

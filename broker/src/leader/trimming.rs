@@ -16,14 +16,12 @@ const RETENTION_EVERY: Duration = Duration::from_secs(30);
 /// Events may be this far ahead of the clock, in milliseconds, before the hub corrects the times of later events.
 const AHEAD_MS: u64 = 60_000;
 
-/// Applies the retention settings to the event logs of a partition, until dropped. `can_set_event_time` says whether all nodes
-/// know [`Command::SetEventTime`].
+/// Applies the retention settings to the event logs of a partition, until dropped.
 pub(crate) async fn trim(
     partition: Partition,
     facts: Arc<NodeFacts>,
     store: Arc<dyn StateStore>,
     watermarks: Watermarks,
-    can_set_event_time: impl Fn() -> bool,
 ) {
     let group = partition.group();
     let mut changes = facts.settings.subscribe();
@@ -42,8 +40,7 @@ pub(crate) async fn trim(
             // The next round retries.
             let time = clock::now();
             let newest = reader.bounds().last_enqueued;
-            if can_set_event_time()
-                && newest.0.saturating_sub(time.0) > AHEAD_MS
+            if newest.0.saturating_sub(time.0) > AHEAD_MS
                 && let Err(error) = partition.change(&Command::SetEventTime { stream, time }).await
             {
                 tracing::warn!(group = group.0, %error, "failed to correct the time of events");

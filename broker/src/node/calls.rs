@@ -1,131 +1,156 @@
-//! Calls between nodes. The bodies are JSON; fields are only added, because nodes of different versions work together.
+//! Calls between nodes. Nodes of different versions work together: [`wire`] explains which changes are compatible.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use ironhub_api::wire::{self, Member};
 use ironhub_cluster::{NodeId, ReplicaId};
 use ironhub_peer::{CallError, Peers};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::comparison::Pace;
+use super::previous_format::{self, Json};
 
 /// Maximum time for a call that only reads memory.
 const CALL_TIME: Duration = Duration::from_secs(1);
+/// The start of the error for an unknown method.
+pub(super) const UNKNOWN_CALL: &str = "this version does not know the call";
 
 /// A question to another node, with the type of its answer.
-pub(super) trait Call: Serialize + DeserializeOwned {
-    /// The name of the method.
+pub(super) trait Call: Member + Json {
     const METHOD: &'static str;
     /// How long to wait for the answer.
     const TIME: Duration = CALL_TIME;
-    /// The answer.
-    type Answer: Serialize + DeserializeOwned;
+    type Answer: Member + Json;
 }
 
-/// Asks a node for its condition.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct GetReport {}
+/// Defines structs together with their encoding.
+macro_rules! messages {
+    ($($(#[$doc:meta])* $name:ident {
+        $($(#[$about:meta])* $number:literal $field:ident: $type:ty,)*
+    })*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        // Only for `previous_format`.
+        #[derive(serde::Serialize, serde::Deserialize)]
+        #[serde(default)]
+        pub(super) struct $name {
+            $($(#[$about])* pub(super) $field: $type,)*
+        }
 
-/// The condition of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Report {
-    /// Version of its program.
-    pub(super) version: String,
-    /// The machine on which it runs, if the operator named it.
-    #[serde(default)]
-    pub(super) host: String,
-    /// Client connections that the node accepted.
-    pub(super) connections: usize,
-    /// It is about to stop.
-    #[serde(default)]
-    pub(super) stopping: bool,
-    /// It has not opened its replicas yet, so `replicas` is not complete.
-    #[serde(default)]
-    pub(super) starting: bool,
-    /// Its replicas.
-    pub(super) replicas: Vec<ReplicaReport>,
-    /// Its wall clock in milliseconds since 1970, or 0 from a version without this field.
-    #[serde(default)]
-    pub(super) clock: u64,
-    /// Identifies the newest authority of nodes that it trusts. Empty from a version without this field.
-    #[serde(default)]
-    pub(super) authority: String,
-    /// A time server has set this clock. `None` from a version without this field, which does not know
-    /// `Command::SetEventTime` either.
-    #[serde(default)]
-    pub(super) has_synchronized_clock: Option<bool>,
+        ironhub_api::message!($name { $($number $field),* });
+    )*};
 }
 
-/// The condition of one replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ReplicaReport {
-    /// The partition.
-    pub(super) group: u32,
-    /// The id of the replica.
-    pub(super) replica: u64,
-    /// It has stopped because of an error.
-    #[serde(default)]
-    pub(super) failed: bool,
-    /// Its data is damaged, so it must be replaced.
-    #[serde(default)]
-    pub(super) damaged: bool,
-    /// A part of its data is damaged, but it still runs.
-    #[serde(default)]
-    pub(super) partly_damaged: bool,
-    /// It is new, and never had any data.
-    #[serde(default)]
-    pub(super) empty: bool,
-    /// It has no complete state yet.
-    #[serde(default)]
-    pub(super) fetching: bool,
+messages! {
+    /// Asks a node for its condition.
+    GetReport {}
+
+    /// The condition of a node.
+    Report {
+        /// Version of its program.
+        1 version: String,
+        /// The machine on which it runs, if the operator named it.
+        2 host: String,
+        /// Client connections that the node accepted.
+        3 connections: usize,
+        /// It is about to stop.
+        4 stopping: bool,
+        /// It has not opened its replicas yet, so `replicas` is not complete.
+        5 starting: bool,
+        /// Its replicas.
+        6 replicas: Vec<ReplicaReport>,
+        /// Its wall clock in milliseconds since 1970.
+        7 clock: u64,
+        /// Identifies the newest authority of nodes that it trusts.
+        8 authority: String,
+        /// A time server has set this clock.
+        9 has_synchronized_clock: bool,
+        /// False from a node that knows only the [`previous_format`].
+        10 has_codec: bool,
+    }
+
+    /// The condition of one replica.
+    ReplicaReport {
+        /// The partition.
+        1 group: u32,
+        /// The id of the replica.
+        2 replica: u64,
+        /// It has stopped because of an error.
+        3 failed: bool,
+        /// Its data is damaged, so it must be replaced.
+        4 damaged: bool,
+        /// A part of its data is damaged, but it still runs.
+        5 partly_damaged: bool,
+        /// It is new, and never had any data.
+        6 empty: bool,
+        /// It has no complete state yet.
+        7 fetching: bool,
+    }
+
+    /// Asks the leader for the state of the cluster, as `GET /cluster` shows it.
+    GetStatus {}
+
+    /// The leader's answer to [`GetStatus`].
+    HubStatus {
+        /// The state of the cluster.
+        1 cluster: serde_json::Value,
+        /// The hub's clock in milliseconds since 1970.
+        2 time: u64,
+    }
+
+    /// Tells the leader that a node has started.
+    Announce {
+        /// `HOST:PORT` of its cluster port.
+        1 address: String,
+        /// Its failure domain.
+        2 zone: String,
+    }
+
+    /// Tells a node which replicas to create and to delete.
+    ChangeReplicas {
+        /// Partitions and ids of new replicas.
+        1 create: Vec<(u32, u64)>,
+        /// Partitions and ids of replicas that are no longer needed.
+        2 destroy: Vec<(u32, u64)>,
+    }
+
+    /// Tells a node to hand its leaderships over and to take no new ones, or ends that.
+    SetDraining {
+        1 draining: bool,
+    }
+
+    /// Tells the leader that a node stops, and closes the connections of its clients.
+    Leave {}
+
+    /// Asks a node for a digest of a partition's state at a log index.
+    GetDigest {
+        1 group: u32,
+        2 index: u64,
+        3 pace: Pace,
+    }
+
+    /// Tells a node that its replica of a partition differs from those of a majority.
+    ReportDamage {
+        1 group: u32,
+    }
 }
+
+ironhub_api::names!(Pace { 1 Fast, 2 Slow });
 
 impl Call for GetReport {
-    const METHOD: &'static str = "report";
+    const METHOD: &'static str = "v2/report";
     type Answer = Report;
 }
 
-/// Asks the leader for the state of the cluster, as `GET /cluster` shows it.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct GetStatus {}
-
-/// The leader's answer to [`GetStatus`].
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct HubStatus {
-    /// The state of the cluster.
-    pub(super) cluster: serde_json::Value,
-    /// The hub's clock in milliseconds since 1970.
-    pub(super) time: u64,
-}
-
 impl Call for GetStatus {
-    const METHOD: &'static str = "status";
+    const METHOD: &'static str = "v2/status";
     type Answer = HubStatus;
 }
 
-/// Tells the leader that a node has started.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Announce {
-    /// `HOST:PORT` of its cluster port.
-    pub(super) address: String,
-    /// Its failure domain.
-    pub(super) zone: String,
-}
-
 impl Call for Announce {
-    const METHOD: &'static str = "announce";
+    const METHOD: &'static str = "v2/announce";
     const TIME: Duration = Duration::from_secs(5);
     type Answer = ();
-}
-
-/// Tells a node which replicas to create and to delete.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct ChangeReplicas {
-    /// Partitions and ids of new replicas.
-    pub(super) create: Vec<(u32, u64)>,
-    /// Partitions and ids of replicas that are no longer needed.
-    pub(super) destroy: Vec<(u32, u64)>,
 }
 
 impl ChangeReplicas {
@@ -139,55 +164,30 @@ impl ChangeReplicas {
 }
 
 impl Call for ChangeReplicas {
-    const METHOD: &'static str = "change-replicas";
+    const METHOD: &'static str = "v2/change-replicas";
     type Answer = ();
-}
-
-/// Tells a node to hand its leaderships over and to take no new ones, or ends that.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct SetDraining {
-    pub(super) draining: bool,
 }
 
 impl Call for SetDraining {
-    const METHOD: &'static str = "drain";
+    const METHOD: &'static str = "v2/drain";
     type Answer = ();
 }
-
-/// Tells the leader that a node stops, and closes the connections of its clients.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Leave {}
 
 impl Call for Leave {
-    const METHOD: &'static str = "leave";
+    const METHOD: &'static str = "v2/leave";
     type Answer = ();
-}
-
-/// Asks a node for a digest of a partition's state at a log index.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct GetDigest {
-    pub(super) group: u32,
-    pub(super) index: u64,
-    #[serde(default)]
-    pub(super) pace: Pace,
 }
 
 impl Call for GetDigest {
-    const METHOD: &'static str = "digest";
+    const METHOD: &'static str = "v2/digest";
     /// The background comparison of a large partition takes hours.
     const TIME: Duration = Duration::from_secs(12 * 3600);
     /// The digest, or the index that the replica has applied if it was beyond `index`.
     type Answer = Result<String, u64>;
 }
 
-/// Tells a node that its replica of a partition differs from those of a majority.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ReportDamage {
-    pub(super) group: u32,
-}
-
 impl Call for ReportDamage {
-    const METHOD: &'static str = "report-damage";
+    const METHOD: &'static str = "v2/report-damage";
     type Answer = ();
 }
 
@@ -197,18 +197,20 @@ pub(super) async fn call<C: Call>(
     node: NodeId,
     call: &C,
 ) -> Result<C::Answer, CallError> {
-    let failed = |error: serde_json::Error| CallError::Failed(error.to_string());
-    let body = serde_json::to_vec(call).map_err(failed)?;
-    let answer = peers.call(node, C::METHOD, body.into(), C::TIME).await?;
-    serde_json::from_slice(&answer).map_err(failed)
+    match peers.call(node, C::METHOD, wire::encode(call).into(), C::TIME).await {
+        Err(CallError::Failed(error)) if error.starts_with(UNKNOWN_CALL) => {
+            previous_format::call(peers, node, call).await
+        }
+        answer => wire::decode(answer?).map_err(|error| CallError::Failed(error.to_string())),
+    }
 }
 
 /// Decodes a call.
-pub(super) fn read<C: Call>(body: &[u8]) -> Result<C, String> {
-    serde_json::from_slice(body).map_err(|error| format!("{}: {error}", C::METHOD))
+pub(super) fn read<C: Call>(body: Bytes) -> Result<C, String> {
+    wire::decode(body).map_err(|error| format!("{}: {error}", C::METHOD))
 }
 
 /// Encodes the answer to a call.
 pub(super) fn answer<C: Call>(answer: &C::Answer) -> Result<Bytes, String> {
-    serde_json::to_vec(answer).map(Bytes::from).map_err(|error| error.to_string())
+    Ok(wire::encode(answer).into())
 }

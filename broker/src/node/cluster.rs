@@ -30,12 +30,13 @@ use super::digest::digest_at;
 use super::identity::NodeFile;
 use super::keys::authority_id;
 use super::membership::{Membership, store_membership, stored_membership};
-use super::secrets;
 use super::shared_files::SharedFiles;
 use super::status;
+use super::{previous_format, secrets};
 use crate::clock;
 use crate::frontends::Entry;
 use crate::hub::Figures;
+use crate::leader::context::NodeCondition;
 use crate::leader::stored_settings;
 use crate::partition::{Partition, PartitionMachine, Watermarks};
 
@@ -56,6 +57,7 @@ pub(super) struct Cluster {
     pub(super) watermarks: Watermarks,
     pub(super) entry: Arc<Entry>,
     pub(super) figures: Arc<Figures>,
+    pub(super) condition: NodeCondition,
     pub(super) is_stopping: AtomicBool,
     /// The state of the cluster, as the leader knows it.
     pub(super) status: ArcSwap<Value>,
@@ -228,7 +230,8 @@ impl Cluster {
             replicas: self.statuses().into_iter().filter_map(replica).collect(),
             authority: authority_id(&self.secrets.borrow().authorities),
             clock: clock.time.0,
-            has_synchronized_clock: Some(clock.is_synchronized),
+            has_synchronized_clock: clock.is_synchronized,
+            has_codec: true,
         }
     }
 
@@ -320,18 +323,18 @@ impl Handler for Cluster {
                 time: clock::now().0,
             }),
             Announce::METHOD => {
-                let Announce { address, zone } = calls::read(&body)?;
+                let Announce { address, zone } = calls::read(body)?;
                 self.change::<HubError>(|hub| Ok(hub.announce(from, &address, &zone)))
                     .await
                     .map_err(|error| error.to_string())?;
                 calls::answer::<Announce>(&())
             }
             ChangeReplicas::METHOD => {
-                self.change_replicas(&calls::read(&body)?)?;
+                self.change_replicas(&calls::read(body)?)?;
                 calls::answer::<ChangeReplicas>(&())
             }
             SetDraining::METHOD => {
-                let SetDraining { draining } = calls::read(&body)?;
+                let SetDraining { draining } = calls::read(body)?;
                 self.drain(draining)?;
                 calls::answer::<SetDraining>(&())
             }
@@ -340,14 +343,13 @@ impl Handler for Cluster {
                 calls::answer::<Leave>(&())
             }
             GetDigest::METHOD => {
-                calls::answer::<GetDigest>(&self.digest(&calls::read(&body)?).await?)
+                calls::answer::<GetDigest>(&self.digest(&calls::read(body)?).await?)
             }
             ReportDamage::METHOD => {
-                self.report_damage(&calls::read(&body)?);
+                self.report_damage(&calls::read(body)?);
                 calls::answer::<ReportDamage>(&())
             }
-            // A newer version may ask more.
-            _ => Err(format!("this version does not know the call {method:?}")),
+            _ => previous_format::answer(self, from, method, &body).await,
         }
     }
 

@@ -145,14 +145,6 @@ impl Cluster {
         step: KeyStep,
     ) -> Result<(), HubError> {
         let internal = |error: anyhow::Error| HubError::Internal(format!("{error:#}"));
-        let Some((membership, _)) = self.membership().map_err(internal)? else {
-            return Err(HubError::NoLeader { partition: 0 });
-        };
-        let reports = self.reports(&membership).await;
-        if let Some((node, _)) = reports.iter().find(|(_, report)| report.authority.is_empty()) {
-            let why = "has an earlier version of Ironhub; upgrade all nodes before you renew keys";
-            return refused(format!("node {node} {why}"));
-        }
         let state = self.keys().await.map_err(internal)?;
         let name = key.name();
         let mut keys = state["keys"].as_array().into_iter().flatten();

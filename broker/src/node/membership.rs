@@ -35,6 +35,9 @@ pub(super) struct Membership {
     /// How the hub's clock ran ([`ClockHistory`](ironhub_domain::clock_history::ClockHistory)).
     #[serde(default)]
     pub(super) clock: serde_json::Value,
+    /// No node needs the [previous format](super::previous_format). An old node drops this field.
+    #[serde(default)]
+    pub(super) has_codec: bool,
 }
 
 /// A node of the hub.
@@ -73,6 +76,7 @@ impl Membership {
             next_serial: 1,
             nodes: BTreeMap::from([(node, entry)]),
             clock: serde_json::Value::Null,
+            has_codec: true,
         }
     }
 

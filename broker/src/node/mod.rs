@@ -16,6 +16,7 @@ mod links;
 pub mod logging;
 mod membership;
 mod placement;
+mod previous_format;
 mod recover;
 mod runner;
 mod secrets;

@@ -1,6 +1,7 @@
 //! Runs the hub while this node leads the system partition, and passes clients on while it does not.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -103,6 +104,7 @@ impl Runner {
         secrets::separate(&cluster.data_dir)?;
         let mut environment = self.environment.clone();
         let (membership, _) = cluster.membership()?.context("the list of nodes is missing")?;
+        cluster.condition.old_nodes.store(!membership.has_codec, Ordering::Relaxed);
         environment.is_only_node = membership.nodes.len() == 1;
         // From here on, the hub can have data, and must not be created again.
         cluster.remember(&membership)?;

@@ -138,6 +138,7 @@ pub(super) async fn start(
         watermarks: watermarks.clone(),
         entry: Arc::default(),
         figures: Arc::default(),
+        condition: condition.clone(),
         is_stopping: AtomicBool::new(false),
         status: ArcSwap::from_pointee(json!({ "nodes": [], "partitions": [] })),
         engine: OnceLock::new(),

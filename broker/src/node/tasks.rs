@@ -17,7 +17,7 @@ use super::calls::{self, Announce, GetStatus, Report};
 use super::cluster::Cluster;
 use super::membership::Membership;
 use super::shared_files::SharedFiles;
-use super::{placement, status};
+use super::{placement, previous_format, status};
 use crate::clock::{self, NodeClock};
 use crate::config::HubOptions;
 use crate::leader::stored_settings;
@@ -201,6 +201,7 @@ async fn look_after(cluster: &Cluster) -> Option<serde_json::Value> {
     let partitions = cluster.statuses();
     // A new leader may not have applied the newest list of members yet.
     if partitions.first().is_some_and(|(_, system)| system.leadership.leading) {
+        previous_format::follow_versions(cluster, &membership, &reports).await;
         reconcile(cluster, &membership, &reports, &partitions).await;
     }
     Some(status::cluster(is_ready, &membership, &reports, &partitions))
@@ -211,19 +212,14 @@ async fn follow_clocks(
     membership: &Membership,
     reports: &BTreeMap<u64, Report>,
 ) {
-    let clocks = reports.values().filter(|it| it.clock > 0).map(|it| NodeClock {
-        time: UnixMs(it.clock),
-        is_synchronized: it.has_synchronized_clock == Some(true),
-    });
+    let clocks = reports
+        .values()
+        .map(|it| NodeClock { time: UnixMs(it.clock), is_synchronized: it.has_synchronized_clock });
     let clocks: Vec<_> = clocks.collect();
     // Without a majority, the only clock could be the wrong one.
     if clocks.len() > membership.nodes.len() / 2 {
         clock::follow(&clocks);
     }
-    let knows_command =
-        |node| reports.get(node).is_some_and(|report| report.has_synchronized_clock.is_some());
-    let all_know = membership.nodes.keys().all(knows_command);
-    cluster.figures.can_set_event_time.store(all_know, Ordering::Relaxed);
     let Some(history) = clock::unsaved() else { return };
     let change = cluster.change(|hub: &mut Membership| {
         hub.clock = history.to_json();

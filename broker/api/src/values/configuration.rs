@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ironhub_domain::configuration::{
     Configuration, ConfigurationItem, ConfigurationRequest, Content, DirectContent, MetricResults,
+    StoredConfiguration,
 };
 use ironhub_domain::routing::Routing;
 
@@ -13,6 +14,7 @@ message!(Configuration {
     1 id, 2 schema_version, 3 labels, 4 content, 5 target_condition, 6 priority, 7 metrics,
     8 created, 9 updated, 10 etag_counter
 });
+message!(StoredConfiguration { 1 id, 2 configuration, 3 rolled_out });
 message!(ConfigurationRequest {
     1 id, 2 schema_version, 3 labels, 4 content, 5 target_condition, 6 priority, 7 metrics
 });

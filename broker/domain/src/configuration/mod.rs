@@ -27,7 +27,7 @@ pub use id::ConfigurationId;
 pub use import::{ConfigurationFault, ConfigurationItem};
 pub use metrics::MetricResults;
 pub use path::DesiredPath;
-pub use record::{Configuration, delete, put};
+pub use record::{Configuration, StoredConfiguration, delete, put};
 pub use request::ConfigurationRequest;
 pub use resolve::{ApplicableConfiguration, ConfigurationUpdate, resolve};
 pub use target::{Target, TargetCondition, TargetSource};

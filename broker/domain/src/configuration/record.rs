@@ -74,6 +74,17 @@ impl Configuration {
     }
 }
 
+/// The document of a configuration. After a deletion, it remains until the configuration is removed from all twins.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StoredConfiguration {
+    /// Also known after a deletion.
+    pub id: ConfigurationId,
+    /// `None` if the configuration was deleted.
+    pub configuration: Option<Configuration>,
+    /// Whether all twins were checked since the last change or the deletion.
+    pub rolled_out: bool,
+}
+
 /// Creates a configuration, or replaces it if the request has If-Match. Azure IoT Hub does not allow changing the
 /// content of a configuration. This hub does, and updates the twins.
 ///

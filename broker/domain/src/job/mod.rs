@@ -18,7 +18,6 @@ pub mod lifecycle;
 pub mod record;
 pub mod request;
 pub mod status;
-mod stored;
 #[cfg(test)]
 mod tests;
 pub mod transfer;

@@ -142,7 +142,13 @@ pub struct Job {
 impl Job {
     /// A new job.
     pub fn new(request: JobRequest, now: UnixMs) -> Self {
-        let JobRequest { id, action, query_condition, start, max_execution } = request;
+        let JobRequest { id, mut action, query_condition, start, max_execution } = request;
+        // Devices get the payload as the JSON of the job shows it, without the white space of the request.
+        if let JobAction::DeviceMethod(call) = &mut action
+            && let Ok(payload) = serde_json::from_slice::<serde_json::Value>(&call.payload)
+        {
+            call.payload = payload.to_string().into();
+        }
         let start = start.unwrap_or(now);
         Self {
             id,

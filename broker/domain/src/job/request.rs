@@ -42,7 +42,7 @@ impl JobRequest {
     }
 
     /// Like [`parse`](Self::parse), but without a size limit.
-    pub(super) fn read(id: JobId, body: &[u8], payload_bytes_max: usize) -> Result<Self, HubError> {
+    pub fn read(id: JobId, body: &[u8], payload_bytes_max: usize) -> Result<Self, HubError> {
         let members = json::read(body, |body| serde_json::from_slice(body))
             .map_err(|error| invalid(format!("the body must be a job in JSON: {error}")))?;
         let members = Members(members);

@@ -1,31 +1,29 @@
 //! Automatic device configurations (service-protocols.md 2.11).
 //!
-//! [`stored`] defines their documents, [`rollout`] applies them to the twins, and [`counts`] calculates their metrics.
+//! [`rollout`] applies them to the twins, and [`counts`] calculates their metrics.
 
 mod counts;
 mod direct;
 mod rollout;
-mod stored;
 
 use std::sync::Arc;
 
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::{
     Configuration, ConfigurationId, ConfigurationItem, ConfigurationRequest, MetricResults,
-    TargetSource, delete, put,
+    StoredConfiguration, TargetSource, delete, put,
 };
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::query::Query;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
 
-use super::Leader;
 use super::hub_state::HubState;
+use super::{Leader, documents, previous_format};
 use crate::clock;
 use crate::leader::context::{Configurations, configuration_target};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
-use stored::StoredConfiguration;
 
 pub(super) use counts::Counts;
 
@@ -43,7 +41,7 @@ impl HubState {
     pub(super) fn refresh_configurations(&self) -> Result<(), HubError> {
         let _one_at_a_time = self.refreshing();
         let all = self.configuration_documents()?;
-        let all = all.iter().filter_map(|document| document.stored.configuration());
+        let all = all.iter().filter_map(|document| document.stored.configuration.as_ref());
         self.facts().configurations.store(Arc::new(Configurations::new(all)));
         Ok(())
     }
@@ -62,7 +60,7 @@ impl HubState {
 
 impl ConfigurationDocument {
     fn read(document: &ironhub_domain::document::Document) -> Result<Self, HubError> {
-        Ok(Self { stored: StoredConfiguration::read(document)?, etag: document.etag.clone() })
+        Ok(Self { stored: documents::read(document)?, etag: document.etag.clone() })
     }
 }
 
@@ -70,13 +68,13 @@ impl Leader {
     /// The configurations in the order of their ids.
     pub fn configurations(&self) -> Result<Vec<Configuration>, HubError> {
         let all = self.state.configuration_documents()?;
-        Ok(all.into_iter().filter_map(|document| document.stored.into_configuration()).collect())
+        Ok(all.into_iter().filter_map(|document| document.stored.configuration).collect())
     }
 
     /// Returns one configuration, or `ConfigurationNotFound`.
     pub fn configuration(&self, id: &ConfigurationId) -> Result<Configuration, HubError> {
         let document = self.state.configuration_document(id.as_str())?;
-        let found = document.and_then(|document| document.stored.into_configuration());
+        let found = document.and_then(|document| document.stored.configuration);
         found.ok_or_else(|| HubError::ConfigurationNotFound(id.as_str().to_owned()))
     }
 
@@ -92,19 +90,22 @@ impl Leader {
         for _ in 0..ATTEMPTS_MAX {
             let documents = self.state.configuration_documents()?;
             // With equal priorities, the newer configuration wins, so all creation times must differ.
-            let newest = documents.iter().filter_map(|document| document.stored.configuration());
+            let newest =
+                documents.iter().filter_map(|document| document.stored.configuration.as_ref());
             let newest = newest.map(|one| UnixMs(one.created.0 + 1)).max().unwrap_or_default();
             let now = clock::now().max(newest);
-            let count = documents
-                .iter()
-                .filter(|document| document.stored.configuration().is_some())
-                .count();
-            let document =
-                documents.into_iter().find(|document| document.stored.id() == &request.id);
-            let existing = document.as_ref().and_then(|document| document.stored.configuration());
+            let count =
+                documents.iter().filter(|document| document.stored.configuration.is_some()).count();
+            let document = documents.into_iter().find(|document| document.stored.id == request.id);
+            let existing =
+                document.as_ref().and_then(|document| document.stored.configuration.as_ref());
             let configuration = put(existing, count, request.clone(), if_match, now)?;
             check(&configuration)?;
-            let stored = StoredConfiguration::new(configuration);
+            let stored = StoredConfiguration {
+                id: request.id.clone(),
+                configuration: Some(configuration),
+                rolled_out: false,
+            };
             match self.store_configuration(&stored, document.map(|document| document.etag)).await {
                 Err(error) if is_conflict(&error) => {}
                 Err(error) => return Err(error),
@@ -119,7 +120,7 @@ impl Leader {
     pub async fn import_configuration(&self, item: &ConfigurationItem) -> Result<(), HubError> {
         for _ in 0..ATTEMPTS_MAX {
             let document = self.state.configuration_document(item.request.id.as_str())?;
-            let exists = document.is_some_and(|document| document.stored.configuration().is_some());
+            let exists = document.is_some_and(|document| document.stored.configuration.is_some());
             let precondition = exists.then_some(&item.precondition);
             match self.put_configuration(item.request.clone(), precondition).await {
                 // The configuration was created or deleted concurrently.
@@ -141,10 +142,13 @@ impl Leader {
     ) -> Result<(), HubError> {
         for _ in 0..ATTEMPTS_MAX {
             let document = self.state.configuration_document(id.as_str())?;
-            let existing = document.as_ref().and_then(|document| document.stored.configuration());
+            let existing =
+                document.as_ref().and_then(|document| document.stored.configuration.as_ref());
             delete(existing, id, if_match)?;
             let etag = document.map(|document| document.etag);
-            match self.store_configuration(&StoredConfiguration::deleted(id.clone()), etag).await {
+            let deleted =
+                StoredConfiguration { id: id.clone(), configuration: None, rolled_out: false };
+            match self.store_configuration(&deleted, etag).await {
                 Err(error) if is_conflict(&error) => {}
                 other => return other,
             }
@@ -162,9 +166,7 @@ impl Leader {
             None => PutMode::Create,
             Some(etag) => PutMode::Update(IfMatch::parse(&etag)),
         };
-        let id = stored.id().as_str();
-        let body = stored.write()?;
-        self.put_document(DocumentKind::Configuration, id, body, mode).await.map(|_| ())
+        self.put_body(stored, mode).await
     }
 
     /// The metrics of a configuration, which are at most a few seconds old. Metrics that take longer to calculate are
@@ -183,7 +185,7 @@ fn check(configuration: &Configuration) -> Result<(), HubError> {
     for (name, query) in &configuration.metrics {
         check_query(query).map_err(|error| wrong(&format!("metric {name:?}"), &error))?;
     }
-    Ok(())
+    previous_format::check_configuration(configuration)
 }
 
 fn check_query(text: &str) -> Result<(), ironhub_domain::query::QueryError> {

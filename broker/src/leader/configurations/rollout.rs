@@ -60,15 +60,15 @@ impl Leader {
     /// Rolls out the configurations that are not complete, or all.
     async fn roll_out_all(&self, everything: bool) -> Result<(), HubError> {
         for document in self.state.configuration_documents()? {
-            if document.stored.is_rolled_out() && !everything {
+            if document.stored.rolled_out && !everything {
                 continue;
             }
-            let id = document.stored.id().clone();
+            let id = document.stored.id.clone();
             meters::rolling_out(true);
             let done = self.roll_out(&document).await;
             meters::rolling_out(false);
             done?;
-            if !document.stored.is_rolled_out() {
+            if !document.stored.rolled_out {
                 tracing::info!(%id, "configuration rolled out");
                 self.mark_rolled_out(document).await?;
             }
@@ -79,17 +79,19 @@ impl Leader {
     /// Marks the rollout as complete. If the configuration was changed in the meantime, the mark is not stored, and the
     /// change starts the next rollout.
     async fn mark_rolled_out(&self, document: ConfigurationDocument) -> Result<(), HubError> {
-        let id = document.stored.id().as_str().to_owned();
-        let stored = match document.stored.configuration() {
-            Some(_) => {
-                self.store_configuration(&document.stored.rolled_out(), Some(document.etag)).await
-            }
-            None => {
-                let condition = IfMatch::parse(&document.etag);
-                self.delete_document(DocumentKind::Configuration, &id, condition).await
-            }
+        let ConfigurationDocument { mut stored, etag } = document;
+        stored.rolled_out = true;
+        let result = if stored.configuration.is_some() {
+            self.store_configuration(&stored, Some(etag)).await
+        } else {
+            self.delete_document(
+                DocumentKind::Configuration,
+                stored.id.as_str(),
+                IfMatch::parse(&etag),
+            )
+            .await
         };
-        match stored {
+        match result {
             Err(error) if super::is_conflict(&error) => Ok(()),
             other => other,
         }
@@ -97,12 +99,12 @@ impl Leader {
 
     async fn roll_out(&self, document: &ConfigurationDocument) -> Result<(), HubError> {
         let wrong = |error: &dyn std::fmt::Display| HubError::Internal(error.to_string());
-        if let Some(configuration) = document.stored.configuration() {
+        if let Some(configuration) = &document.stored.configuration {
             let target = configuration_target(configuration).map_err(|error| wrong(&error))?;
             self.visit(&target).await?;
         }
         // Twins to which the configuration was applied but which may no longer be targets.
-        let text = format!("IS_DEFINED(configurations.[[{}]].status)", document.stored.id());
+        let text = format!("IS_DEFINED(configurations.[[{}]].status)", document.stored.id);
         for source in [Source::Devices, Source::Modules] {
             let condition = Condition::parse(&text, Dialect::Rows(source));
             let condition = condition.map_err(|error| wrong(&error))?;

@@ -36,18 +36,17 @@ impl Leader {
         let _one_at_a_time = self.state.lock_job_events().await;
         for _ in 0..CHANGES_MAX {
             let document = self.document(DocumentKind::Job, id.as_str())?;
-            let job = read(&document)?;
+            let job: Job = read(&document)?;
             let Some(correlation_id) = &job.unsent_event else { return Ok(()) };
             // Job ids follow the rules of device ids.
             let device = DeviceId::new(id.as_str())?;
             let context = self.state.directory(&device).context();
             context.store_job_event(&IdentityId::device(device), &job, correlation_id).await?;
             let unchanged = PutMode::Update(IfMatch::Tags(vec![document.etag]));
-            let updated = Job { unsent_event: None, ..job }.to_stored().into();
-            match self.put_document(DocumentKind::Job, id.as_str(), updated, unchanged).await {
+            match self.put_body(&Job { unsent_event: None, ..job }, unchanged).await {
                 // The change did not affect the status, so the event is still correct.
                 Err(HubError::PreconditionFailed { .. }) => {}
-                other => return other.map(drop),
+                other => return other,
             }
         }
         Err(HubError::Busy)

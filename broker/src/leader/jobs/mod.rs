@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use ironhub_cluster::GroupId;
 use ironhub_domain::HubError;
-use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::{
     DeviceJob, Job, JobEvent, JobId, JobRequest, JobStatistics, JobStatus, JobType, TwinJob, admit,
@@ -19,6 +19,7 @@ use ironhub_domain::query::{Source, Target};
 use ironhub_domain::registry::{IfMatch, PutMode};
 
 use super::Leader;
+use super::documents::read;
 use crate::clock;
 use crate::leader::actor::{Ctx, DeviceActor, Directory, Reply};
 use crate::partition::reader::hub_error;
@@ -42,8 +43,7 @@ impl Leader {
             self.delete_job(&expired).await?;
         }
         let job = Job { unsent_event: self.new_job_event(), ..Job::new(request, now) };
-        let stored = job.to_stored().into();
-        self.put_document(DocumentKind::Job, job.id.as_str(), stored, PutMode::Create).await?;
+        self.put_body(&job, PutMode::Create).await?;
         self.try_store_event(&job).await;
         Ok(job)
     }
@@ -81,7 +81,7 @@ impl Leader {
     pub(crate) async fn change_job(&self, id: &JobId, event: JobEvent) -> Result<Job, HubError> {
         for _ in 0..CHANGES_MAX {
             let document = self.document(DocumentKind::Job, id.as_str())?;
-            let before = read(&document)?;
+            let before: Job = read(&document)?;
             let mut after = before.clone().after(event.clone(), clock::now())?;
             if after == before {
                 return Ok(after);
@@ -95,9 +95,8 @@ impl Leader {
                 after.unsent_event = self.new_job_event();
             }
             let unchanged = PutMode::Update(IfMatch::Tags(vec![document.etag]));
-            let stored = after.to_stored().into();
-            match self.put_document(DocumentKind::Job, id.as_str(), stored, unchanged).await {
-                Ok(_) => {
+            match self.put_body(&after, unchanged).await {
+                Ok(()) => {
                     self.try_store_event(&after).await;
                     return Ok(after);
                 }
@@ -312,10 +311,6 @@ fn target_of(condition: &str) -> Result<Source, HubError> {
 
 fn group(directory: &Directory) -> GroupId {
     directory.context().partition().group()
-}
-
-fn read(document: &Document) -> Result<Job, HubError> {
-    Job::from_stored(&document.id, &document.body)
 }
 
 fn unexpected(outcome: &Outcome) -> HubError {

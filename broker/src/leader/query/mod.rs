@@ -34,7 +34,8 @@ use tokio::sync::Semaphore;
 use crate::leader::context::PartitionContext;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
-use continuation::{Continuation, TokenKey};
+pub(super) use continuation::Continuation;
+use continuation::TokenKey;
 use count_plan::CountPlan;
 use page::{GroupCollector, PageCollector};
 use policy_limits::PolicyLimits;
@@ -99,7 +100,9 @@ impl Queries {
                     self.steps.run(scan, collector, &caller, true).await?;
                 let rows_left = sink.rows_left();
                 let next = at.filter(|_| rows_left != Some(0));
-                let token = next.map(|at| key.seal(&Continuation { at, rows_left }, text));
+                let has_old_nodes = self.contexts[0].facts().condition.has_old_nodes();
+                let token =
+                    next.map(|at| key.seal(&Continuation { at, rows_left }, text, has_old_nodes));
                 Ok(sink.page(token))
             }
         }

@@ -3,7 +3,6 @@
 
 pub mod record;
 pub mod request;
-pub mod stored;
 #[cfg(test)]
 mod tests;
 

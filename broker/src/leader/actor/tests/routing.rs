@@ -238,7 +238,7 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
         for name in [names[0].as_str(), neighbor.as_str()] {
             let unsent_event = Some(format!("correlation of {name}"));
             let job = Job { unsent_event, ..Job::new(body(name), crate::clock::now()) };
-            let stored = job.to_stored().into();
+            let stored = ironhub_api::wire::encode(&job).into();
             hub.router
                 .put_document(DocumentKind::Job, name, stored, PutMode::Create)
                 .await
