@@ -131,7 +131,7 @@ pub(crate) fn pause() {
 }
 
 /// The history, if it must be stored now.
-pub(crate) fn unsaved() -> Option<ClockHistory> {
+pub(crate) fn history_to_save() -> Option<ClockHistory> {
     let mut recorder = HISTORY.lock();
     let recorder = recorder.as_mut()?;
     let history = recorder.advance().clone();
@@ -143,7 +143,7 @@ pub(crate) fn unsaved() -> Option<ClockHistory> {
 }
 
 /// Notes that this history is stored.
-pub(crate) fn saved(history: ClockHistory) {
+pub(crate) fn mark_saved(history: ClockHistory) {
     if let Some(recorder) = HISTORY.lock().as_mut() {
         recorder.saved = Some((history, Instant::now()));
     }
@@ -153,8 +153,11 @@ pub(crate) fn saved(history: ClockHistory) {
 pub(crate) fn follow(clocks: &[NodeClock]) {
     let before = now();
     // Ignore machines that have no time yet.
-    let has_time = |clock: &&NodeClock| clock.time >= EARLIEST || before < EARLIEST;
-    let clocks: Vec<NodeClock> = clocks.iter().filter(has_time).copied().collect();
+    let clocks: Vec<NodeClock> = clocks
+        .iter()
+        .copied()
+        .filter(|clock| clock.time >= EARLIEST || before < EARLIEST)
+        .collect();
     let reference = with_history(|history| history.expected_now()).unwrap_or(before);
     let times = clocks.iter().map(|clock| millis(clock.time)).collect();
     let correction = correction(millis(before), millis(reference), times);
@@ -163,14 +166,13 @@ pub(crate) fn follow(clocks: &[NodeClock]) {
         CORRECTION_MS.fetch_add(correction, Ordering::Relaxed);
     }
     let now = now();
-    let is_right = |clock: &NodeClock| clock.is_synchronized && is_near(clock.time, now);
     let unconfirmed = with_history(|history| {
         if correction != 0 {
             history.correct(now);
         } else if !clocks.is_empty() {
             history.note_plausible_time();
         }
-        if clocks.iter().any(is_right) {
+        if clocks.iter().any(|clock| clock.is_synchronized && is_near(clock.time, now)) {
             history.confirm();
         }
         history.unconfirmed_ms().is_some()

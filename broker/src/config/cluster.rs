@@ -98,36 +98,35 @@ pub(super) fn merge(
     file: ClusterFile,
     listen: Option<String>,
 ) -> Result<ClusterConfig, ConfigError> {
-    let error = |text: String| Err(ConfigError(text));
     let node_id = args.node_id.or(file.node_id).unwrap_or(1);
     if !(1..=u64::from(u32::MAX)).contains(&node_id) {
-        return error(format!("cluster.node_id: must be 1 to {}, found {node_id}", u32::MAX));
+        return refuse(format!("cluster.node_id: must be 1 to {}, found {node_id}", u32::MAX));
     }
     let advertise = args.advertise.or(file.advertise);
     if let Some(host) = &advertise
         && (host.is_empty() || host.contains(['/', ' ', ',']))
     {
-        return error(format!(
+        return refuse(format!(
             "cluster.advertise: must be a host name or IP address, found {host:?}"
         ));
     }
     let join = args.join.or(file.join).unwrap_or_default();
     if let Some(wrong) = join.iter().find(|address| !has_port(address)) {
-        return error(format!("cluster.join: must be HOST:PORT, found {wrong:?}"));
+        return refuse(format!("cluster.join: must be HOST:PORT, found {wrong:?}"));
     }
     if !join.is_empty() && advertise.is_none() {
-        return error(
+        return refuse(
             "cluster.advertise: required with --join; set it to the address of this node".into(),
         );
     }
     let join_token_file = args.join_token_file.or(file.join_token_file);
     let zone = args.zone.or(file.zone).unwrap_or_default();
     if zone.len() > ZONE_BYTES_MAX {
-        return error(format!("cluster.zone: must be at most {ZONE_BYTES_MAX} bytes"));
+        return refuse(format!("cluster.zone: must be at most {ZONE_BYTES_MAX} bytes"));
     }
     let host = args.host.or(file.host).unwrap_or_default();
     if host.len() > HOST_BYTES_MAX {
-        return error(format!("cluster.host: must be at most {HOST_BYTES_MAX} bytes"));
+        return refuse(format!("cluster.host: must be at most {HOST_BYTES_MAX} bytes"));
     }
     let is_listener_required = listen.is_some() || advertise.is_some();
     let listen = match listen {
@@ -136,7 +135,7 @@ pub(super) fn merge(
         None => ListenAddr::At(SocketAddr::from(([127, 0, 0, 1], PORT))),
     };
     if advertise.is_some() && listen == ListenAddr::Off {
-        return error("listen.cluster: cannot be off with --advertise".into());
+        return refuse("listen.cluster: cannot be off with --advertise".into());
     }
     Ok(ClusterConfig {
         node_id,
@@ -155,4 +154,8 @@ fn has_port(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
     })
+}
+
+fn refuse<T>(reason: String) -> Result<T, ConfigError> {
+    Err(ConfigError(reason))
 }

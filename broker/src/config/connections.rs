@@ -60,14 +60,14 @@ pub(super) fn merge(
         login_time,
     );
     let networks = args.proxy_protocol.or(proxy_protocol).unwrap_or_default();
-    let network = |text: &String| {
+    let networks = networks.iter().map(|text| {
         parse_network(text).ok_or_else(|| {
             ConfigError(format!(
                 "listen.proxy_protocol: {text:?} is not a network such as 10.0.0.0/8"
             ))
         })
-    };
-    Ok((limits, networks.iter().map(network).collect::<Result<_, _>>()?))
+    });
+    Ok((limits, networks.collect::<Result<_, _>>()?))
 }
 
 /// Number of files that connections can use: the open-file limit, minus the files that the hub itself needs.

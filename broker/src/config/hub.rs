@@ -205,12 +205,13 @@ impl HubOptions {
 }
 
 fn read_key(file: &Path) -> Result<String, ConfigError> {
-    let error = |reason: &dyn Display| {
-        ConfigError(format!("hub.owner_key_file: {}: {reason}", file.display()))
-    };
-    let key = std::fs::read_to_string(file).map_err(|reason| error(&reason))?.trim().to_owned();
-    SymmetricKeys::check_key(&key).map_err(|reason| error(&reason))?;
-    Ok(key)
+    let key = std::fs::read_to_string(file).map_err(|reason| invalid_key(file, reason))?;
+    SymmetricKeys::check_key(key.trim()).map_err(|reason| invalid_key(file, reason))?;
+    Ok(key.trim().to_owned())
+}
+
+fn invalid_key(file: &Path, reason: impl Display) -> ConfigError {
+    ConfigError(format!("hub.owner_key_file: {}: {reason}", file.display()))
 }
 
 fn check_consumer_group(name: &str) -> Result<(), ConfigError> {

@@ -82,17 +82,31 @@ pub struct ListenAddresses {
 
 impl ListenAddresses {
     pub(super) fn merge(args: ListenArgs, file: ListenFile) -> Result<Self, ConfigError> {
-        let at = |key: &str, flag: Option<String>, file: Option<String>, default: &str| {
-            let text = flag.or(file).unwrap_or_else(|| default.into());
-            parse(key, &text)
-        };
         Ok(Self {
-            mqtt: at("listen.mqtt", args.mqtt_listen, file.mqtt, "127.0.0.1:1883")?,
-            mqtts: at("listen.mqtts", args.mqtts_listen, file.mqtts, "0.0.0.0:8883")?,
-            amqps: at("listen.amqps", args.amqps_listen, file.amqps, "0.0.0.0:5671")?,
-            https: at("listen.https", args.https_listen, file.https, "0.0.0.0:443")?,
-            gateway: at("listen.gateway", args.gateway_listen, file.gateway, "off")?,
-            admin: at("listen.admin", args.admin_listen, file.admin, "127.0.0.1:9600")?,
+            mqtt: parse(
+                "listen.mqtt",
+                args.mqtt_listen.or(file.mqtt).as_deref().unwrap_or("127.0.0.1:1883"),
+            )?,
+            mqtts: parse(
+                "listen.mqtts",
+                args.mqtts_listen.or(file.mqtts).as_deref().unwrap_or("0.0.0.0:8883"),
+            )?,
+            amqps: parse(
+                "listen.amqps",
+                args.amqps_listen.or(file.amqps).as_deref().unwrap_or("0.0.0.0:5671"),
+            )?,
+            https: parse(
+                "listen.https",
+                args.https_listen.or(file.https).as_deref().unwrap_or("0.0.0.0:443"),
+            )?,
+            gateway: parse(
+                "listen.gateway",
+                args.gateway_listen.or(file.gateway).as_deref().unwrap_or("off"),
+            )?,
+            admin: parse(
+                "listen.admin",
+                args.admin_listen.or(file.admin).as_deref().unwrap_or("127.0.0.1:9600"),
+            )?,
         })
     }
 }
@@ -101,6 +115,8 @@ pub(super) fn parse(key: &str, text: &str) -> Result<ListenAddr, ConfigError> {
     if text.eq_ignore_ascii_case("off") {
         return Ok(ListenAddr::Off);
     }
-    let bad = || ConfigError(format!("{key}: must be HOST:PORT or `off`, found {text:?}"));
-    text.to_socket_addrs().map_err(|_| bad())?.next().map(ListenAddr::At).ok_or_else(bad)
+    let address = text.to_socket_addrs().ok().and_then(|mut addresses| addresses.next());
+    address
+        .map(ListenAddr::At)
+        .ok_or_else(|| ConfigError(format!("{key}: must be HOST:PORT or `off`, found {text:?}")))
 }

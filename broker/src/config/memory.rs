@@ -39,9 +39,8 @@ fn read(file: &Path) -> Option<u64> {
 /// Returns the control groups that can limit the memory of this process: the mount point of the hierarchy, the path of
 /// the group below it, and the name of the file with the limit.
 fn groups(root: &Path) -> Vec<(PathBuf, PathBuf, &'static str)> {
-    let text = |path| fs::read_to_string(root.join(path)).unwrap_or_default();
-    let memberships = text("proc/self/cgroup");
-    let mounts = text("proc/self/mountinfo");
+    let memberships = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+    let mounts = fs::read_to_string(root.join("proc/self/mountinfo")).unwrap_or_default();
     let mut groups = Vec::new();
     for membership in memberships.lines() {
         let mut fields = membership.splitn(3, ':');

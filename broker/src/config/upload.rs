@@ -56,10 +56,11 @@ fn parse_storage(
     if text == "local" {
         return Ok(UploadStorage::Local);
     }
-    let bad = |why: &str| ConfigError(format!("upload.storage: {text:?}: {why}"));
-    let missing = |name: &str| ConfigError(format!("upload.{name}: required for {text}"));
     let (scheme, rest) = text.split_once("://").ok_or_else(|| {
-        bad("must be `local`, `azure://ACCOUNT/CONTAINER` or `s3://BUCKET?region=REGION`")
+        invalid_storage(
+            text,
+            "must be `local`, `azure://ACCOUNT/CONTAINER` or `s3://BUCKET?region=REGION`",
+        )
     })?;
     let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut endpoint = None;
@@ -67,48 +68,47 @@ fn parse_storage(
     for option in query.split('&').filter(|option| !option.is_empty()) {
         match option.split_once('=') {
             Some(("endpoint", url)) => {
-                endpoint = Some(
-                    check_endpoint(url)
-                        .ok_or_else(|| bad("endpoint must be http(s)://HOST[:PORT]"))?,
-                )
+                endpoint = Some(check_endpoint(url).ok_or_else(|| {
+                    invalid_storage(text, "endpoint must be http(s)://HOST[:PORT]")
+                })?)
             }
             Some(("region", name)) if scheme == "s3" => region = Some(name.to_owned()),
-            _ => return Err(bad("unknown option; use endpoint or, for s3, region")),
+            _ => {
+                return Err(invalid_storage(
+                    text,
+                    "unknown option; use endpoint or, for s3, region",
+                ));
+            }
         }
     }
-    let name_ok = |name: &str| {
-        !name.is_empty()
-            && name
-                .bytes()
-                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-.$".contains(&b))
-    };
     match scheme {
         "azure" => {
-            let (account, container) =
-                place.split_once('/').ok_or_else(|| bad("must be azure://ACCOUNT/CONTAINER"))?;
-            if !name_ok(account) || !name_ok(container) {
-                return Err(bad("invalid account or container name"));
+            let (account, container) = place
+                .split_once('/')
+                .ok_or_else(|| invalid_storage(text, "must be azure://ACCOUNT/CONTAINER"))?;
+            if !is_storage_name(account) || !is_storage_name(container) {
+                return Err(invalid_storage(text, "invalid account or container name"));
             }
             Ok(UploadStorage::Azure {
                 account: account.into(),
                 container: container.into(),
                 endpoint,
-                key: key.ok_or_else(|| missing("key"))?,
+                key: key.ok_or_else(|| missing_setting(text, "key"))?,
             })
         }
         "s3" => {
-            if !name_ok(place) {
-                return Err(bad("invalid bucket name"));
+            if !is_storage_name(place) {
+                return Err(invalid_storage(text, "invalid bucket name"));
             }
             Ok(UploadStorage::S3 {
                 bucket: place.into(),
-                region: region.ok_or_else(|| bad("requires ?region=REGION"))?,
+                region: region.ok_or_else(|| invalid_storage(text, "requires ?region=REGION"))?,
                 endpoint,
-                key_id: key_id.ok_or_else(|| missing("key_id"))?,
-                key: key.ok_or_else(|| missing("key"))?,
+                key_id: key_id.ok_or_else(|| missing_setting(text, "key_id"))?,
+                key: key.ok_or_else(|| missing_setting(text, "key"))?,
             })
         }
-        _ => Err(bad("must be local, azure:// or s3://")),
+        _ => Err(invalid_storage(text, "must be local, azure:// or s3://")),
     }
 }
 
@@ -117,8 +117,21 @@ fn parse_storage(
 fn check_endpoint(url: &str) -> Option<String> {
     let url = url.strip_suffix('/').unwrap_or(url);
     let host = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"-._:[]".contains(&b);
-    (!host.is_empty() && host.bytes().all(plain)).then(|| url.to_owned())
+    let is_plain = host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._:[]".contains(&b));
+    (!host.is_empty() && is_plain).then(|| url.to_owned())
+}
+
+fn is_storage_name(name: &str) -> bool {
+    !name.is_empty()
+        && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-.$".contains(&b))
+}
+
+fn invalid_storage(storage: &str, why: &str) -> ConfigError {
+    ConfigError(format!("upload.storage: {storage:?}: {why}"))
+}
+
+fn missing_setting(storage: &str, name: &str) -> ConfigError {
+    ConfigError(format!("upload.{name}: required for {storage}"))
 }
 
 #[cfg(test)]

@@ -75,13 +75,7 @@ async fn count_queued(state: Arc<HubState>) {
         let start = Instant::now();
         let contexts: Vec<_> =
             state.directories().iter().map(|directory| directory.context().clone()).collect();
-        let count = move || -> Result<u64, StorageError> {
-            let count = |context: &Arc<PartitionContext>| {
-                records::count_c2d_queued(context.store(), context.partition().group())
-            };
-            contexts.iter().filter(|context| context.partition().has_lead()).map(count).sum()
-        };
-        match tokio::task::spawn_blocking(count).await {
+        match tokio::task::spawn_blocking(move || sum_queued(&contexts)).await {
             Ok(Ok(count)) => metrics::device::c2d_queued(count),
             Ok(Err(error)) => tracing::warn!(%error, "failed to count the queued messages"),
             // The hub ends.
@@ -89,4 +83,9 @@ async fn count_queued(state: Arc<HubState>) {
         }
         tokio::time::sleep((start.elapsed() * QUEUED_PAUSE).max(QUEUED_EVERY)).await;
     }
+}
+
+fn sum_queued(contexts: &[Arc<PartitionContext>]) -> Result<u64, StorageError> {
+    let led = contexts.iter().filter(|context| context.partition().has_lead());
+    led.map(|context| records::count_c2d_queued(context.store(), context.partition().group())).sum()
 }

@@ -36,7 +36,7 @@ pub(crate) async fn bootstrap_hub(
     let created = clock::now();
     // Only a new hub gets these consumer groups: in an existing one, somebody may have deleted them. The settings are
     // stored afterwards, so that an interrupted first start creates the missing groups.
-    if stored_settings::stored(store)?.is_none() {
+    if stored_settings::load(store)?.is_none() {
         for name in &options.consumer_groups {
             let group = ConsumerGroup { name: name.clone(), created };
             system.change(&Command::PutConsumerGroup(group)).await?;

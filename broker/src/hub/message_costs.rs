@@ -36,9 +36,8 @@ const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCAL
 #[test]
 #[ignore = "scripts/instructions runs it"]
 fn messages_of_one_kind() {
-    let variable = |name| std::env::var(name).expect(name);
-    let kind = variable("IRONHUB_MESSAGE");
-    let count: u16 = variable("IRONHUB_MESSAGES").parse().unwrap();
+    let kind = std::env::var("IRONHUB_MESSAGE").expect("IRONHUB_MESSAGE");
+    let count: u16 = std::env::var("IRONHUB_MESSAGES").expect("IRONHUB_MESSAGES").parse().unwrap();
     run(|| async {
         let hub = TestHub::new().await;
         let (drain, draining) = watch::channel(false);
@@ -47,7 +46,7 @@ fn messages_of_one_kind() {
             "telemetry-amqp" => telemetry_amqp(&hub, draining, count).await,
             "telemetry-https" => telemetry_https(&hub, draining, count).await,
             "command" => command(&hub, draining, count).await,
-            "reported" => reported(&hub, draining, count).await,
+            "reported" => patch_reported(&hub, draining, count).await,
             "method" => method(&hub, draining, count).await,
             _ => panic!("unknown kind {kind}"),
         }
@@ -186,7 +185,7 @@ async fn command(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
     }
 }
 
-async fn reported(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
+async fn patch_reported(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
     let mut client = Mqtt::connect(hub, draining).await;
     client.subscribe("$iothub/twin/res/#").await;
     for number in 1..=count {

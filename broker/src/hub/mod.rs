@@ -95,18 +95,18 @@ impl Hub {
     pub(crate) fn start(environment: Environment) -> anyhow::Result<Self> {
         let (stop, stopping) = watch::channel(None);
         let (end, ended) = oneshot::channel();
-        let run = move || {
+        let thread = thread::Builder::new().name("hub".into()).spawn(move || {
             let system = System::new();
             let result = system.block_on(start::run(environment, stopping));
             // Fails if the node no longer waits for the end.
             drop(end.send(result));
-        };
-        thread::Builder::new().name("hub".into()).spawn(run).context("starting the hub thread")?;
+        });
+        thread.context("starting the hub thread")?;
         Ok(Self { stop, ended: Some(ended) })
     }
 
     /// Waits until the hub ends, and returns the reason the first time.
-    pub(crate) async fn ended(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn join(&mut self) -> anyhow::Result<()> {
         let Some(ended) = &mut self.ended else { return Ok(()) };
         let result = ended.await.unwrap_or_else(|_| anyhow::bail!("the hub thread panicked"));
         self.ended = None;
@@ -116,6 +116,6 @@ impl Hub {
     /// Ends all sessions and the hub. Can be called again if the future was dropped.
     pub(crate) async fn stop(&mut self, mode: StopMode) -> anyhow::Result<()> {
         self.stop.send_replace(Some(mode));
-        self.ended().await
+        self.join().await
     }
 }

@@ -209,7 +209,7 @@ pub(super) async fn run(
         }),
     }
     metrics::device::reset();
-    metrics::configurations::rolling_out(false);
+    metrics::configurations::set_rolling_out(false);
     metrics::connections::open(0);
     environment.figures.connections.store(0, Ordering::Relaxed);
     health.clear();

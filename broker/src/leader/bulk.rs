@@ -14,7 +14,6 @@ use ironhub_domain::registry::{
 
 use super::{Leader, fresh};
 use crate::clock;
-use crate::leader::actor::{Ctx, DeviceActor, Reply};
 
 /// Maximum attempts to replace a key if the identity is changed concurrently.
 const ROTATE_ATTEMPTS_MAX: usize = 3;
@@ -64,7 +63,7 @@ impl Leader {
                 self.check_cycle(&request).await?;
                 let handle = match mode {
                     // An update of a missing device must not create an actor.
-                    PutMode::Update(_) => self.registered(&request.id)?,
+                    PutMode::Update(_) => self.existing_actor(&request.id)?,
                     PutMode::Create | PutMode::CreateOrUpdate(_) => self.writable(&request.id)?,
                 };
                 let put = PutDevice { mode, request, fresh: fresh::fresh(clock::now()) };
@@ -77,15 +76,15 @@ impl Leader {
                 }
             }
             RegistryOperation::PutModule { mode, request, twin } => {
-                let handle = self.registered(&request.device)?;
+                let handle = self.existing_actor(&request.device)?;
                 let put = PutModule { mode, request, fresh: fresh::fresh(clock::now()) };
                 match twin {
-                    None => {
-                        let put = |actor: &mut DeviceActor, reply: Reply<_>, ctx: &mut Ctx| {
+                    None => handle
+                        .ask(|actor, reply, ctx| {
                             actor.put_module(Box::new(put), reply, ctx);
-                        };
-                        handle.ask(put).await.map(drop)
-                    }
+                        })
+                        .await
+                        .map(drop),
                     Some(twin) => {
                         let put = self.with_twin(IdentityPut::Module(put), twin);
                         handle.ask(|actor, reply, ctx| actor.put_with_twin(put, reply, ctx)).await
@@ -93,7 +92,7 @@ impl Leader {
                 }
             }
             RegistryOperation::DeleteDevice { id, precondition } => {
-                let device = self.registered(&id)?;
+                let device = self.existing_actor(&id)?;
                 device.ask(|actor, reply, ctx| actor.delete(precondition, reply, ctx)).await
             }
             RegistryOperation::DeleteModule { device, module, precondition } => {

@@ -10,7 +10,7 @@ use ironhub_domain::upload::{UploadResult, UploadTicket};
 use tokio::time::Instant;
 
 use super::Leader;
-use crate::leader::actor::{Ctx, D2cReply, DeviceActor, Reply, is_valid};
+use crate::leader::actor::{D2cReply, is_valid};
 use ironhub_api::views::{Connected, Credentials};
 
 impl Leader {
@@ -21,7 +21,7 @@ impl Leader {
         credentials: &Credentials,
     ) -> Result<Connected, HubError> {
         let since = Instant::now();
-        let login = match self.registered(&identity.device) {
+        let login = match self.existing_actor(&identity.device) {
             Ok(device) => device.authenticate(identity.module.clone(), credentials.clone()).await,
             Err(unknown) => Err(unknown),
         };
@@ -44,7 +44,7 @@ impl Leader {
     /// Counts a change of the registry that the device itself requests. Returns `Busy` if disk space is scarce and the
     /// device has used up its share.
     pub fn count_own_change(&self, device: &DeviceId) -> Result<(), HubError> {
-        self.registered(device)?.within_disk_share(0, || Ok(()))
+        self.existing_actor(device)?.within_disk_share(0, || Ok(()))
     }
 
     /// Stores all messages or none, and returns when they are durable. `auth` comes from [`Leader::authenticate`].
@@ -55,13 +55,13 @@ impl Leader {
         auth: AuthMethod,
         messages: Vec<D2cMessage>,
     ) -> D2cReply {
-        let device = self.registered(&identity.device)?;
+        let device = self.existing_actor(&identity.device)?;
         device.store_d2c(identity.module.clone(), auth, messages).await
     }
 
     /// Locks the oldest available message for this request.
     pub async fn receive_c2d(&self, identity: &IdentityId) -> Result<Option<Delivery>, HubError> {
-        let device = self.registered(&identity.device)?;
+        let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
         device.ask(|actor, reply, ctx| actor.receive_c2d(module, reply, ctx)).await
     }
@@ -73,12 +73,13 @@ impl Leader {
         lock: LockToken,
         how: Settlement,
     ) -> Result<(), HubError> {
-        let device = self.registered(&identity.device)?;
+        let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
-        let settle = move |actor: &mut DeviceActor, reply: Reply<()>, ctx: &mut Ctx| {
-            actor.settle_c2d(module, None, lock, how, reply, ctx);
-        };
-        device.ask(settle).await
+        device
+            .ask(move |actor, reply, ctx| {
+                actor.settle_c2d(module, None, lock, how, reply, ctx);
+            })
+            .await
     }
 
     /// Stores the ticket of a new upload. If the device has too many, it replaces the oldest one: a device with a bad
@@ -88,7 +89,7 @@ impl Leader {
         device: &DeviceId,
         ticket: UploadTicket,
     ) -> Result<(), HubError> {
-        let actor = self.registered(device)?;
+        let actor = self.existing_actor(device)?;
         let open = || {
             let ticket = ticket.clone();
             actor.ask(|actor, reply, _| actor.open_upload(ticket, reply))
@@ -115,7 +116,7 @@ impl Leader {
         device: &DeviceId,
         correlation_id: &str,
     ) -> Result<UploadTicket, HubError> {
-        let device = self.registered(device)?;
+        let device = self.existing_actor(device)?;
         let id = correlation_id.to_owned();
         device.ask(|actor, reply, ctx| actor.upload(id, reply, ctx)).await
     }
@@ -128,7 +129,7 @@ impl Leader {
         result: UploadResult,
         notify: bool,
     ) -> Result<(), HubError> {
-        let device = self.registered(device)?;
+        let device = self.existing_actor(device)?;
         let id = correlation_id.to_owned();
         device.ask(move |actor, reply, _| actor.close_upload(id, result, notify, reply)).await
     }

@@ -9,7 +9,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::twin::Twin;
 use ironhub_domain::twin::size::json_bytes;
 
-use super::Leader;
+use super::{Leader, run_blocking};
 use crate::leader::actor::Directory;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
@@ -27,12 +27,11 @@ impl Leader {
         after: Option<DeviceId>,
     ) -> Result<RegistryEntries, HubError> {
         let state = self.state.clone();
-        let read = move || match state.directories().get(partition as usize) {
+        run_blocking(move || match state.directories().get(partition as usize) {
             Some(directory) => read(directory, after.as_ref()),
             None => Ok(RegistryEntries::default()),
-        };
-        let entries = tokio::task::spawn_blocking(read).await;
-        entries.map_err(|error| HubError::Internal(error.to_string()))?
+        })
+        .await?
     }
 }
 

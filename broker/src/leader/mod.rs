@@ -82,10 +82,7 @@ impl Leader {
     /// One partition is enough: one node leads all of them. A partition without a leader refuses reads.
     pub async fn confirm_lead(&self) -> Result<(), HubError> {
         let system = self.state.system();
-        match system.has_peers() {
-            true => system.read_barrier().await,
-            false => Ok(()),
-        }
+        if system.has_peers() { system.read_barrier().await } else { Ok(()) }
     }
 
     /// The fully qualified host name of the hub.
@@ -157,7 +154,7 @@ impl Leader {
         gateway_login: Option<GatewayLogin>,
     ) -> Result<(SessionHandle, Connected, bool), HubError> {
         let identity = request.identity.clone();
-        let handle = self.registered(&request.identity.device)?;
+        let handle = self.existing_actor(&request.identity.device)?;
         let opened = handle.connect(request, gateway_login).await?;
         // The gateway may have lost its permission before there was a session to close.
         if let Some(gateway_login) = &gateway_login
@@ -226,7 +223,7 @@ impl Leader {
 
     /// Returns the actor of an existing device. The caller may not be authenticated yet, so an unknown device id must
     /// not create an actor.
-    fn registered(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {
+    fn existing_actor(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {
         let directory = self.state.directory(device);
         match directory.active(device) {
             Some(handle) => Ok(handle),
@@ -250,3 +247,14 @@ impl Leader {
 }
 
 pub(crate) type Directories = Vec<Directory>;
+
+/// Runs a function that reads the disk on the blocking pool.
+async fn run_blocking<T: Send + 'static>(
+    read: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, HubError> {
+    tokio::task::spawn_blocking(read).await.map_err(internal_error)
+}
+
+fn internal_error(error: impl std::fmt::Display) -> HubError {
+    HubError::Internal(error.to_string())
+}

@@ -73,18 +73,22 @@ impl Queue {
     pub(super) fn remove_expired(&mut self, now: UnixMs, old_before: UnixMs) -> Vec<Item> {
         let latest = now.0.saturating_add(self.settings.lock_seconds.saturating_mul(1000));
         // A lock that ends later was made before the clock was set back.
-        let is_over = |held: &LockedBatch| held.until <= now || held.until.0 > latest;
-        let lapsed: Vec<LockToken> =
-            self.held.iter().filter(|(_, held)| is_over(held)).map(|(lock, _)| *lock).collect();
+        let lapsed: Vec<LockToken> = self
+            .held
+            .iter()
+            .filter(|(_, held)| held.until <= now || held.until.0 > latest)
+            .map(|(lock, _)| *lock)
+            .collect();
         let mut ended = Vec::new();
         for lock in lapsed {
             if let Some(held) = self.held.remove(&lock) {
                 ended.extend(self.return_items(held.items, true));
             }
         }
-        let old = |item: &Item| item.notice.at() <= old_before;
-        if self.ready.iter().any(old) {
-            let (too_old, fresh): (VecDeque<_>, VecDeque<_>) = self.ready.drain(..).partition(old);
+        let is_old = |item: &Item| item.notice.at() <= old_before;
+        if self.ready.iter().any(is_old) {
+            let (too_old, fresh): (VecDeque<_>, VecDeque<_>) =
+                self.ready.drain(..).partition(is_old);
             self.ready = fresh;
             ended.extend(too_old);
         }

@@ -36,11 +36,14 @@ pub struct NoticeQueues {
 impl NoticeQueues {
     pub(crate) fn new(contexts: Vec<Arc<PartitionContext>>, settings: LiveSettings) -> Self {
         let partitions = contexts.len();
-        let queue = |kind, settings| Mutex::new(Queue::new(kind, settings, partitions));
         let current = settings.load();
         Self {
-            feedback: queue(NoticeKind::Feedback, current.feedback),
-            file_uploads: queue(NoticeKind::FileUpload, current.file_notifications),
+            feedback: Mutex::new(Queue::new(NoticeKind::Feedback, current.feedback, partitions)),
+            file_uploads: Mutex::new(Queue::new(
+                NoticeKind::FileUpload,
+                current.file_notifications,
+                partitions,
+            )),
             contexts,
             settings: settings.clone(),
         }
@@ -57,8 +60,7 @@ impl NoticeQueues {
             ended.extend(queue.remove_expired(now, old_before));
         }
         // The feedback of a device is deleted together with the device.
-        let is_there = |item: &Item| self.is_there(kind, item);
-        let batch = queue.next(is_there, LockToken(rand::random()), now);
+        let batch = queue.next(|item| self.is_there(kind, item), LockToken(rand::random()), now);
         drop(queue);
         self.forget(kind, ended);
         batch

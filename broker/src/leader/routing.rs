@@ -48,13 +48,13 @@ impl Default for StoredRouting {
 
 impl StoredRouting {
     fn read(document: &Document) -> Result<Self, HubError> {
-        let unreadable = |error| HubError::Internal(format!("the stored routing: {error}"));
-        serde_json::from_slice(&document.body).map_err(unreadable)
+        serde_json::from_slice(&document.body)
+            .map_err(|error| HubError::Internal(format!("the stored routing: {error}")))
     }
 
     /// Applies a change of the routing: new endpoints get an event log, and the logs of deleted endpoints are retired.
     /// Endpoints are identified by their names, regardless of letter case.
-    fn changed(mut self, routing: &Routing) -> Self {
+    fn with_routing(mut self, routing: &Routing) -> Self {
         let mut streams = BTreeMap::new();
         for endpoint in &routing.endpoints {
             let name = endpoint.name.to_ascii_lowercase();
@@ -70,11 +70,17 @@ impl StoredRouting {
 
     fn routes(&self, routing: &Routing, hub: &str) -> Result<Routes, HubError> {
         let table = RoutingTable::compile(routing, hub)?;
-        let stream = |name: &str| self.streams.get(&name.to_ascii_lowercase()).copied();
-        let streams: Option<Vec<_>> =
-            routing.endpoints.iter().map(|endpoint| stream(&endpoint.name).map(Stream)).collect();
-        let missing = || HubError::Internal("an endpoint of the stored routing has no log".into());
-        Ok(Routes::new(table, streams.ok_or_else(missing)?))
+        let streams: Option<Vec<_>> = routing
+            .endpoints
+            .iter()
+            .map(|endpoint| {
+                self.streams.get(&endpoint.name.to_ascii_lowercase()).copied().map(Stream)
+            })
+            .collect();
+        let streams = streams.ok_or_else(|| {
+            HubError::Internal("an endpoint of the stored routing has no log".into())
+        })?;
+        Ok(Routes::new(table, streams))
     }
 }
 
@@ -142,7 +148,7 @@ impl Leader {
             }
         };
         routing.keep_secrets(&Routing::from_json(&stored.routing)?);
-        let stored = stored.changed(&routing);
+        let stored = stored.with_routing(&routing);
         stored.routes(&routing, self.state.facts().hub_name())?;
         let document = self.put_stored(&stored, mode).await?;
         self.forget_retired().await?;
@@ -201,7 +207,7 @@ mod tests {
             (&["a"], &[("a", 4)], &[1, 2, 3]),
             (&[], &[], &[1, 2, 3, 4]),
         ] {
-            stored = stored.changed(&routing(endpoints));
+            stored = stored.with_routing(&routing(endpoints));
             let got: Vec<_> = stored.streams.iter().map(|(n, s)| (n.as_str(), *s)).collect();
             assert_eq!(got, streams);
             assert_eq!(stored.retired, retired);

@@ -13,7 +13,6 @@ use ironhub_domain::twin::TwinUpdate;
 
 use super::{Leader, fresh};
 use crate::clock;
-use crate::leader::actor::{Ctx, DeviceActor, Reply};
 use crate::partition::records;
 use ironhub_api::views::{ModuleView, TwinView};
 
@@ -34,21 +33,21 @@ impl Leader {
         identity: &IdentityId,
         message: C2dMessage,
     ) -> Result<u64, HubError> {
-        let device = self.registered(&identity.device)?;
+        let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
         device.ask(|actor, reply, ctx| actor.enqueue_c2d(module, message, reply, ctx)).await
     }
 
     /// Deletes all messages in the C2D queue of the identity and returns their number.
     pub async fn purge_c2d(&self, identity: &IdentityId) -> Result<u32, HubError> {
-        let device = self.registered(&identity.device)?;
+        let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
         device.ask(|actor, reply, _| actor.purge_c2d(module, reply)).await
     }
 
     /// Returns the twin with all fields of its document and all acknowledged changes.
     pub async fn twin(&self, identity: &IdentityId) -> Result<TwinView, HubError> {
-        let device = self.registered(&identity.device)?;
+        let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
         device.ask(|actor, reply, ctx| actor.twin(module, reply, ctx)).await
     }
@@ -60,12 +59,13 @@ impl Leader {
         update: TwinUpdate,
         if_match: IfMatch,
     ) -> Result<TwinView, HubError> {
-        let device = self.registered(&identity.device)?;
+        let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
-        let change = |actor: &mut DeviceActor, reply: Reply<_>, ctx: &mut Ctx| {
-            actor.update_twin(module, update, if_match, reply, ctx);
-        };
-        device.ask(change).await
+        device
+            .ask(|actor, reply, ctx| {
+                actor.update_twin(module, update, if_match, reply, ctx);
+            })
+            .await
     }
 
     /// Calls a direct method and waits for the response, within the timeouts of the call. First confirms that this node
@@ -78,7 +78,7 @@ impl Leader {
         call: MethodCall,
     ) -> Result<MethodAnswer, HubError> {
         self.confirm_lead().await?;
-        self.registered(&identity.device)?.invoke_method(identity.module.clone(), call).await
+        self.existing_actor(&identity.device)?.invoke_method(identity.module.clone(), call).await
     }
 
     /// A module with its presence.
@@ -88,15 +88,16 @@ impl Leader {
         module: &ModuleId,
     ) -> Result<ModuleView, HubError> {
         let module = module.clone();
-        let read = move |actor: &mut DeviceActor, reply: Reply<_>, _: &mut Ctx| {
-            let _ = reply.send(actor.load_module(&module).and_then(|it| actor.module_view(it)));
-        };
-        self.registered(device)?.ask(read).await
+        self.existing_actor(device)?
+            .ask(move |actor, reply, _| {
+                let _ = reply.send(actor.load_module(&module).and_then(|it| actor.module_view(it)));
+            })
+            .await
     }
 
     /// The modules of a device, in the order of their ids.
     pub async fn modules(&self, device: &DeviceId) -> Result<Vec<ModuleView>, HubError> {
-        let device = self.registered(device)?;
+        let device = self.existing_actor(device)?;
         device.ask(|actor, reply, _| drop(reply.send(actor.module_views()))).await
     }
 
@@ -106,7 +107,7 @@ impl Leader {
         mode: PutMode,
         request: ModuleRequest,
     ) -> Result<ModuleView, HubError> {
-        let handle = self.registered(&request.device)?;
+        let handle = self.existing_actor(&request.device)?;
         let fresh = fresh::fresh(clock::now());
         let put = Box::new(PutModule { mode, request, fresh });
         handle.ask(|actor, reply, ctx| actor.put_module(put, reply, ctx)).await
@@ -121,7 +122,7 @@ impl Leader {
     ) -> Result<(), HubError> {
         let module = module.clone();
         let if_match = if_match.unwrap_or(IfMatch::Any);
-        let device = self.registered(device)?;
+        let device = self.existing_actor(device)?;
         device.ask(|actor, reply, ctx| actor.delete_module(module, if_match, reply, ctx)).await
     }
 

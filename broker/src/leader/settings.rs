@@ -18,7 +18,7 @@ impl HubState {
     /// Puts the stored settings into force, if this node has applied a change.
     pub(super) fn refresh_settings(&self) -> Result<(), HubError> {
         let _one_at_a_time = self.refreshing();
-        if let Some((settings, _)) = stored_settings::stored(self.store())? {
+        if let Some((settings, _)) = stored_settings::load(self.store())? {
             self.facts().settings.replace(settings);
         }
         Ok(())
@@ -33,7 +33,7 @@ impl Leader {
 
     /// The stored settings and their ETag.
     pub fn settings(&self) -> Result<(HubSettings, String), HubError> {
-        let stored = stored_settings::stored(self.state.store())?;
+        let stored = stored_settings::load(self.state.store())?;
         stored.ok_or_else(|| HubError::Internal("the hub has no settings".into()))
     }
 

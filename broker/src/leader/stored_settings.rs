@@ -25,7 +25,7 @@ pub(crate) const ID: &str = "settings";
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Returns the stored settings and their ETag, or `None` if the hub has none yet.
-pub(crate) fn stored(store: &dyn StateStore) -> Result<Option<(HubSettings, String)>, HubError> {
+pub(crate) fn load(store: &dyn StateStore) -> Result<Option<(HubSettings, String)>, HubError> {
     let document = records::document(store, DocumentKind::Settings, ID).map_err(hub_error)?;
     let Some(document) = document else { return Ok(None) };
     let settings = HubSettings::parse(&document.body)
@@ -44,7 +44,7 @@ pub(crate) async fn load_or_create(
     partitions: u32,
     is_only_node: bool,
 ) -> anyhow::Result<HubSettings> {
-    let Some((mut settings, etag)) = stored(store)? else {
+    let Some((mut settings, etag)) = load(store)? else {
         let settings = HubSettings { partitions, ..options.new_hub()? };
         return match put(system, &settings, PutMode::Create).await {
             Ok(()) => {
@@ -53,7 +53,7 @@ pub(crate) async fn load_or_create(
             }
             // An interrupted attempt to create the hub has stored them.
             Err(HubError::ConfigurationAlreadyExists(_)) => {
-                Ok(stored(store)?.context("the settings are missing after they were written")?.0)
+                Ok(load(store)?.context("the settings are missing after they were written")?.0)
             }
             Err(error) => Err(error.into()),
         };
@@ -71,15 +71,18 @@ pub(crate) async fn load_or_create(
 /// Logs a warning for each option of this node that differs from the stored settings of the hub. Only the first call has
 /// an effect, so that a node does not repeat the warnings whenever it takes the lead.
 pub(crate) fn compare(store: &dyn StateStore, options: &HubOptions) -> anyhow::Result<()> {
-    let Some((settings, _)) = stored(store)? else { return Ok(()) };
+    let Some((settings, _)) = load(store)? else { return Ok(()) };
     let differences = settings.differences(&settings.overridden(&options.settings)?);
     let groups = records::consumer_groups(store)?;
-    let is_missing = |name: &&String| !groups.iter().any(|group| group.is_named(name));
+    let missing = options
+        .consumer_groups
+        .iter()
+        .filter(|name| !groups.iter().any(|group| group.is_named(name)));
     options.compared.call_once(|| {
         for difference in &differences {
             tracing::warn!("{}", warning(difference));
         }
-        for name in options.consumer_groups.iter().filter(is_missing) {
+        for name in missing {
             tracing::warn!(
                 "events.consumer_groups: this hub has no consumer group {name}; to create it, run: ironhub \
                  consumer-group create {name}"
@@ -94,9 +97,10 @@ fn warning(Difference { setting, from, to }: &Difference) -> String {
     let key = setting.key;
     let hub = value_text(from);
     let option = value_text(to);
-    let solution = match setting.is_fixed {
-        true => "it cannot be changed".to_owned(),
-        false => format!("to change it, run: ironhub hub set {key}={option}"),
+    let solution = if setting.is_fixed {
+        "it cannot be changed".to_owned()
+    } else {
+        format!("to change it, run: ironhub hub set {key}={option}")
     };
     format!("{key} is {hub} in this hub, not {option} as in the options of this node; {solution}")
 }
@@ -117,15 +121,11 @@ pub(crate) fn follow(
     blobs: Arc<Storage>,
 ) {
     let mut changes = settings.subscribe();
-    let limit_uploads = move |settings: &HubSettings| {
-        let quota = settings.upload_device_quota_bytes;
-        blobs.limit_uploads(quota, settings.upload_retention_hours);
-    };
-    limit_uploads(&settings.load());
+    limit_uploads(&blobs, &settings.load());
     actix_rt::spawn(async move {
         while changes.changed().await.is_ok() {
             let current = settings.load_full();
-            limit_uploads(&current);
+            limit_uploads(&blobs, &current);
             if let Err(error) = index_tags(&partitions, &*store, &current.indexed_tags).await {
                 tracing::warn!(error = format!("{error:#}"), "failed to change the indexed tags");
                 tokio::time::sleep(RETRY_AFTER).await;
@@ -148,6 +148,10 @@ pub(crate) async fn index_tags(
         }
     }
     Ok(())
+}
+
+fn limit_uploads(blobs: &Storage, settings: &HubSettings) {
+    blobs.limit_uploads(settings.upload_device_quota_bytes, settings.upload_retention_hours);
 }
 
 #[cfg(test)]

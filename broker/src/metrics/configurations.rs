@@ -15,11 +15,11 @@ pub(super) fn describe() {
 }
 
 /// Records the start or end of a rollout.
-pub(crate) fn rolling_out(started: bool) {
+pub(crate) fn set_rolling_out(started: bool) {
     gauge!(ROLLOUTS).set(if started { 1.0 } else { 0.0 });
 }
 
 /// Counts a twin that a rollout updated, or failed to update.
-pub(crate) fn configured(done: bool) {
+pub(crate) fn count_twin(done: bool) {
     counter!(TWINS, "result" => if done { "done" } else { "failed" }).increment(1);
 }

@@ -21,25 +21,25 @@ pub(super) fn describe() {
 }
 
 /// Lets the counters of an endpoint start with 0, so that alerts notice the first event.
-pub(crate) fn found(endpoint: &str) {
+pub(crate) fn init_counters(endpoint: &str) {
     for counted in [DELIVERED, RETRIED, DEAD_LETTERED, DROPPED] {
         counter!(counted, "endpoint" => endpoint.to_owned()).increment(0);
     }
 }
 
-pub(crate) fn delivered(endpoint: &str, count: u64) {
+pub(crate) fn count_delivered(endpoint: &str, count: u64) {
     counter!(DELIVERED, "endpoint" => endpoint.to_owned()).increment(count);
 }
 
-pub(crate) fn retried(endpoint: &str) {
+pub(crate) fn count_retried(endpoint: &str) {
     counter!(RETRIED, "endpoint" => endpoint.to_owned()).increment(1);
 }
 
-pub(crate) fn dead_lettered(endpoint: &str, count: u64) {
+pub(crate) fn count_dead_lettered(endpoint: &str, count: u64) {
     counter!(DEAD_LETTERED, "endpoint" => endpoint.to_owned()).increment(count);
 }
 
-pub(crate) fn dropped(endpoint: &str, count: u64) {
+pub(crate) fn count_dropped(endpoint: &str, count: u64) {
     counter!(DROPPED, "endpoint" => endpoint.to_owned()).increment(count);
 }
 

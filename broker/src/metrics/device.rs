@@ -125,7 +125,7 @@ pub(crate) fn d2c_refused(count: u64, error: &HubError) {
     counter!(D2C_REFUSED, "error" => error.label()).increment(count);
 }
 
-pub(crate) fn unrouted() {
+pub(crate) fn count_unrouted() {
     static HANDLE: OnceLock<Counter> = OnceLock::new();
     HANDLE.get_or_init(|| counter!(UNROUTED)).increment(1);
 }
@@ -134,7 +134,7 @@ pub(crate) fn enriched_too_large() {
     counter!(ENRICHED_TOO_LARGE).increment(1);
 }
 
-fn connected() -> &'static Gauge {
+fn connected_gauge() -> &'static Gauge {
     static HANDLE: OnceLock<Gauge> = OnceLock::new();
     HANDLE.get_or_init(|| gauge!(CONNECTED))
 }
@@ -144,7 +144,7 @@ static OPEN: AtomicU64 = AtomicU64::new(0);
 
 pub(crate) fn session_opened(protocol: &'static str) {
     OPEN.fetch_add(1, Ordering::Relaxed);
-    connected().increment(1.0);
+    connected_gauge().increment(1.0);
     login_accepted(protocol);
 }
 
@@ -153,7 +153,7 @@ pub(crate) fn session_closed() {
     let counted =
         OPEN.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |open| open.checked_sub(1));
     if counted.is_ok() {
-        connected().decrement(1.0);
+        connected_gauge().decrement(1.0);
     }
 }
 
@@ -182,7 +182,7 @@ pub(crate) fn c2d_queued(count: u64) {
 /// current one.
 pub(crate) fn reset() {
     OPEN.store(0, Ordering::Relaxed);
-    connected().set(0.0);
+    connected_gauge().set(0.0);
     active(0);
     c2d_queued(0);
 }

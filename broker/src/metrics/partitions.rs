@@ -40,7 +40,7 @@ pub(super) fn describe() {
 }
 
 /// The replicas of a partition differ.
-pub(crate) fn differing() {
+pub(crate) fn count_difference() {
     counter!(DIFFERING).increment(1);
 }
 
@@ -76,9 +76,12 @@ pub(crate) fn sample(replicas: &[(u32, GroupStatus)], cluster: &Value) {
 
 /// The largest number of nodes on the same machine, as far as the operator named the machines.
 fn nodes_sharing_host(nodes: &[Value]) -> usize {
-    let hosts =
-        || nodes.iter().filter_map(|node| node["host"].as_str()).filter(|it| !it.is_empty());
-    hosts().map(|host| hosts().filter(|other| *other == host).count()).max().unwrap_or(0)
+    let hosts = nodes.iter().filter_map(|node| node["host"].as_str()).filter(|it| !it.is_empty());
+    hosts
+        .clone()
+        .map(|host| hosts.clone().filter(|other| *other == host).count())
+        .max()
+        .unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -56,8 +56,9 @@ fn cpu_seconds() -> u64 {
         libc::getrusage(libc::RUSAGE_SELF, usage.as_mut_ptr());
         usage.assume_init()
     };
-    let micros = |t: libc::timeval| t.tv_sec as u64 * 1_000_000 + t.tv_usec as u64;
-    (micros(usage.ru_utime) + micros(usage.ru_stime)) / 1_000_000
+    let micros = [usage.ru_utime, usage.ru_stime]
+        .map(|time| time.tv_sec as u64 * 1_000_000 + time.tv_usec as u64);
+    micros.iter().sum::<u64>() / 1_000_000
 }
 
 /// Updates the metrics, and returns the resident memory.

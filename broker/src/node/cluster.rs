@@ -104,10 +104,10 @@ impl Cluster {
     /// The first partition in which a node has no vote. Ignores partitions whose voters are unknown because their replica here is
     /// missing or damaged.
     pub(super) fn partition_without_vote(&self, node: NodeId) -> Option<u32> {
-        let lacks_vote = |(_, status): &(u32, GroupStatus)| {
+        let lacking = self.statuses().into_iter().find(|(_, status)| {
             !status.members.voters.is_empty() && status.members.voter_on(node).is_none()
-        };
-        self.statuses().into_iter().find(lacks_vote).map(|(group, _)| group)
+        });
+        lacking.map(|(group, _)| group)
     }
 
     pub(super) async fn digest(&self, call: &GetDigest) -> Result<Result<String, u64>, String> {
@@ -167,9 +167,10 @@ impl Cluster {
         let system = self.system()?;
         // Another leader may have changed it.
         system.read_barrier().await?;
-        let internal = |error: anyhow::Error| HubError::Internal(format!("{error:#}"));
-        let (mut membership, etag) =
-            self.membership().map_err(internal)?.ok_or(HubError::NoLeader { partition: 0 })?;
+        let (mut membership, etag) = self
+            .membership()
+            .map_err(internal_error)?
+            .ok_or(HubError::NoLeader { partition: 0 })?;
         if change(&mut membership)? {
             self.save(&membership, Some(etag)).await?;
         }
@@ -181,7 +182,7 @@ impl Cluster {
         let _sharing = self.sharing.lock().await;
         self.note_key_ages()?;
         let files = SharedFiles::read(&self.data_dir)?;
-        files.publish(&SharedFiles::stored(&*self.store)?, system).await
+        files.publish(&SharedFiles::load(&*self.store)?, system).await
     }
 
     /// Uses changed secrets in the data directory.
@@ -206,19 +207,6 @@ impl Cluster {
 
     /// The condition of this node.
     pub(super) fn report(&self) -> Report {
-        let replica = |(group, status): (u32, GroupStatus)| {
-            let failed = status.failure.is_some() || status.damaged;
-            let fetching = !status::has_caught_up(&status);
-            ReplicaState::of(&status).map(|replica| ReplicaReport {
-                group,
-                replica: replica.id.0,
-                failed,
-                damaged: replica.is_damaged,
-                partly_damaged: replica.is_partly_damaged,
-                empty: replica.is_empty,
-                fetching,
-            })
-        };
         let clock = clock::of_this_node();
         Report {
             version: env!("CARGO_PKG_VERSION").into(),
@@ -227,7 +215,11 @@ impl Cluster {
                 + self.forwarded.get().map_or(0, |count| count()),
             stopping: self.is_stopping.load(Ordering::Relaxed),
             starting: self.engine.get().is_none(),
-            replicas: self.statuses().into_iter().filter_map(replica).collect(),
+            replicas: self
+                .statuses()
+                .iter()
+                .filter_map(|(group, status)| report_replica(*group, status))
+                .collect(),
             authority: authority_id(&self.secrets.borrow().authorities),
             clock: clock.time.0,
             has_synchronized_clock: clock.is_synchronized,
@@ -253,14 +245,17 @@ impl Cluster {
     /// Creates and deletes replicas of this node.
     pub(super) fn change_replicas(&self, changes: &ChangeReplicas) -> Result<(), String> {
         let engine = self.engine.get().ok_or("the node is starting")?;
-        let busy = |error: ironhub_cluster::partition::ProposeError| error.to_string();
         for (group, replica) in &changes.destroy {
-            engine.destroy(GroupId(*group), ReplicaId(*replica)).map_err(busy)?;
+            engine
+                .destroy(GroupId(*group), ReplicaId(*replica))
+                .map_err(|error| error.to_string())?;
         }
         for (group, replica) in &changes.create {
             let group = GroupId(*group);
             let machine = PartitionMachine::new(group, self.watermarks.clone());
-            engine.create(group, ReplicaId(*replica), machine).map_err(busy)?;
+            engine
+                .create(group, ReplicaId(*replica), machine)
+                .map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -275,13 +270,12 @@ impl Cluster {
         let is_up = self.report_of(request.node).await.is_some();
         let membership =
             self.change::<AdmitError>(|membership| Ok(membership.admit(request, is_up)?)).await?;
-        let starting = || Refusal::Retry("the hub is starting".into());
-        let (settings, _) = stored_settings::stored(&*self.store)?.ok_or_else(starting)?;
-        let files = SharedFiles::stored(&*self.store).map_err(|_| starting())?;
+        let (settings, _) = stored_settings::load(&*self.store)?.ok_or_else(hub_is_starting)?;
+        let files = SharedFiles::load(&*self.store).map_err(|_| hub_is_starting())?;
         if !files.is_complete() {
-            return Err(starting().into());
+            return Err(hub_is_starting().into());
         }
-        let entry = membership.nodes.get(&request.node.0).ok_or_else(starting)?;
+        let entry = membership.nodes.get(&request.node.0).ok_or_else(hub_is_starting)?;
         tracing::info!(
             node = request.node.0,
             address = request.address,
@@ -296,6 +290,31 @@ impl Cluster {
             secrets: files.encode().map_err(|error| Refusal::Retry(format!("{error:#}")))?,
         })
     }
+}
+
+fn report_replica(group: u32, status: &GroupStatus) -> Option<ReplicaReport> {
+    ReplicaState::of(status).map(|replica| ReplicaReport {
+        group,
+        replica: replica.id.0,
+        failed: status.failure.is_some() || status.damaged,
+        damaged: replica.is_damaged,
+        partly_damaged: replica.is_partly_damaged,
+        empty: replica.is_empty,
+        fetching: !status::has_caught_up(status),
+    })
+}
+
+pub(super) fn internal_error(error: anyhow::Error) -> HubError {
+    HubError::Internal(format!("{error:#}"))
+}
+
+/// The error for a command of the operator that cannot be carried out.
+pub(super) fn refuse<T>(reason: String) -> Result<T, HubError> {
+    Err(HubError::InvalidArgument(reason))
+}
+
+fn hub_is_starting() -> Refusal {
+    Refusal::Retry("the hub is starting".into())
 }
 
 /// Why a node is not admitted now.

@@ -56,12 +56,12 @@ pub(super) async fn judge(cluster: &Cluster, group: u32, digests: &BTreeMap<u64,
     if digests.values().all(|digest| Some(digest) == first) {
         return true;
     }
-    metrics::partitions::differing();
-    let wrong = wrong(digests);
+    metrics::partitions::count_difference();
+    let wrong = find_wrong_nodes(digests);
     tracing::error!(group, ?digests, ?wrong, "the replicas of this partition differ");
     for node in wrong.into_iter().map(NodeId) {
         let call = ReportDamage { group };
-        let told = match cluster.peers.get() {
+        let reported = match cluster.peers.get() {
             _ if node == cluster.node => {
                 cluster.report_damage(&call);
                 Ok(())
@@ -69,7 +69,7 @@ pub(super) async fn judge(cluster: &Cluster, group: u32, digests: &BTreeMap<u64,
             Some(peers) => calls::call(peers, node, &call).await.map_err(|error| error.to_string()),
             None => Err("the cluster port is closed".into()),
         };
-        if let Err(error) = told {
+        if let Err(error) = reported {
             tracing::error!(group, node = node.0, error, "the wrong replica is not replaced");
         }
     }
@@ -77,9 +77,11 @@ pub(super) async fn judge(cluster: &Cluster, group: u32, digests: &BTreeMap<u64,
 }
 
 /// The nodes whose digest differs from that of a majority. Empty if no majority agrees.
-fn wrong(digests: &BTreeMap<u64, String>) -> Vec<u64> {
-    let count = |digest: &String| digests.values().filter(|other| *other == digest).count();
-    let Some(right) = digests.values().find(|digest| count(digest) * 2 > digests.len()) else {
+fn find_wrong_nodes(digests: &BTreeMap<u64, String>) -> Vec<u64> {
+    let majority = digests.values().find(|digest| {
+        digests.values().filter(|other| other == digest).count() * 2 > digests.len()
+    });
+    let Some(right) = majority else {
         return Vec::new();
     };
     digests.iter().filter(|(_, digest)| *digest != right).map(|(node, _)| *node).collect()
@@ -144,7 +146,7 @@ mod tests {
             ("abaac", vec![2, 5]),
         ] {
             let digests = (1..).zip(digests.chars().map(String::from)).collect();
-            assert_eq!(wrong(&digests), expected, "{digests:?}");
+            assert_eq!(find_wrong_nodes(&digests), expected, "{digests:?}");
         }
     }
 }

@@ -8,7 +8,7 @@ use ironhub_domain::HubError;
 use serde_json::{Value, json};
 
 use super::calls::{self, SetDraining};
-use super::cluster::Cluster;
+use super::cluster::{Cluster, internal_error, refuse};
 use super::comparison::{self, Pace};
 use super::status;
 use crate::frontends::http::{ClusterCommand, ClusterControl, ClusterReply};
@@ -44,17 +44,12 @@ impl ClusterControl for Control {
             }
             ClusterCommand::ShareFiles => Box::pin(async move {
                 let shared = cluster.share_files(&cluster.partition(GroupId(0))?).await;
-                shared.map(|()| json!({})).map_err(|error| {
-                    let failed = |error| HubError::Internal(format!("{error:#}"));
-                    error.downcast::<HubError>().unwrap_or_else(failed)
-                })
+                shared
+                    .map(|()| json!({}))
+                    .map_err(|error| error.downcast::<HubError>().unwrap_or_else(internal_error))
             }),
         }
     }
-}
-
-fn refused<T>(reason: String) -> Result<T, HubError> {
-    Err(HubError::InvalidArgument(reason))
 }
 
 async fn drain(
@@ -64,12 +59,12 @@ async fn drain(
     stops: bool,
 ) -> Result<Value, HubError> {
     if draining && node == cluster.node && !cluster.has_successor() {
-        return refused(format!("node {} is the only one that can lead", node.0));
+        return refuse(format!("node {} is the only one that can lead", node.0));
     }
     cluster
         .change(|membership| match membership.drain(node, draining, stops) {
             Some(changed) => Ok(changed),
-            None => refused(format!("the hub has no node {}", node.0)),
+            None => refuse(format!("the hub has no node {}", node.0)),
         })
         .await?;
     if node == cluster.node {
@@ -83,35 +78,35 @@ async fn drain(
     } else if let Some(peers) = cluster.peers.get()
         && let Err(error) = calls::call(peers, node, &SetDraining { draining }).await
     {
-        return refused(format!("node {} does not answer: {error}", node.0));
+        return refuse(format!("node {} does not answer: {error}", node.0));
     }
     Ok(json!({}))
 }
 
 fn check_partition(cluster: &Cluster, partition: u32) -> Result<(), HubError> {
-    match partition <= cluster.partitions {
-        true => Ok(()),
-        false => refused(format!("the hub has no partition {partition}")),
+    if partition > cluster.partitions {
+        return refuse(format!("the hub has no partition {partition}"));
     }
+    Ok(())
 }
 
 async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<Value, HubError> {
     check_partition(cluster, partition)?;
     // One node leads all partitions: the others follow the system partition.
     if let Some(partition) = cluster.partition_without_vote(to) {
-        return refused(format!("node {} has no voting replica of partition {partition}", to.0));
+        return refuse(format!("node {} has no voting replica of partition {partition}", to.0));
     }
     match cluster.report_of(to).await {
-        None => return refused(format!("node {} does not answer", to.0)),
-        Some(report) if report.stopping => return refused(format!("node {} is stopping", to.0)),
+        None => return refuse(format!("node {} does not answer", to.0)),
+        Some(report) if report.stopping => return refuse(format!("node {} is stopping", to.0)),
         Some(_) => {}
     }
     let membership = cluster.membership().ok().flatten();
     if membership.is_some_and(|(it, _)| it.nodes.get(&to.0).is_some_and(|node| node.draining)) {
-        return refused(format!("node {} is being drained", to.0));
+        return refuse(format!("node {} is being drained", to.0));
     }
     if let Some(partition) = status::partition_behind(&cluster.statuses(), to) {
-        return refused(format!(
+        return refuse(format!(
             "node {} has not caught up with partition {partition} yet; try again later",
             to.0
         ));

@@ -52,15 +52,14 @@ impl Forwarding {
         threads: usize,
         active: watch::Receiver<bool>,
     ) -> Vec<Arbiter> {
-        let start = |_| {
-            let arbiter = Arbiter::new();
+        let arbiters: Vec<_> = (0..threads).map(|_| Arbiter::new()).collect();
+        for arbiter in &arbiters {
             let forwarding = self.clone();
             let listeners = listeners.clone();
             let active = active.clone();
             arbiter.spawn_fn(move || drop(actix_rt::spawn(forwarding.run(listeners, active))));
-            arbiter
-        };
-        (0..threads).map(start).collect()
+        }
+        arbiters
     }
 
     async fn run(self, listeners: Arc<Listeners>, mut active: watch::Receiver<bool>) {

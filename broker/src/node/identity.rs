@@ -58,23 +58,16 @@ impl NodeFile {
     ) -> anyhow::Result<Self> {
         let dir = &config.data_dir;
         let known = Self::read(config)?;
-        let lost = || {
-            let dir = dir.display();
-            format!(
-                "{dir} belongs to a hub, but its data is missing: restore the whole directory from a backup. If other nodes have \
-                 the data, start this node with an empty directory and --join. To create a new hub instead, delete {dir}"
-            )
-        };
         let step = first_step(known.as_ref(), has_log, has_authority, &config.cluster);
         let mut node = match (step, known, listener) {
             (FirstStep::Continue, Some(node), _) => node,
             (FirstStep::Search, known, Some(listener)) => match Self::find(config, listener).await?
             {
                 Some(node) => node,
-                None if known.is_some() => anyhow::bail!(lost()),
+                None if known.is_some() => return Err(missing_data(dir)),
                 None => Self::founder(config)?,
             },
-            (FirstStep::Lost, ..) => anyhow::bail!(lost()),
+            (FirstStep::Lost, ..) => return Err(missing_data(dir)),
             (FirstStep::Ambiguous, ..) => anyhow::bail!(
                 "{} does not belong to a hub. To join one, also after the loss of a disk, add --join with the address of another \
                  node, and --join-token-file with a copy of its DIR/join-token. To create a hub on this node, start it once \
@@ -288,17 +281,21 @@ impl NodeFile {
 
     /// The members that were known last.
     pub(super) fn members(&self) -> Members {
-        let member = |(node, (address, incarnation)): (&u64, &(String, u64))| {
-            (NodeId(*node), Member { address: address.clone(), incarnation: *incarnation })
-        };
-        self.members.iter().map(member).collect()
+        self.members
+            .iter()
+            .map(|(node, (address, incarnation))| {
+                (NodeId(*node), Member { address: address.clone(), incarnation: *incarnation })
+            })
+            .collect()
     }
 }
 
 fn entries(members: &Members) -> BTreeMap<u64, (String, u64)> {
-    let entry =
-        |(node, member): (&NodeId, &Member)| (node.0, (member.address.clone(), member.incarnation));
-    members.nodes.iter().map(entry).collect()
+    members
+        .nodes
+        .iter()
+        .map(|(node, member)| (node.0, (member.address.clone(), member.incarnation)))
+        .collect()
 }
 
 /// The address of this node's cluster port, as other nodes see it.
@@ -345,6 +342,14 @@ fn read_token(path: &Path) -> anyhow::Result<JoinToken> {
         .with_context(|| format!("cluster.join_token_file: {}", path.display()))?;
     JoinToken::new(text.trim())
         .with_context(|| format!("cluster.join_token_file: {}", path.display()))
+}
+
+fn missing_data(dir: &Path) -> anyhow::Error {
+    let dir = dir.display();
+    anyhow::anyhow!(
+        "{dir} belongs to a hub, but its data is missing: restore the whole directory from a backup. If other nodes have \
+         the data, start this node with an empty directory and --join. To create a new hub instead, delete {dir}"
+    )
 }
 
 #[cfg(test)]

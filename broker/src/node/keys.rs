@@ -11,7 +11,7 @@ use ironhub_peer::Authority;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, internal_error, refuse};
 use super::secrets;
 use super::shared_files::{JOIN_TOKEN, KEY_AGES, OLD_JOIN_TOKEN};
 use crate::client::atomic_file::write_secret;
@@ -52,9 +52,8 @@ impl Cluster {
                 keys.push(KnownKey { name: name.to_owned(), fingerprint, is_old });
             }
         };
-        let read = |name: &str| std::fs::read(dir.join(name)).unwrap_or_default();
-        add(HubKey::JoinToken.name(), false, &read(JOIN_TOKEN));
-        add(HubKey::JoinToken.name(), true, &read(OLD_JOIN_TOKEN));
+        add(HubKey::JoinToken.name(), false, &read_secret(dir, JOIN_TOKEN));
+        add(HubKey::JoinToken.name(), true, &read_secret(dir, OLD_JOIN_TOKEN));
         for (place, authority) in secrets::authorities(dir)?.iter().enumerate() {
             add(HubKey::NodeAuthority.name(), place > 0, authority.key.as_bytes());
         }
@@ -65,10 +64,10 @@ impl Cluster {
                 add(hub, false, new.as_bytes());
                 add(hub, true, old.as_bytes());
             }
-            None => add(hub, false, &read("ca.key")),
+            None => add(hub, false, &read_secret(dir, "ca.key")),
         }
-        add(HubKey::Storage.name(), false, &read("blob.key"));
-        add(HubKey::Storage.name(), true, &read("blob.key.old"));
+        add(HubKey::Storage.name(), false, &read_secret(dir, "blob.key"));
+        add(HubKey::Storage.name(), true, &read_secret(dir, "blob.key.old"));
         for policy in records::policies(&*self.store)?.iter().flat_map(|policies| policies.iter()) {
             let name = format!("policy {}", policy.name);
             add(&format!("{name} primary"), false, policy.keys.primary.as_bytes());
@@ -91,13 +90,16 @@ impl Cluster {
             _ => clock::now(),
         };
         let known = known.unwrap_or_default();
-        let age = |key: &KnownKey| known.get(&key.fingerprint).copied().unwrap_or(since.0);
         let keys = self.known_keys()?;
+        let current: Ages = keys
+            .iter()
+            .map(|key| (key.fingerprint.clone(), *known.get(&key.fingerprint).unwrap_or(&since.0)))
+            .collect();
         for name in HubKey::ALL.map(HubKey::name) {
-            let find = |is_old| keys.iter().find(|it| it.is_old == is_old && it.name == name);
-            metrics::keys::renewal(name, find(true).and(find(false)).map_or(0, age));
+            let has_old = keys.iter().any(|key| key.is_old && key.name == name);
+            let new = keys.iter().find(|key| has_old && !key.is_old && key.name == name);
+            metrics::keys::renewal(name, new.map_or(0, |key| current[&key.fingerprint]));
         }
-        let current: Ages = keys.iter().map(|key| (key.fingerprint.clone(), age(key))).collect();
         if current != known {
             write_secret(&self.data_dir.join(KEY_AGES), &serde_json::to_vec(&current)?)?;
         }
@@ -134,8 +136,10 @@ impl Cluster {
         let Some((membership, _)) = self.membership()? else { return Ok(Vec::new()) };
         let reports = self.reports(&membership).await;
         let current = self.report().authority;
-        let knows = |node: &&u64| reports.get(node).is_some_and(|it| it.authority == current);
-        Ok(membership.nodes.keys().filter(|node| !knows(node)).copied().collect())
+        let nodes = membership.nodes.into_keys();
+        Ok(nodes
+            .filter(|node| reports.get(node).is_none_or(|it| it.authority != current))
+            .collect())
     }
 
     /// Carries out a step of a renewal in the data directory.
@@ -144,35 +148,31 @@ impl Cluster {
         key: HubKey,
         step: KeyStep,
     ) -> Result<(), HubError> {
-        let internal = |error: anyhow::Error| HubError::Internal(format!("{error:#}"));
-        let state = self.keys().await.map_err(internal)?;
+        let state = self.keys().await.map_err(internal_error)?;
         let name = key.name();
         let mut keys = state["keys"].as_array().into_iter().flatten();
         let state = keys.find(|it| it["name"] == name).cloned().unwrap_or_default();
         let has_old = state["old"].is_object();
         if (step == KeyStep::Renew) == has_old {
-            return refused(match has_old {
-                true => format!(
-                    "the old {name} is still valid; end it with `ironhub key end {name}` first"
-                ),
-                false => {
-                    format!("there is no old {name}; `ironhub key renew {name}` creates a new one")
-                }
+            return refuse(if has_old {
+                format!("the old {name} is still valid; end it with `ironhub key end {name}` first")
+            } else {
+                format!("there is no old {name}; `ironhub key renew {name}` creates a new one")
             });
         }
         if key != HubKey::HubAuthority && matches!(step, KeyStep::Switch | KeyStep::SwitchBack) {
-            return refused(format!(
+            return refuse(format!(
                 "{name} has no such step: the new and the old one work together"
             ));
         }
         if key == HubKey::HubAuthority && step == KeyStep::End && state["switched"] == false {
             let why = "the server certificate still comes from the old hub-ca; run `ironhub key switch hub-ca` first";
-            return refused(why.into());
+            return refuse(why.into());
         }
         let outdated = state["old"]["nodes"].as_array().filter(|nodes| !nodes.is_empty());
         if let (KeyStep::End, Some(nodes)) = (step, outdated) {
             let nodes: Vec<String> = nodes.iter().map(Value::to_string).collect();
-            return refused(format!(
+            return refuse(format!(
                 "node {} does not run or does not know the new node-ca yet. Start it, or use --force; the node must then \
                  join again with an empty data directory",
                 nodes.join(", ")
@@ -181,7 +181,7 @@ impl Cluster {
         let _sharing = self.sharing.lock().await;
         let cluster = self.clone();
         let changed = tokio::task::spawn_blocking(move || cluster.write_key(key, step)).await;
-        changed.map_err(|error| HubError::Internal(error.to_string()))?.map_err(internal)
+        changed.map_err(|error| HubError::Internal(error.to_string()))?.map_err(internal_error)
     }
 
     fn write_key(&self, key: HubKey, step: KeyStep) -> anyhow::Result<()> {
@@ -195,14 +195,15 @@ impl Cluster {
             HubKey::JoinToken => write_secret(&dir.join(OLD_JOIN_TOKEN), b""),
             HubKey::NodeAuthority => {
                 let mut authorities = secrets::authorities(dir)?;
-                match is_renewal {
-                    true => authorities.insert(0, Authority::generate()?),
-                    false => authorities.truncate(1),
+                if is_renewal {
+                    authorities.insert(0, Authority::generate()?);
+                } else {
+                    authorities.truncate(1);
                 }
                 secrets::write_authorities(dir, &authorities)
             }
             HubKey::HubAuthority => {
-                let settings = stored_settings::stored(&*self.store)?;
+                let settings = stored_settings::load(&*self.store)?;
                 let (settings, _) = settings.context("the hub has no settings yet")?;
                 match step {
                     KeyStep::Renew => renewal::start(dir, &settings.hostname, clock::now()),
@@ -217,6 +218,7 @@ impl Cluster {
     }
 }
 
-fn refused<T>(reason: String) -> Result<T, HubError> {
-    Err(HubError::InvalidArgument(reason))
+/// A missing file is empty.
+fn read_secret(dir: &Path, name: &str) -> Vec<u8> {
+    std::fs::read(dir.join(name)).unwrap_or_default()
 }

@@ -54,17 +54,16 @@ impl Leadership {
             self.system.set((system, Instant::now()));
         }
         let is_late = self.system.get().1.elapsed() >= GATHER_TIME;
-        // A new leader applies the log first, which can take long.
-        let is_coming =
-            |partition: &Partition| partition.leadership().borrow().leader == Some(self.node);
         let missing = self.partitions.iter().zip(&terms).filter(|(_, term)| term.is_none());
-        can_run(&terms, is_late, missing.filter(|(partition, _)| is_coming(partition)).count())
-            .then_some(terms)
+        // A new leader applies the log first, which can take long.
+        let coming = missing
+            .filter(|(partition, _)| partition.leadership().borrow().leader == Some(self.node));
+        can_run(&terms, is_late, coming.count()).then_some(terms)
     }
 
     /// Waits until the hub that runs in the terms `known` must end, or until a hub can start. Returns the terms of the next one, if it
     /// can start now.
-    pub(super) async fn changed(&self, known: Option<&Terms>) -> Option<Terms> {
+    pub(super) async fn wait_for_change(&self, known: Option<&Terms>) -> Option<Terms> {
         let mut returned: Option<Instant> = None;
         loop {
             let terms = self.terms();

@@ -24,11 +24,8 @@ pub fn install() -> anyhow::Result<()> {
         .from_env()
         .map_err(|error| anyhow::anyhow!("IRONHUB_LOG: {error}"))?;
     // The h2 crate logs a warning for each protocol error of a client, with which any client could fill the log.
-    let is_asked_for = std::env::var("IRONHUB_LOG").is_ok_and(|filters| filters.contains("h2"));
-    let filter = match is_asked_for {
-        true => filter,
-        false => filter.add_directive("h2=error".parse()?),
-    };
+    let wants_h2 = std::env::var("IRONHUB_LOG").is_ok_and(|filters| filters.contains("h2"));
+    let filter = if wants_h2 { filter } else { filter.add_directive("h2=error".parse()?) };
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
@@ -79,9 +76,10 @@ impl Write for Escaped<'_, '_> {
             if self.bytes_left == 0 {
                 return Err(fmt::Error);
             }
-            match is_harmless(c) {
-                true => self.writer.write_char(c)?,
-                false => write!(self.writer, "{}", c.escape_default())?,
+            if is_harmless(c) {
+                self.writer.write_char(c)?;
+            } else {
+                write!(self.writer, "{}", c.escape_default())?;
             }
         }
         Ok(())

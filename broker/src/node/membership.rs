@@ -153,11 +153,13 @@ impl Membership {
 
     /// The nodes, in the form that the connections between nodes need.
     pub(super) fn members(&self) -> Members {
-        let member = |(node, entry): (&u64, &NodeEntry)| {
-            let incarnation = u64::from(entry.incarnation);
-            (NodeId(*node), Member { address: entry.address.clone(), incarnation })
-        };
-        self.nodes.iter().map(member).collect()
+        self.nodes
+            .iter()
+            .map(|(node, entry)| {
+                let incarnation = u64::from(entry.incarnation);
+                (NodeId(*node), Member { address: entry.address.clone(), incarnation })
+            })
+            .collect()
     }
 }
 

@@ -113,7 +113,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     };
     let outdated = async {
         match &port {
-            Some(port) => tasks::outdated(&cluster, port.newer_member()).await,
+            Some(port) => tasks::detect_old_copy(&cluster, port.newer_member()).await,
             None => std::future::pending().await,
         }
     };

@@ -15,7 +15,7 @@ use crate::partition::Partition;
 /// The replicas of one partition on the nodes that have started.
 fn replicas(reports: &BTreeMap<u64, Report>, group: u32) -> Vec<NodeReplica> {
     let started = reports.iter().filter(|(_, report)| !report.starting);
-    let replica = |(node, report): (&u64, &Report)| {
+    let replicas = started.map(|(node, report)| {
         let own = report.replicas.iter().find(|replica| replica.group == group);
         let replica = own.map(|own| ReplicaState {
             id: ReplicaId(own.replica),
@@ -24,8 +24,8 @@ fn replicas(reports: &BTreeMap<u64, Report>, group: u32) -> Vec<NodeReplica> {
             is_partly_damaged: own.partly_damaged,
         });
         NodeReplica { node: NodeId(*node), replica }
-    };
-    started.map(replica).collect()
+    });
+    replicas.collect()
 }
 
 /// One step towards the wanted replicas of the partitions that this node leads. The leader of the system partition also creates the

@@ -30,10 +30,8 @@ pub async fn recover(dir: &Path, partitions: &[u32], carry_out: bool) -> anyhow:
     let node_file = NodeFile::load(dir)?;
     let (log, store) = storage::open(dir)?;
     let is_whole_hub = partitions.is_empty();
-    let groups = match is_whole_hub {
-        true => (0..=node_file.partitions).collect(),
-        false => partitions.to_vec(),
-    };
+    let groups =
+        if is_whole_hub { (0..=node_file.partitions).collect() } else { partitions.to_vec() };
     let mut copies = Copies { node_file, log, store, groups };
     if let Some(unknown) = copies.groups.iter().find(|group| **group > copies.node_file.partitions)
     {
@@ -88,13 +86,14 @@ impl Copies {
         if carry_out {
             config.engine.orphaned = self.groups.iter().copied().map(GroupId).collect();
         }
-        let machine = |group| (group, PartitionMachine::new(group, watermarks.clone()));
-        let machines = (0..=count).map(GroupId).map(machine).collect();
+        let machines = (0..=count)
+            .map(GroupId)
+            .map(|group| (group, PartitionMachine::new(group, watermarks.clone())))
+            .collect();
         let node = Node::start(config, self.log.clone(), self.store.clone(), machines, NoPeers)?;
-        let partition = |group: u32| Partition::new(node.partition(GroupId(group)));
         let mut copies = Vec::new();
         for (group, (index, term)) in self.groups.iter().zip(positions) {
-            let partition = partition(*group);
+            let partition = Partition::new(node.partition(GroupId(*group)));
             let mut failure = failure(&partition.status());
             if carry_out && failure.is_none() {
                 failure = partition.led().await.err().map(|error| error.to_string());
@@ -116,7 +115,8 @@ impl Copies {
             if is_whole_hub {
                 membership.nodes.retain(|node, _| *node == id.0);
             }
-            let stored = store_membership(&partition(0), &membership, Some(etag)).await;
+            let system = Partition::new(node.partition(GroupId(0)));
+            let stored = store_membership(&system, &membership, Some(etag)).await;
             stored.context("the system partition cannot continue with this copy")?;
         }
         node.stop();

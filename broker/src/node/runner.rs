@@ -56,10 +56,10 @@ impl Runner {
         }
         loop {
             let terms = match &mut self.running {
-                None => self.leadership.changed(None).await,
+                None => self.leadership.wait_for_change(None).await,
                 Some(Running { terms: known, hub, .. }) => tokio::select! {
-                    terms = self.leadership.changed(Some(known)) => terms,
-                    ended = hub.ended() => {
+                    terms = self.leadership.wait_for_change(Some(known)) => terms,
+                    ended = hub.join() => {
                         // A hub that starts also fails when the node loses the lead.
                         let differs = self.leadership.differs(known);
                         match tokio::time::timeout(LEADERSHIP_LAG_MAX, differs).await {
@@ -96,7 +96,7 @@ impl Runner {
             }
             // This node may have missed a change while it did not lead.
             Some((membership, _)) if membership.nodes.len() > 1 => {
-                SharedFiles::stored(&*cluster.store)?.write(&cluster.data_dir)?;
+                SharedFiles::load(&*cluster.store)?.write(&cluster.data_dir)?;
             }
             Some(_) => {}
         }

@@ -32,13 +32,8 @@ pub(super) fn authorities(dir: &Path) -> anyhow::Result<Vec<Authority>> {
     if text.is_empty() {
         return Ok(vec![client_authority(dir)?]);
     }
-    let authority = |part: &str| {
-        let (certificate, key) = part.split_once(CERTIFICATE_END)?;
-        let certificate = format!("{}{CERTIFICATE_END}\n", certificate.trim_start());
-        Some(Authority { certificate, key: key.trim().to_owned() })
-    };
     let parts = text.split_inclusive(KEY_END).filter(|part| part.contains(KEY_END));
-    let authorities: Option<Vec<_>> = parts.map(authority).collect();
+    let authorities: Option<Vec<_>> = parts.map(parse_authority).collect();
     authorities
         .filter(|it| !it.is_empty())
         .with_context(|| format!("{NODE_AUTHORITIES} is damaged"))
@@ -82,6 +77,13 @@ pub(super) fn text(dir: &Path, name: &str) -> anyhow::Result<String> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
         other => other.with_context(|| format!("reading {name}")),
     }
+}
+
+/// Parses a certificate that is followed by its key.
+fn parse_authority(pem: &str) -> Option<Authority> {
+    let (certificate, key) = pem.split_once(CERTIFICATE_END)?;
+    let certificate = format!("{}{CERTIFICATE_END}\n", certificate.trim_start());
+    Some(Authority { certificate, key: key.trim().to_owned() })
 }
 
 #[cfg(test)]

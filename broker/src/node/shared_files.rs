@@ -78,7 +78,7 @@ impl SharedFiles {
     }
 
     /// The files in the system partition, as this node has applied it.
-    pub(super) fn stored(store: &dyn StateStore) -> anyhow::Result<Self> {
+    pub(super) fn load(store: &dyn StateStore) -> anyhow::Result<Self> {
         let documents = records::documents(store, DocumentKind::SharedFile)?;
         Ok(Self::new(documents.into_iter().map(|document| (document.id, document.body))))
     }
@@ -102,9 +102,9 @@ impl SharedFiles {
                 write_with_mode(&dir.join(name), content, if is_public { 0o644 } else { 0o600 })?;
             }
         }
-        let has = |name: &str| dir.join(name).exists();
         // In a hub of an earlier version, it is the authority for clients. Without state, the version is unknown.
-        Ok(has(NODE_AUTHORITIES) || !self.0.is_empty() && has("ca.key") && has("ca.pem"))
+        Ok(dir.join(NODE_AUTHORITIES).exists()
+            || !self.0.is_empty() && dir.join("ca.key").exists() && dir.join("ca.pem").exists())
     }
 
     /// Writes the files that differ from those in the data directory. Returns whether there were any.
@@ -158,8 +158,10 @@ impl SharedFiles {
 pub(super) fn write_all(dir: &Path, encoded: &[u8]) -> anyhow::Result<()> {
     let text: BTreeMap<String, String> =
         serde_json::from_slice(encoded).context("the hub sent invalid files")?;
-    let file = |(name, content)| Ok((name, STANDARD.decode(content)?.into()));
-    let files: anyhow::Result<_> = text.into_iter().map(file).collect();
+    let files: anyhow::Result<_> = text
+        .into_iter()
+        .map(|(name, content)| Ok((name, STANDARD.decode(content)?.into())))
+        .collect();
     SharedFiles(files.context("the hub sent invalid files")?).write(dir).map(drop)
 }
 

@@ -115,7 +115,7 @@ pub(super) async fn start(
     let socket = bind(&config.cluster)?;
     let (log, store) = storage::open(&config.data_dir)?;
     // The authority proves to the other nodes who this one is, so it cannot come from them.
-    let has_authority = SharedFiles::stored(&*store)?.restore_authority(&config.data_dir)?;
+    let has_authority = SharedFiles::load(&*store)?.restore_authority(&config.data_dir)?;
     let has_log = !log.groups().is_empty();
     let node_file = NodeFile::open(&config, socket.as_ref(), has_log, has_authority).await?;
     let id = NodeId(node_file.node_id);

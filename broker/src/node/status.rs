@@ -1,7 +1,7 @@
 //! The answers of the admin listener: whether the node is ready, and the state of the cluster
 //! (docs/CLUSTER.md describes the JSON).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ironhub_cluster::partition::{GroupStatus, Membership as Replicas};
 use ironhub_cluster::{NodeId, ReplicaId};
@@ -21,7 +21,7 @@ pub(super) fn cluster(
     let leader = partitions.first().and_then(|(_, status)| status.leadership.leader);
     let others = reports.iter().filter(|(id, _)| leader.is_some_and(|leader| leader.0 != **id));
     let passed: usize = others.map(|(_, report)| report.connections).sum();
-    let node = |(id, entry): (&u64, &NodeEntry)| {
+    let nodes = membership.nodes.iter().map(|(id, entry)| {
         let report = reports.get(id);
         let passed = if leader.is_some_and(|leader| leader.0 == *id) { passed } else { 0 };
         json!({
@@ -39,10 +39,10 @@ pub(super) fn cluster(
             "version": report.map(|report| &report.version),
             "connections": report.map_or(0, |report| report.connections.saturating_sub(passed)),
         })
-    };
+    });
     json!({
         "hub": if is_ready { "ready" } else { "starting" },
-        "nodes": membership.nodes.iter().map(node).collect::<Vec<_>>(),
+        "nodes": nodes.collect::<Vec<_>>(),
         "partitions": partitions.iter().map(|it| partition(it, reports)).collect::<Vec<_>>(),
     })
 }
@@ -55,33 +55,34 @@ fn state(
     partitions: &[(u32, GroupStatus)],
 ) -> &'static str {
     let Some(report) = report else { return "down" };
-    let has_place = |(_, status): &(u32, GroupStatus)| {
-        let has = |replicas: &[ReplicaId]| {
-            replicas.iter().any(|replica| {
-                replica.node().0 == id && report.replicas.iter().any(|it| it.replica == replica.0)
-            })
-        };
+    let has_all_places = partitions.iter().all(|(_, status)| {
         // The leader does not know the replicas of a partition if its own one has stopped.
         status.members.voters.is_empty()
-            || has(&status.members.voters)
-            || membership.nodes.len() < NODES_MAX && has(&status.members.learners)
-    };
+            || has_replica(id, report, &status.members.voters)
+            || membership.nodes.len() < NODES_MAX
+                && has_replica(id, report, &status.members.learners)
+    });
     if entry.draining || report.stopping {
         "draining"
-    } else if partitions.iter().all(has_place) {
+    } else if has_all_places {
         "up"
     } else {
         "joining"
     }
 }
 
+/// Whether the node reports one of these replicas.
+fn has_replica(node: u64, report: &Report, replicas: &[ReplicaId]) -> bool {
+    replicas.iter().any(|replica| {
+        replica.node().0 == node && report.replicas.iter().any(|it| it.replica == replica.0)
+    })
+}
+
+fn node_ids(replicas: &[ReplicaId]) -> BTreeSet<u64> {
+    replicas.iter().map(|replica| replica.node().0).collect()
+}
+
 fn partition((group, status): &(u32, GroupStatus), reports: &BTreeMap<u64, Report>) -> Value {
-    let nodes = |replicas: &[ReplicaId]| {
-        let mut nodes: Vec<u64> = replicas.iter().map(|replica| replica.node().0).collect();
-        nodes.sort_unstable();
-        nodes.dedup();
-        nodes
-    };
     let Replicas { voters, learners, outgoing } = &*status.members;
     let behind: Vec<ReplicaId> = status
         .lag
@@ -90,17 +91,16 @@ fn partition((group, status): &(u32, GroupStatus), reports: &BTreeMap<u64, Repor
         .map(|(replica, _)| *replica)
         .chain(status.unsettled.iter().copied())
         .collect();
-    let has_failed = |report: &Report| {
+    let failed = reports.iter().filter(|(_, report)| {
         report.replicas.iter().any(|replica| replica.group == *group && replica.failed)
-    };
-    let failed = reports.iter().filter(|(_, report)| has_failed(report));
+    });
     json!({
         "id": group,
         "event_partition": group.checked_sub(1).map(|partition| partition.to_string()),
         "leader": status.leadership.leader.map(|node| node.0),
-        "replicas": nodes(voters),
-        "learners": nodes(learners),
-        "behind": nodes(&behind),
+        "replicas": node_ids(voters),
+        "learners": node_ids(learners),
+        "behind": node_ids(&behind),
         "changing": !outgoing.is_empty() || !status.unsettled.is_empty(),
         "failed": failed.map(|(node, _)| node).collect::<Vec<_>>(),
         "term": status.leadership.term,
@@ -161,20 +161,20 @@ pub(super) fn has_caught_up(status: &GroupStatus) -> bool {
 /// with a vote must catch up, because the other nodes may be restarted next.
 fn misses_one_replica(partitions: &[(u32, GroupStatus)]) -> bool {
     let mut missing = partitions.iter().map(|(_, status)| status).filter(|it| !has_caught_up(it));
-    let has_vote = |status: &GroupStatus| {
+    let has_vote = missing.next().is_some_and(|status| {
         status.replica.is_some_and(|replica| status.members.voters.contains(&replica))
-    };
-    missing.next().is_none_or(|status| !has_vote(status)) && missing.next().is_none()
+    });
+    !has_vote && missing.next().is_none()
 }
 
 /// The first partition whose replica on `node` would have to catch up before it could lead.
 pub(super) fn partition_behind(partitions: &[(u32, GroupStatus)], node: NodeId) -> Option<u32> {
-    let is_behind = |(_, status): &&(u32, GroupStatus)| {
+    let behind = partitions.iter().find(|(_, status)| {
         status.lag.iter().any(|(replica, lag)| {
             replica.node() == node && lag.is_none_or(|lag| lag > LEADER_LAG_MAX)
         })
-    };
-    partitions.iter().find(is_behind).map(|(group, _)| *group)
+    });
+    behind.map(|(group, _)| *group)
 }
 
 /// Entries that a new leader may lack. It gets them within a moment, in which the partition accepts no writes.

@@ -34,7 +34,7 @@ pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender
     let mut applied = cluster.watermarks.subscribe_system();
     loop {
         applied.borrow_and_update();
-        if let Err(error) = take_over(&cluster, &members) {
+        if let Err(error) = load_members(&cluster, &members) {
             tracing::error!(
                 error = format!("{error:#}"),
                 "failed to load the changed list of nodes or shared files"
@@ -46,7 +46,7 @@ pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender
     }
 }
 
-fn take_over(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> anyhow::Result<()> {
+fn load_members(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> anyhow::Result<()> {
     let Some((membership, _)) = cluster.membership()? else { return Ok(()) };
     let current = cluster.remember(&membership)?;
     members.send_if_modified(|known| {
@@ -58,32 +58,20 @@ fn take_over(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> anyhow
     });
     // The leader makes the files.
     if membership.nodes.len() > 1 && cluster.leader() != Some(cluster.node) {
-        SharedFiles::stored(&*cluster.store)?.write(&cluster.data_dir)?;
+        SharedFiles::load(&*cluster.store)?.write(&cluster.data_dir)?;
     }
     cluster.load_secrets()
 }
 
 /// Waits until a node connects that has joined the hub since the time of this data directory. Returns the error with which this node
 /// must end. `newer` comes from the cluster port.
-pub(super) async fn outdated(
+pub(super) async fn detect_old_copy(
     cluster: &Cluster,
     newer: watch::Receiver<Option<NodeName>>,
 ) -> anyhow::Error {
     loop {
         let name = *newer.borrow();
-        let is_unknown = |name: &NodeName| {
-            // The only voter admits all nodes itself. It leads when it has applied its log, and with it the list of members.
-            let is_only_voter = cluster.statuses().first().is_some_and(|(_, system)| {
-                system.leadership.leading && system.members.voters.len() == 1
-            });
-            let stored = cluster.membership().ok().flatten();
-            is_only_voter
-                && stored.is_some_and(|(stored, _)| {
-                    // The node may have connected before this one knew that it admitted it.
-                    stored.members().nodes.values().all(|it| it.incarnation < name.incarnation)
-                })
-        };
-        if let Some(name) = name.filter(is_unknown) {
+        if let Some(name) = name.filter(|name| is_unknown(cluster, name)) {
             return anyhow::anyhow!(
                 "{} is an old copy: node {} has joined the hub since. Start this node with an empty directory and --join. To continue \
                  with the old copy instead, stop the other nodes and empty their directories first",
@@ -93,6 +81,21 @@ pub(super) async fn outdated(
         }
         tokio::time::sleep(ROUND).await;
     }
+}
+
+/// Whether this node would have admitted the other one, and has not.
+fn is_unknown(cluster: &Cluster, name: &NodeName) -> bool {
+    // The only voter admits all nodes itself. It leads when it has applied its log, and with it the list of members.
+    let is_only_voter = cluster
+        .statuses()
+        .first()
+        .is_some_and(|(_, system)| system.leadership.leading && system.members.voters.len() == 1);
+    let stored = cluster.membership().ok().flatten();
+    is_only_voter
+        && stored.is_some_and(|(stored, _)| {
+            // The node may have connected before this one knew that it admitted it.
+            stored.members().nodes.values().all(|it| it.incarnation < name.incarnation)
+        })
 }
 
 /// Tells the leader the address of this node, which may have changed since its last run.
@@ -174,11 +177,11 @@ pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions)
 pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
     loop {
         let current = match cluster.leader() {
-            Some(leader) if leader == cluster.node => look_after(&cluster).await,
+            Some(leader) if leader == cluster.node => maintain(&cluster).await,
             Some(leader) => {
-                let current = ask(&cluster, leader).await;
+                let current = fetch_status(&cluster, leader).await;
                 if let Some(current) = &current {
-                    look_after_rest(&cluster, current).await;
+                    maintain_own_partitions(&cluster, current).await;
                 }
                 current
             }
@@ -192,7 +195,7 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
     }
 }
 
-async fn look_after(cluster: &Cluster) -> Option<serde_json::Value> {
+async fn maintain(cluster: &Cluster) -> Option<serde_json::Value> {
     // Before the list of members is read: a hub that is ready has applied all changes of former leaders.
     let is_ready = cluster.figures.ready.load(Ordering::Relaxed);
     let (membership, _) = cluster.membership().ok()??;
@@ -220,13 +223,13 @@ async fn follow_clocks(
     if clocks.len() > membership.nodes.len() / 2 {
         clock::follow(&clocks);
     }
-    let Some(history) = clock::unsaved() else { return };
+    let Some(history) = clock::history_to_save() else { return };
     let change = cluster.change(|hub: &mut Membership| {
         hub.clock = history.to_json();
         Ok::<_, HubError>(true)
     });
     match change.await {
-        Ok(_) => clock::saved(history),
+        Ok(_) => clock::mark_saved(history),
         // The next round tries again.
         Err(error) => tracing::debug!(%error, "failed to store how the clock ran"),
     }
@@ -245,7 +248,7 @@ async fn reconcile(
 
 /// Looks after the partitions that this node leads although another one leads the system partition. In a growing hub, this node may
 /// be the only one with their data. `current` is the state of the cluster as the other node knows it.
-async fn look_after_rest(cluster: &Cluster, current: &serde_json::Value) {
+async fn maintain_own_partitions(cluster: &Cluster, current: &serde_json::Value) {
     let partitions = cluster.statuses();
     if !partitions.iter().any(|(_, status)| status.leadership.leading) {
         return;
@@ -259,7 +262,7 @@ async fn look_after_rest(cluster: &Cluster, current: &serde_json::Value) {
     }
 }
 
-async fn ask(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
+async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
     let status = calls::call(cluster.peers.get()?, leader, &GetStatus {}).await.ok()?;
     // This node may lead next.
     clock::follow(&[NodeClock { time: UnixMs(status.time), is_synchronized: false }]);

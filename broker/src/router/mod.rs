@@ -38,7 +38,7 @@ impl Router {
     /// Creates a router for the partitions that this node leads.
     pub fn new(state: Arc<HubState>) -> Self {
         let leader = Leader::new(state);
-        let caller = remote::is_requested().then(|| remote::simulated(leader.clone()));
+        let caller = remote::is_requested().then(|| remote::connect_simulated(leader.clone()));
         Self { leader, caller }
     }
 

@@ -44,7 +44,7 @@ impl DeviceSession {
     pub fn info(&self) -> &Connected {
         match &self.0 {
             Port::Local(session) => &session.connected,
-            Port::Remote(session) => session.connected(),
+            Port::Remote(session) => session.login(),
         }
     }
 

@@ -32,9 +32,7 @@ mod tests;
 mod twin;
 mod upload;
 
-pub(crate) use call::Reply;
 pub use connect::{ConnectRequest, D2cReply, Pending, SessionSink};
-pub(crate) use device::{Ctx, DeviceActor};
 pub(crate) use directory::Directory;
 pub(crate) use edge_gateway::{GatewayKey, GatewayLogin};
 pub(crate) use handle::DeviceHandle;

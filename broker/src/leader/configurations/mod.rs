@@ -178,18 +178,13 @@ impl Leader {
 
 /// Validates the condition and the queries of a configuration.
 fn check(configuration: &Configuration) -> Result<(), HubError> {
-    let wrong = |what: &str, error: &dyn std::fmt::Display| {
-        HubError::InvalidArgument(format!("{what}: {error}"))
-    };
-    configuration_target(configuration).map_err(|error| wrong("targetCondition", &error))?;
+    configuration_target(configuration)
+        .map_err(|error| HubError::InvalidArgument(format!("targetCondition: {error}")))?;
     for (name, query) in &configuration.metrics {
-        check_query(query).map_err(|error| wrong(&format!("metric {name:?}"), &error))?;
+        Query::parse(query)
+            .map_err(|error| HubError::InvalidArgument(format!("metric {name:?}: {error}")))?;
     }
     previous_format::check_configuration(configuration)
-}
-
-fn check_query(text: &str) -> Result<(), ironhub_domain::query::QueryError> {
-    Query::parse(text).map(|_| ())
 }
 
 fn is_conflict(error: &HubError) -> bool {

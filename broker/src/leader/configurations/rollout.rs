@@ -18,6 +18,7 @@ use ironhub_domain::registry::IfMatch;
 
 use super::{ConfigurationDocument, Leader};
 use crate::leader::context::configuration_target;
+use crate::leader::{internal_error, run_blocking};
 use crate::metrics::configurations as meters;
 
 /// Number of twins that are read at a time.
@@ -64,9 +65,9 @@ impl Leader {
                 continue;
             }
             let id = document.stored.id.clone();
-            meters::rolling_out(true);
+            meters::set_rolling_out(true);
             let done = self.roll_out(&document).await;
-            meters::rolling_out(false);
+            meters::set_rolling_out(false);
             done?;
             if !document.stored.rolled_out {
                 tracing::info!(%id, "configuration rolled out");
@@ -98,16 +99,15 @@ impl Leader {
     }
 
     async fn roll_out(&self, document: &ConfigurationDocument) -> Result<(), HubError> {
-        let wrong = |error: &dyn std::fmt::Display| HubError::Internal(error.to_string());
         if let Some(configuration) = &document.stored.configuration {
-            let target = configuration_target(configuration).map_err(|error| wrong(&error))?;
+            let target = configuration_target(configuration).map_err(internal_error)?;
             self.visit(&target).await?;
         }
         // Twins to which the configuration was applied but which may no longer be targets.
         let text = format!("IS_DEFINED(configurations.[[{}]].status)", document.stored.id);
         for source in [Source::Devices, Source::Modules] {
             let condition = Condition::parse(&text, Dialect::Rows(source));
-            let condition = condition.map_err(|error| wrong(&error))?;
+            let condition = condition.map_err(internal_error)?;
             self.visit(&Target::Where(source, condition)).await?;
         }
         Ok(())
@@ -144,27 +144,26 @@ impl Leader {
         mut identities: Vec<IdentityId>,
     ) -> Result<Vec<IdentityId>, HubError> {
         let state = self.state.clone();
-        let check = move || {
+        run_blocking(move || {
             identities.retain(|identity| {
                 let context = state.directory(&identity.device).context();
                 // If the twin cannot be read, the update will return the error.
                 !context.is_configured(identity).unwrap_or(false)
             });
             identities
-        };
-        let checked = tokio::task::spawn_blocking(check).await;
-        checked.map_err(|error| HubError::Internal(error.to_string()))
+        })
+        .await
     }
 
     async fn configure(&self, identity: IdentityId) -> Result<(), HubError> {
-        let configured = match self.registered(&identity.device) {
+        let configured = match self.existing_actor(&identity.device) {
             Ok(handle) => {
                 let module = identity.module;
                 handle.ask(|actor, reply, ctx| actor.configure(module, reply, ctx)).await
             }
             Err(error) => Err(error),
         };
-        meters::configured(configured.is_ok());
+        meters::count_twin(configured.is_ok());
         match configured {
             Err(HubError::DeviceNotFound(_) | HubError::ModuleNotFound(_)) => Ok(()),
             other => other,

@@ -84,7 +84,7 @@ impl Routes {
             copies.push(RoutedMessage { stream, message });
         }
         if copies.is_empty() {
-            meters::unrouted();
+            meters::count_unrouted();
         }
         copies
     }

@@ -74,7 +74,7 @@ impl Attempts {
     }
 
     /// The request succeeded, so the next one may be larger.
-    pub(super) fn succeeded(&mut self) {
+    pub(super) fn on_success(&mut self) {
         (self.made, self.alone) = (0, 0);
         self.size = (self.size * 2).min(EVENTS_MAX);
     }
@@ -82,7 +82,7 @@ impl Attempts {
     /// Returns the next step after a failed request with `sent` events. If the server refused the content, the next
     /// request has half as many events, so that in the end only the refused events are given up. Each of these was part
     /// of all attempts. `jitter` is between 0 and 1 and reduces the delay by up to half.
-    pub(super) fn failed(
+    pub(super) fn on_failure(
         &mut self,
         webhook: &Webhook,
         failure: &Failure,
@@ -142,7 +142,7 @@ mod tests {
         let webhook = webhook(6);
         let down = Failure::no_response("down".into());
         let pauses: Vec<f64> =
-            (0..7).map(|_| seconds(attempts.failed(&webhook, &down, 9, 0.0))).collect();
+            (0..7).map(|_| seconds(attempts.on_failure(&webhook, &down, 9, 0.0))).collect();
         assert_eq!(pauses, [2.0, 4.0, 8.0, 10.0, 10.0, -6.0, 2.0]);
         assert_eq!(
             attempts.size(),
@@ -155,7 +155,7 @@ mod tests {
     fn jitter_reduces_delays_by_up_to_half_and_servers_can_request_longer_ones() {
         let webhook = webhook(9);
         let check = |failure: Failure, jitter: f64, expected: f64| {
-            let next = Attempts::new().failed(&webhook, &failure, 1, jitter);
+            let next = Attempts::new().on_failure(&webhook, &failure, 1, jitter);
             assert_eq!(seconds(next), expected, "{failure:?} {jitter}");
         };
         check(Failure::status(503, None), 1.0, 1.0);
@@ -171,12 +171,12 @@ mod tests {
         let webhook = webhook(100);
         for expected in [50, 25, 12, 6, 3, 1, 1, 1] {
             let refused = Failure::status(400, None);
-            let next = attempts.failed(&webhook, &refused, attempts.size(), 0.0);
+            let next = attempts.on_failure(&webhook, &refused, attempts.size(), 0.0);
             assert!(matches!(next, Next::Retry(_)), "{next:?}");
             assert_eq!(attempts.size(), expected);
         }
         for expected in [2, 4, 8, 16, 32, 64, 100] {
-            attempts.succeeded();
+            attempts.on_success();
             assert_eq!((attempts.size(), attempts.made), (expected, 0));
         }
         for (status, is_refusal) in [
@@ -199,7 +199,7 @@ mod tests {
             let mut attempts = Attempts::new();
             let failure = Failure::status(status, None);
             let given_up =
-                (1..=20).find_map(|_| match attempts.failed(&webhook, &failure, sent, 0.0) {
+                (1..=20).find_map(|_| match attempts.on_failure(&webhook, &failure, sent, 0.0) {
                     Next::GiveUp(made) => Some(made),
                     Next::Retry(_) => None,
                 });
@@ -216,10 +216,10 @@ mod tests {
         let mut attempts = Attempts::new();
         let refused = Failure::status(400, None);
         for _ in 0..2 {
-            assert!(matches!(attempts.failed(&webhook, &refused, 1, 0.0), Next::Retry(_)));
+            assert!(matches!(attempts.on_failure(&webhook, &refused, 1, 0.0), Next::Retry(_)));
         }
-        attempts.succeeded();
-        assert!(matches!(attempts.failed(&webhook, &refused, 1, 0.0), Next::Retry(_)));
+        attempts.on_success();
+        assert!(matches!(attempts.on_failure(&webhook, &refused, 1, 0.0), Next::Retry(_)));
     }
 
     #[test]
@@ -231,7 +231,7 @@ mod tests {
         let mut attempts = Attempts::new();
         let down = Failure::no_response("down".into());
         let mut held = Duration::from_secs(webhook.timeout_seconds);
-        while let Next::Retry(pause) = attempts.failed(webhook, &down, 1, 0.0) {
+        while let Next::Retry(pause) = attempts.on_failure(webhook, &down, 1, 0.0) {
             held += pause + Duration::from_secs(webhook.timeout_seconds);
         }
         assert!((1800..3600).contains(&held.as_secs()), "{held:?}");

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Health;
+use crate::leader::run_blocking;
 use crate::partition::reader::hub_error;
 use crate::partition::{EventReader, Partition, commands, records, retention};
 
@@ -99,11 +100,11 @@ impl EndpointLog {
             }
             if self.saved < self.next() {
                 tokio::select! {
-                    () = changed(&mut self.watch) => {}
+                    () = wait_for_change(&mut self.watch) => {}
                     () = tokio::time::sleep_until(self.saved_at + SAVE_EVERY) => {}
                 }
             } else {
-                changed(&mut self.watch).await;
+                wait_for_change(&mut self.watch).await;
             }
         }
     }
@@ -119,15 +120,15 @@ impl EndpointLog {
                 gone,
                 "events expired before they were delivered"
             );
-            self.health.dropped(&self.endpoint, gone);
+            self.health.count_dropped(&self.endpoint, gone);
             self.advance(log.first_sequence);
         }
         log
     }
 
     /// Returns when events were added or deleted.
-    pub(super) async fn changed(&mut self) {
-        changed(&mut self.watch).await;
+    pub(super) async fn wait_for_change(&mut self) {
+        wait_for_change(&mut self.watch).await;
     }
 
     /// The current counters of the log.
@@ -147,9 +148,7 @@ impl EndpointLog {
             return Err(HubError::NoLeader { partition: self.partition.group().0 });
         }
         let reader = self.reader.clone();
-        let read = move || reader.read(from, bytes_max, events_max);
-        let events = tokio::task::spawn_blocking(read).await;
-        events.map_err(|error| HubError::Internal(error.to_string()))?
+        run_blocking(move || reader.read(from, bytes_max, events_max)).await?
     }
 
     /// Marks all events before `next` as delivered.
@@ -220,7 +219,7 @@ impl EndpointLog {
     }
 }
 
-async fn changed(watch: &mut watch::Receiver<EventLog>) {
+async fn wait_for_change(watch: &mut watch::Receiver<EventLog>) {
     if watch.changed().await.is_err() {
         // The node is stopping, and this task with it.
         std::future::pending::<()>().await;

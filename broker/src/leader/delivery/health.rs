@@ -45,8 +45,8 @@ impl Health {
     }
 
     /// Counts delivered messages.
-    pub(super) fn delivered(&self, endpoint: &str, partition: u32, count: u64, now: UnixMs) {
-        meters::delivered(endpoint, count);
+    pub(super) fn count_delivered(&self, endpoint: &str, partition: u32, count: u64, now: UnixMs) {
+        meters::count_delivered(endpoint, count);
         self.of(endpoint, |record| {
             record.delivered += count;
             record.succeeded = Some(now);
@@ -55,8 +55,8 @@ impl Health {
     }
 
     /// Counts a failed attempt, with its error.
-    pub(super) fn failed(&self, endpoint: &str, partition: u32, why: &str, now: UnixMs) {
-        meters::retried(endpoint);
+    pub(super) fn count_failure(&self, endpoint: &str, partition: u32, why: &str, now: UnixMs) {
+        meters::count_retried(endpoint);
         self.of(endpoint, |record| {
             record.retried += 1;
             record.failed = Some((now, why.to_owned()));
@@ -65,14 +65,14 @@ impl Health {
     }
 
     /// Counts messages that were moved to the dead-letter endpoint.
-    pub(super) fn dead_lettered(&self, endpoint: &str, count: u64) {
-        meters::dead_lettered(endpoint, count);
+    pub(super) fn count_dead_lettered(&self, endpoint: &str, count: u64) {
+        meters::count_dead_lettered(endpoint, count);
         self.of(endpoint, |record| record.dead_lettered += count);
     }
 
     /// Counts messages that were discarded because all attempts failed or they expired.
-    pub(super) fn dropped(&self, endpoint: &str, count: u64) {
-        meters::dropped(endpoint, count);
+    pub(super) fn count_dropped(&self, endpoint: &str, count: u64) {
+        meters::count_dropped(endpoint, count);
         self.of(endpoint, |record| record.dropped += count);
     }
 
@@ -80,7 +80,7 @@ impl Health {
     pub(super) fn waiting(&self, endpoint: &str, partition: u32, count: u64) {
         let all = self.of(endpoint, |record| {
             if record.backlog.is_empty() {
-                meters::found(endpoint);
+                meters::init_counters(endpoint);
             }
             record.backlog.insert(partition, count);
             record.backlog.values().sum()
@@ -115,14 +115,13 @@ impl Health {
                 Some(_) if record.failing.is_empty() => "healthy",
                 Some(_) => "unhealthy",
             };
-            let time = |at: Option<UnixMs>| at.map(UnixMs::iso8601);
             json!({
                 "endpointId": endpoint,
                 "healthStatus": status,
                 "lastKnownError": record.failed.as_ref().map(|(_, why)| why),
-                "lastKnownErrorTime": time(record.failed.as_ref().map(|(at, _)| *at)),
-                "lastSuccessfulSendAttemptTime": time(record.succeeded),
-                "lastSendAttemptTime": time(last_attempt),
+                "lastKnownErrorTime": record.failed.as_ref().map(|(at, _)| at.iso8601()),
+                "lastSuccessfulSendAttemptTime": record.succeeded.map(UnixMs::iso8601),
+                "lastSendAttemptTime": last_attempt.map(UnixMs::iso8601),
                 "backlog": record.backlog.values().sum::<u64>(),
                 "delivered": record.delivered,
                 "failedAttempts": record.retried,
@@ -145,11 +144,11 @@ mod tests {
             assert_eq!(health.report("Hook")["healthStatus"], status);
         };
         check("unknown");
-        health.failed("hook", 0, "503", UnixMs(1));
+        health.count_failure("hook", 0, "503", UnixMs(1));
         check("unhealthy");
-        health.delivered("HOOK", 1, 3, UnixMs(2));
+        health.count_delivered("HOOK", 1, 3, UnixMs(2));
         check("unhealthy");
-        health.delivered("hook", 0, 2, UnixMs(3));
+        health.count_delivered("hook", 0, 2, UnixMs(3));
         check("healthy");
         health.waiting("hook", 0, 7);
         health.waiting("hook", 1, 1);

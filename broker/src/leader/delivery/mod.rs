@@ -113,59 +113,62 @@ impl Deliveries {
     }
 
     fn begin(&self, config: &DeliveryConfig) -> Vec<Task> {
-        let task = |partition: &Partition| {
-            let watermark = self.watermarks.subscribe(partition.group(), config.stream)?;
-            let store = self.store.clone();
-            let reader =
-                EventReader::new(store.clone(), partition.group(), config.stream, watermark);
-            let endpoint_log = EndpointLog::new(
-                &config.endpoint.name,
-                partition.clone(),
-                reader.clone(),
-                store,
-                self.health.clone(),
-            );
-            let number = endpoint_log.number();
-            let next = endpoint_log.next.clone();
-            let handle = match &config.endpoint.kind {
-                EndpointKind::Webhook(webhook) => {
-                    let outbound = self.outbound.clone();
-                    tokio::spawn(webhook::run(
-                        endpoint_log,
-                        webhook.clone(),
-                        config.dead_letters,
-                        outbound,
-                    ))
-                }
-                EndpointKind::Storage(settings) => {
-                    let hub = self.facts.hub_name().to_owned();
-                    let target = BlobTarget { blobs: self.blobs.clone(), hub };
-                    tokio::spawn(storage::run(endpoint_log, settings.clone(), target))
-                }
-                EndpointKind::EventLog => return None,
-            };
-            Some(Task { partition: number, reader, next, handle })
+        let led = self.partitions.iter().filter(|partition| partition.has_lead());
+        led.filter_map(|partition| self.start_task(config, partition)).collect()
+    }
+
+    fn start_task(&self, config: &DeliveryConfig, partition: &Partition) -> Option<Task> {
+        let watermark = self.watermarks.subscribe(partition.group(), config.stream)?;
+        let store = self.store.clone();
+        let reader = EventReader::new(store.clone(), partition.group(), config.stream, watermark);
+        let endpoint_log = EndpointLog::new(
+            &config.endpoint.name,
+            partition.clone(),
+            reader.clone(),
+            store,
+            self.health.clone(),
+        );
+        let number = endpoint_log.number();
+        let next = endpoint_log.next.clone();
+        let handle = match &config.endpoint.kind {
+            EndpointKind::Webhook(webhook) => {
+                let outbound = self.outbound.clone();
+                tokio::spawn(webhook::run(
+                    endpoint_log,
+                    webhook.clone(),
+                    config.dead_letters,
+                    outbound,
+                ))
+            }
+            EndpointKind::Storage(settings) => {
+                let hub = self.facts.hub_name().to_owned();
+                let target = BlobTarget { blobs: self.blobs.clone(), hub };
+                tokio::spawn(storage::run(endpoint_log, settings.clone(), target))
+            }
+            EndpointKind::EventLog => return None,
         };
-        self.partitions.iter().filter(|one| one.has_lead()).filter_map(task).collect()
+        Some(Task { partition: number, reader, next, handle })
     }
 }
 
 /// The configurations of all delivery tasks, by event log. Event log endpoints need no task, because clients read them.
 fn configs(routes: &Routes) -> HashMap<Stream, DeliveryConfig> {
-    let endpoints = routes.table().endpoints();
-    let stream_of = |name: &str| {
-        let is_it = |endpoint: &Endpoint| endpoint.name.eq_ignore_ascii_case(name);
-        // Any other name is that of the built-in endpoint, because the document was validated.
-        endpoints.iter().position(is_it).map_or(Some(Stream::BUILT_IN), |at| routes.stream(at))
-    };
-    let config = |(place, endpoint): (usize, &Endpoint)| {
-        let stream = routes.stream(place)?;
+    let mut configs = HashMap::new();
+    for (place, endpoint) in routes.table().endpoints().iter().enumerate() {
+        let Some(stream) = routes.stream(place) else { continue };
         let dead_letters = match &endpoint.kind {
-            EndpointKind::Webhook(webhook) => webhook.dead_letters.as_deref().and_then(stream_of),
+            EndpointKind::Webhook(webhook) => webhook.dead_letters.as_deref(),
             EndpointKind::Storage(_) => None,
-            EndpointKind::EventLog => return None,
+            EndpointKind::EventLog => continue,
         };
-        Some((stream, DeliveryConfig { endpoint: endpoint.clone(), stream, dead_letters }))
-    };
-    endpoints.iter().enumerate().filter_map(config).collect()
+        let dead_letters = dead_letters.and_then(|name| find_stream(routes, name));
+        configs.insert(stream, DeliveryConfig { endpoint: endpoint.clone(), stream, dead_letters });
+    }
+    configs
+}
+
+fn find_stream(routes: &Routes, name: &str) -> Option<Stream> {
+    let place = routes.table().endpoints().iter().position(|it| it.name.eq_ignore_ascii_case(name));
+    // Any other name is that of the built-in endpoint, because the document was validated.
+    place.map_or(Some(Stream::BUILT_IN), |place| routes.stream(place))
 }

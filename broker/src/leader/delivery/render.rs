@@ -35,7 +35,7 @@ pub(super) fn event(event: &Event) -> Value {
 }
 
 /// The event for a webhook, with its position. Receivers can use the position to detect duplicates.
-pub(super) fn numbered(partition: u32, source: &Event) -> Value {
+pub(super) fn event_with_position(partition: u32, source: &Event) -> Value {
     let mut value = event(source);
     value["PartitionId"] = partition.to_string().into();
     value["SequenceNumber"] = source.sequence.into();
@@ -112,17 +112,18 @@ pub(super) mod tests {
 
     #[test]
     fn a_body_is_included_as_json_if_it_is_declared_and_valid() {
-        let check = |body: &str, is_json: bool, expected: Value| {
+        for (body, is_json, expected) in [
+            (r#"{"t":1}"#, true, json!({"t": 1})),
+            (r#"{"t":1}"#, false, json!("eyJ0IjoxfQ==")),
+            ("no json", true, json!("bm8ganNvbg==")),
+        ] {
             assert_eq!(event(&sample(0, body, is_json))["Body"], expected, "{body} {is_json}");
-        };
-        check(r#"{"t":1}"#, true, json!({"t": 1}));
-        check(r#"{"t":1}"#, false, json!("eyJ0IjoxfQ=="));
-        check("no json", true, json!("bm8ganNvbg=="));
+        }
     }
 
     #[test]
     fn events_have_the_members_of_azure_iot_hub() {
-        let value = numbered(3, &sample(5, "1", true));
+        let value = event_with_position(3, &sample(5, "1", true));
         assert_eq!(value["EnqueuedTimeUtc"], "2026-01-02T03:04:05.683Z");
         assert_eq!(value["Properties"], json!({"level": "high", "none": null}));
         let system = &value["SystemProperties"];

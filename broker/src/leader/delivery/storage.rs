@@ -66,7 +66,7 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, targe
                 drop(spans);
                 let count = end - endpoint_log.next();
                 endpoint_log.advance(end);
-                endpoint_log.health.delivered(&endpoint, number, count, clock::now());
+                endpoint_log.health.count_delivered(&endpoint, number, count, clock::now());
                 endpoint_log.save().await;
                 pauses = BACKOFF.build();
             }
@@ -74,7 +74,12 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, targe
                 spans.fail(&error);
                 drop(spans);
                 tracing::warn!(endpoint, number, %error, "failed to write a blob");
-                endpoint_log.health.failed(&endpoint, number, &error.to_string(), clock::now());
+                endpoint_log.health.count_failure(
+                    &endpoint,
+                    number,
+                    &error.to_string(),
+                    clock::now(),
+                );
                 let pause = pauses.next().unwrap_or(PAUSE_MAX);
                 tokio::time::sleep(pause.mul_f64(1.0 - rand::random::<f64>() / 2.0)).await;
             }
@@ -99,7 +104,7 @@ async fn gather(
             return Ok(Some(first));
         };
         tokio::select! {
-            () = endpoint_log.changed() => {}
+            () = endpoint_log.wait_for_change() => {}
             () = tokio::time::sleep(rest) => {}
         }
     }

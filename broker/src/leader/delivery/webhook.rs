@@ -32,7 +32,7 @@ pub(super) async fn run(
         Err(why) => {
             let endpoint = endpoint_log.endpoint.clone();
             let number = endpoint_log.number();
-            return endpoint_log.health.failed(&endpoint, number, &why, clock::now());
+            return endpoint_log.health.count_failure(&endpoint, number, &why, clock::now());
         }
     };
     let mut attempts = Attempts::new();
@@ -73,17 +73,18 @@ async fn deliver(
         let number = endpoint_log.number();
         let stream = endpoint_log.reader.stream().0;
         let id = format!("{stream}-{number}-{}-{}", first.sequence, last.sequence);
-        let body: Vec<Value> = events.iter().map(|event| render::numbered(number, event)).collect();
+        let body: Vec<Value> =
+            events.iter().map(|event| render::event_with_position(number, event)).collect();
         let body = Value::Array(body).to_string().into();
         let now = clock::now();
         let endpoint = Destination::Endpoint(&endpoint_log.endpoint);
         let mut spans = ironhub_traces::deliver(number, endpoint, &events);
         let failure = match client.post(&id, now.0 / 1000, body).await {
             Ok(()) => {
-                attempts.succeeded();
+                attempts.on_success();
                 endpoint_log.advance(end);
                 let count = events.len() as u64;
-                return endpoint_log.health.delivered(
+                return endpoint_log.health.count_delivered(
                     &endpoint_log.endpoint,
                     number,
                     count,
@@ -100,8 +101,13 @@ async fn deliver(
             why = failure.why,
             "failed to deliver events"
         );
-        endpoint_log.health.failed(&endpoint_log.endpoint, number, &failure.why, clock::now());
-        match attempts.failed(webhook, &failure, events.len(), rand::random()) {
+        endpoint_log.health.count_failure(
+            &endpoint_log.endpoint,
+            number,
+            &failure.why,
+            clock::now(),
+        );
+        match attempts.on_failure(webhook, &failure, events.len(), rand::random()) {
             Next::Retry(pause) => tokio::time::sleep(pause).await,
             Next::GiveUp(made) => {
                 return give_up(endpoint_log, made, dead_letters, &failure, events).await;
@@ -123,14 +129,16 @@ async fn give_up(
     tracing::warn!(endpoint = endpoint_log.endpoint, count, why, "gave up on undeliverable events");
     match dead_letters {
         Some(stream) => {
-            let letter = |event| dead_letter(event, &endpoint_log.endpoint, made, why);
-            let letters = events.into_iter().map(letter).collect();
+            let letters = events
+                .into_iter()
+                .map(|event| dead_letter(event, &endpoint_log.endpoint, made, why))
+                .collect();
             endpoint_log.move_events(stream, letters, end, clock::now()).await;
-            endpoint_log.health.dead_lettered(&endpoint_log.endpoint, count);
+            endpoint_log.health.count_dead_lettered(&endpoint_log.endpoint, count);
         }
         None => {
             endpoint_log.advance(end);
-            endpoint_log.health.dropped(&endpoint_log.endpoint, count);
+            endpoint_log.health.count_dropped(&endpoint_log.endpoint, count);
         }
     }
 }
@@ -138,15 +146,14 @@ async fn give_up(
 /// Converts an event to a dead letter, with properties that contain the endpoint and the reason.
 fn dead_letter(event: Event, endpoint: &str, attempts: u64, why: &str) -> (Origin, D2cMessage) {
     let mut message = event.message;
-    let property = |name: &str, value: String| AppProperty {
-        name: format!("iothub-deadletter-{name}"),
-        value: Some(value),
-    };
-    message.properties.extend([
-        property("endpoint", endpoint.to_owned()),
-        property("reason", why.to_owned()),
-        property("attempts", attempts.to_string()),
-        property("enqueuedtime", event.enqueued.iso8601()),
-    ]);
+    for (name, value) in [
+        ("endpoint", endpoint.to_owned()),
+        ("reason", why.to_owned()),
+        ("attempts", attempts.to_string()),
+        ("enqueuedtime", event.enqueued.iso8601()),
+    ] {
+        let name = format!("iothub-deadletter-{name}");
+        message.properties.push(AppProperty { name, value: Some(value) });
+    }
     (event.origin, message)
 }

@@ -57,7 +57,6 @@ impl WebhookClient {
     }
 
     async fn exchange(&mut self, id: &str, seconds: u64, body: Bytes) -> Result<(), Failure> {
-        let no_response = |error: hyper::Error| Failure::no_response(error.to_string());
         // The server may close a persistent connection at this moment. Retrying on a new connection does not count as
         // an attempt.
         let persistent = self.connection.take().filter(|connection| !connection.is_closed());
@@ -70,7 +69,8 @@ impl WebhookClient {
         }
         let mut connection = self.connect().await?;
         let request = self.request(id, seconds, body)?;
-        let response = connection.send_request(request).await.map_err(no_response)?;
+        let response = connection.send_request(request).await;
+        let response = response.map_err(|error| Failure::no_response(error.to_string()))?;
         self.read(response, connection).await
     }
 

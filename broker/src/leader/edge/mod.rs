@@ -112,7 +112,7 @@ impl Leader {
         credentials: &Credentials,
     ) -> Result<GatewayAccess, HubError> {
         let gateway = IdentityId::module(device, ModuleId::new(EDGE_HUB)?);
-        let edge_hub = self.registered(&gateway.device)?;
+        let edge_hub = self.existing_actor(&gateway.device)?;
         let connected = edge_hub.authenticate(gateway.module.clone(), credentials.clone()).await?;
         let key = gateway_key(&gateway.device, connected.credential)?;
         let login = GatewayLogin { key, expires: connected.token_expires };

@@ -16,10 +16,10 @@ impl Leader {
         &self,
         request: &DeviceRequest,
     ) -> Option<MutexGuard<'_, ()>> {
-        match request.iot_edge && parent(request).is_some() {
-            true => Some(self.state.hierarchy().lock().await),
-            false => None,
+        if !request.iot_edge || parent(request).is_none() {
+            return None;
         }
+        Some(self.state.hierarchy().lock().await)
     }
 
     /// Returns an error if the new parent is not an existing edge device, or is below the device. An unchanged parent
@@ -46,8 +46,10 @@ impl Leader {
         request: &DeviceRequest,
     ) -> Result<(), HubError> {
         // An imported edge device brings its scope along, and gateways above it may already refer to this scope.
-        let is_own = |scope: &&String| edge_device(scope).as_ref() == Some(&request.id);
-        let own = request.device_scope.as_ref().filter(is_own);
+        let own = request
+            .device_scope
+            .as_ref()
+            .filter(|scope| edge_device(scope).as_ref() == Some(&request.id));
         let mut above = parent(request).cloned();
         for _ in 0..GATEWAYS_ABOVE_MAX {
             let Some(scope) = &above else { break };

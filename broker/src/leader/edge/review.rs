@@ -12,7 +12,6 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use super::Leader;
-use crate::leader::actor::{Ctx, DeviceActor};
 use crate::leader::context::GatewayChange;
 
 /// Number of children that are read at a time.
@@ -78,10 +77,11 @@ impl Leader {
             // If the gateway cannot be checked, the session must not continue either.
             if !self.may_connect(&identity, key).await.unwrap_or(false) {
                 let module = identity.module;
-                let revoke = move |actor: &mut DeviceActor, ctx: &mut Ctx| {
-                    actor.revoke_gateway_key(module.as_ref(), key, ctx);
-                };
-                active.tell(revoke).await;
+                active
+                    .tell(move |actor, ctx| {
+                        actor.revoke_gateway_key(module.as_ref(), key, ctx);
+                    })
+                    .await;
             }
         }
         Ok(())

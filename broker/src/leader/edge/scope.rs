@@ -81,15 +81,19 @@ impl Leader {
         edge: &DeviceId,
         identity: &IdentityId,
     ) -> Result<(DeviceIdentity, Option<ModuleIdentity>), HubError> {
-        let refused = || not_below(&identity.device, gateway);
-        let device = self.record(&identity.device).await?.ok_or_else(refused)?;
+        let device = self
+            .record(&identity.device)
+            .await?
+            .ok_or_else(|| not_below(&identity.device, gateway))?;
         if !self.ancestors(&device).await?.has_path_through(edge, &gateway.id) {
-            return Err(refused());
+            return Err(not_below(&identity.device, gateway));
         }
         let Some(module) = &identity.module else { return Ok((device, None)) };
         match self.module(&device.id, module).await {
             Ok(module) => Ok((device, Some(module.identity))),
-            Err(HubError::DeviceNotFound(_) | HubError::ModuleNotFound(_)) => Err(refused()),
+            Err(HubError::DeviceNotFound(_) | HubError::ModuleNotFound(_)) => {
+                Err(not_below(&identity.device, gateway))
+            }
             Err(error) => Err(error),
         }
     }
@@ -130,7 +134,7 @@ impl Leader {
             return Ok(Children::default());
         };
         let context = directory.context().clone();
-        let read = move || {
+        let children = self.queries().read(move || {
             let store = context.store();
             let group = context.partition().group();
             let place = (index::PARENT, value.as_slice());
@@ -147,8 +151,8 @@ impl Leader {
                 devices.push((device, modules));
             }
             Ok(Children { devices, last })
-        };
-        self.queries().read(read).await?.map_err(hub_error)
+        });
+        children.await?.map_err(hub_error)
     }
 
     /// The number of device partitions of the hub.

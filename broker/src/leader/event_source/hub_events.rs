@@ -9,7 +9,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::{Event, StartPosition};
 use ironhub_domain::partition::hub::DEFAULT_CONSUMER_GROUP;
 use ironhub_domain::partition::{EventLog, HubInfo, Stream};
-use ironhub_domain::routing::{Endpoint, EndpointKind};
+use ironhub_domain::routing::EndpointKind;
 use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 
@@ -70,12 +70,14 @@ fn readers(
     watermarks: &Watermarks,
     stream: Stream,
 ) -> Option<Vec<EventReader>> {
-    let of_group = |group: GroupId| {
-        let watermark = watermarks.subscribe(group, stream)?;
-        Some(EventReader::new(store.clone(), group, stream, watermark))
-    };
     // Group 0 is the system partition.
-    (1..=info.partitions).map(GroupId).map(of_group).collect()
+    (1..=info.partitions)
+        .map(GroupId)
+        .map(|group| {
+            let watermark = watermarks.subscribe(group, stream)?;
+            Some(EventReader::new(store.clone(), group, stream, watermark))
+        })
+        .collect()
 }
 
 impl EventSource for HubEvents {
@@ -90,10 +92,9 @@ impl EventSource for HubEvents {
     fn other(&self, name: &str) -> Option<Arc<dyn EventSource>> {
         let EndpointLogs { facts, watermarks } = self.endpoint_logs.as_ref()?;
         let routes = facts.routes.load();
-        let is_it = |endpoint: &Endpoint| {
+        let place = routes.table().endpoints().iter().position(|endpoint| {
             endpoint.kind == EndpointKind::EventLog && endpoint.name.eq_ignore_ascii_case(name)
-        };
-        let place = routes.table().endpoints().iter().position(is_it)?;
+        })?;
         let entity = routes.table().endpoints().get(place)?.name.clone();
         let stream = routes.stream(place)?;
         let readers = readers(&self.info, &self.store, watermarks, stream)?;
@@ -118,10 +119,10 @@ impl EventSource for HubEvents {
         let routes = facts.routes.load();
         let mut endpoints = routes.table().endpoints().iter().enumerate();
         // If the kind of an endpoint was changed, its event log still exists but can no longer be read.
-        let is_it = |(place, endpoint): (usize, &Endpoint)| {
-            endpoint.kind == EndpointKind::EventLog && routes.stream(place) == Some(Stream(log))
-        };
-        log == self.log() || endpoints.any(is_it)
+        log == self.log()
+            || endpoints.any(|(place, endpoint)| {
+                endpoint.kind == EndpointKind::EventLog && routes.stream(place) == Some(Stream(log))
+            })
     }
 
     fn others(&self) -> Vec<String> {

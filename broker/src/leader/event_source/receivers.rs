@@ -110,7 +110,7 @@ impl Receivers {
             Decision::Join => {}
             Decision::Replace => {
                 for old in held.drain(..) {
-                    let error = ReceiverError::Replaced(replaced(&old.claim, &claim));
+                    let error = ReceiverError::Replaced(replacement_text(&old.claim, &claim));
                     // The receiver may already be closed.
                     let _ = old.evict.send(error);
                 }
@@ -194,7 +194,7 @@ fn full<'a>(there: impl Iterator<Item = &'a Claim>) -> String {
     )
 }
 
-fn replaced(old: &Claim, new: &Claim) -> String {
+fn replacement_text(old: &Claim, new: &Claim) -> String {
     format!(
         "New receiver '{}' with higher epoch of '{}' is created hence current receiver '{}' with epoch '{}' is getting \
          disconnected. If you are recreating the receiver, make sure a higher epoch is used.",
@@ -331,7 +331,7 @@ mod tests {
              allowed. "
         ));
         assert_eq!(
-            replaced(&claim(":0"), &claim("B:0")),
+            replacement_text(&claim(":0"), &claim("B:0")),
             "New receiver 'B' with higher epoch of '0' is created hence current receiver 'nil' with epoch '0' is \
              getting disconnected. If you are recreating the receiver, make sure a higher epoch is used."
         );

@@ -18,10 +18,10 @@ use ironhub_domain::partition::{Command, DeviceJobUpdate, JobCommand, JobRowsAct
 use ironhub_domain::query::{Source, Target};
 use ironhub_domain::registry::{IfMatch, PutMode};
 
-use super::Leader;
 use super::documents::read;
+use super::{Leader, run_blocking};
 use crate::clock;
-use crate::leader::actor::{Ctx, DeviceActor, Directory, Reply};
+use crate::leader::actor::Directory;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
@@ -163,7 +163,7 @@ impl Leader {
                 match directory.context().partition().change(&command).await? {
                     Outcome::JobRows { last: Some(last), .. } => after = Some(last),
                     Outcome::JobRows { last: None, .. } => break,
-                    other => return Err(unexpected(&other)),
+                    other => return Err(unexpected_outcome(&other)),
                 }
             }
         }
@@ -181,7 +181,7 @@ impl Leader {
     ) -> Result<(Vec<IdentityId>, Option<IdentityId>), HubError> {
         use std::ops::ControlFlow::{Break, Continue};
         let state = self.state.clone();
-        let read = move || {
+        run_blocking(move || {
             let mut open = Vec::new();
             let mut last = None;
             let Some(directory) = state.directories().get(partition as usize) else {
@@ -201,9 +201,8 @@ impl Leader {
             })
             .map_err(hub_error)?;
             Ok((open, last))
-        };
-        let read = tokio::task::spawn_blocking(read).await;
-        read.map_err(|error| HubError::Internal(error.to_string()))?
+        })
+        .await?
     }
 
     /// The number of device partitions.
@@ -235,7 +234,7 @@ impl Leader {
         let command = Command::Job(JobCommand::UpdateDeviceJob { job, identity, update, now });
         match partition.change(&command).await? {
             Outcome::Affected(changed) => Ok(changed > 0),
-            other => Err(unexpected(&other)),
+            other => Err(unexpected_outcome(&other)),
         }
     }
 
@@ -253,10 +252,11 @@ impl Leader {
         let job = job.clone();
         let update = twin.update.clone();
         let precondition = twin.precondition();
-        let change = |actor: &mut DeviceActor, reply: Reply<()>, ctx: &mut Ctx| {
-            actor.update_twin_of_job(module, job, update, precondition, reply, ctx);
-        };
-        let done = handle.ask(change).await;
+        let done = handle
+            .ask(|actor, reply, ctx| {
+                actor.update_twin_of_job(module, job, update, precondition, reply, ctx);
+            })
+            .await;
         drop(handle);
         directory.release(&identity.device);
         done
@@ -313,6 +313,6 @@ fn group(directory: &Directory) -> GroupId {
     directory.context().partition().group()
 }
 
-fn unexpected(outcome: &Outcome) -> HubError {
+fn unexpected_outcome(outcome: &Outcome) -> HubError {
     HubError::Internal(format!("unexpected outcome: {outcome:?}"))
 }

@@ -87,10 +87,10 @@ impl AccessPath {
             IndexKey::Status if source == Source::Modules => return Self::Scan,
             IndexKey::Status => (index::STATUS.to_owned(), Some("enabled")),
         };
-        let is_other = |value: &Value| other.is_some() && value.as_str() == other;
+        let has_other = other.is_some() && values.iter().any(|value| value.as_str() == other);
         let forms: Option<Vec<_>> = values.iter().map(index_value).collect();
         match forms {
-            Some(mut forms) if !values.iter().any(is_other) => {
+            Some(mut forms) if !has_other => {
                 forms.sort_unstable();
                 forms.dedup();
                 Self::Index(name, forms)
@@ -115,7 +115,7 @@ impl AccessPath {
             (Self::JobsOf(ids), _) => job_rows::of_devices(store, group, ids, after, max),
             (_, Source::Jobs) => reader.jobs(None, after),
             (Self::Devices(ids), _) => reader.devices(ids, identity),
-            (Self::Index(name, forms), _) => reader.indexed(name, forms, identity),
+            (Self::Index(name, forms), _) => reader.read_index(name, forms, identity),
             (Self::Scan, Source::Devices) => reader.all_devices(identity),
             (Self::Scan, Source::Modules) => reader.all_modules(identity),
         }
@@ -169,23 +169,19 @@ impl Reader<'_> {
     fn devices(&self, ids: &[DeviceId], after: Option<&IdentityId>) -> Result<Chunk, StorageError> {
         let is_module = self.source == Source::Modules;
         // The device of `after` may have further modules.
-        let is_behind = |id: &DeviceId| match after {
-            None => true,
-            Some(after) => *id > after.device || (is_module && *id == after.device),
-        };
-        let mut rest = ids[ids.partition_point(|id| !is_behind(id))..].iter().peekable();
+        let start = after.map_or(0, |after| {
+            ids.partition_point(|id| *id < after.device || (!is_module && *id == after.device))
+        });
+        let mut rest = ids[start..].iter().peekable();
         let mut found = Vec::new();
         while found.len() < self.max
             && let Some(id) = rest.next()
         {
             if is_module {
                 let mut modules = records::modules(self.store, self.group, id)?;
-                let is_old = |module: &ModuleIdentity| {
-                    after.is_some_and(|after| {
-                        after.device == *id && after.module.as_ref() >= Some(&module.id)
-                    })
-                };
-                modules.retain(|module| !is_old(module));
+                if let Some(after) = after.filter(|after| after.device == *id) {
+                    modules.retain(|module| Some(&module.id) > after.module.as_ref());
+                }
                 found.extend(self.with_devices(modules)?);
             } else {
                 found.extend(records::device(self.store, self.group, id)?.map(DeviceRow::device));
@@ -194,7 +190,7 @@ impl Reader<'_> {
         Ok(chunk(found, rest.peek().is_none()))
     }
 
-    fn indexed(
+    fn read_index(
         &self,
         name: &str,
         forms: &[Vec<u8>],

@@ -84,17 +84,13 @@ impl CountPlan {
         let store = context.store();
         let group = context.partition().group();
         let counts = records::counts(store, group)?;
-        let value_count =
-            |value: Option<Value>, rows| ValueCount { path: self.path.clone(), value, rows };
-        let two = |part: u64, names: [&str; 2]| {
-            let rest = counts.devices.saturating_sub(part);
-            vec![value_count(Some(names[0].into()), part), value_count(Some(names[1].into()), rest)]
-        };
         let names: Option<Vec<&str>> = self.path.iter().map(name).collect();
-        Ok(match names.as_deref() {
-            Some([]) => Some(vec![value_count(None, counts.devices)]),
-            Some(["status"]) => Some(two(counts.disabled, ["disabled", "enabled"])),
-            Some(["connectionState"]) => Some(two(counts.connected, ["Connected", "Disconnected"])),
+        let values = match names.as_deref() {
+            Some([]) => vec![(None, counts.devices)],
+            Some(["status"]) => split(counts.devices, counts.disabled, ["disabled", "enabled"]),
+            Some(["connectionState"]) => {
+                split(counts.devices, counts.connected, ["Connected", "Disconnected"])
+            }
             Some(["tags", below @ ..]) => {
                 let path = below.join(".");
                 let is_one = below.iter().all(|name| !name.contains('.'));
@@ -103,24 +99,36 @@ impl CountPlan {
                 }
                 let below: Vec<String> = below.iter().map(|name| (*name).to_owned()).collect();
                 let plan = selection.plan(&[below]);
-                let Some(values) = indexed(context, &index::tag(&path), &plan)? else {
+                let Some(values) = count_index_values(context, &index::tag(&path), &plan)? else {
                     return Ok(None);
                 };
                 let is_all = values.iter().map(|(_, rows)| rows).sum::<u64>() == counts.devices;
                 // Devices that are missing in the index have no value, null or an object. This does not matter if the
                 // condition requires certain indexed values.
-                let is_exact = is_all || matches!(plan, Plan::Index(IndexKey::Tag(_), _));
-                let values = values.into_iter().map(|(value, rows)| value_count(Some(value), rows));
-                is_exact.then(|| values.collect())
+                if !is_all && !matches!(plan, Plan::Index(IndexKey::Tag(_), _)) {
+                    return Ok(None);
+                }
+                values.into_iter().map(|(value, rows)| (Some(value), rows)).collect()
             }
-            Some(_) | None => None,
-        })
+            Some(_) | None => return Ok(None),
+        };
+        let counts = values.into_iter().map(|(value, rows)| ValueCount {
+            path: self.path.clone(),
+            value,
+            rows,
+        });
+        Ok(Some(counts.collect()))
     }
+}
+
+/// `part` of the devices have the first value, and the others the second.
+fn split(devices: u64, part: u64, [first, second]: [&str; 2]) -> Vec<(Option<Value>, u64)> {
+    vec![(Some(first.into()), part), (Some(second.into()), devices.saturating_sub(part))]
 }
 
 /// The values of an index that the plan selects, and their number of devices. Returns `None` if a value is ambiguous,
 /// or if there are more values than a result can have.
-fn indexed(
+fn count_index_values(
     context: &PartitionContext,
     name: &str,
     plan: &Plan,
@@ -129,7 +137,7 @@ fn indexed(
     let group = context.partition().group();
     let mut found = Vec::new();
     let mut is_exact = true;
-    let mut see = |form: &[u8], rows| match index::value_of(form) {
+    let mut add_value = |form: &[u8], rows| match index::value_of(form) {
         Some(value) if found.len() < VALUES_MAX => {
             found.push((value, rows));
             ControlFlow::Continue(())
@@ -148,11 +156,11 @@ fn indexed(
             forms.sort_unstable();
             forms.dedup();
             for form in forms {
-                records::count_indexed(store, group, name, Some(&form), &mut see)?;
+                records::count_indexed(store, group, name, Some(&form), &mut add_value)?;
             }
         }
         Plan::Index(..) | Plan::Devices(_) | Plan::Jobs(_) | Plan::Scan => {
-            records::count_indexed(store, group, name, None, &mut see)?;
+            records::count_indexed(store, group, name, None, &mut add_value)?;
         }
     }
     Ok(is_exact.then_some(found))

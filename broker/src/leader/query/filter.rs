@@ -10,7 +10,7 @@ use ironhub_api::views::RowKey;
 use ironhub_domain::HubError;
 
 use super::access_path::Candidate;
-use super::device_row::{DeviceRow, Parts};
+use super::device_row::DeviceRow;
 use super::scan::{RowSink, SinkStatus};
 use super::selection::Selection;
 use crate::leader::context::PartitionContext;
@@ -137,11 +137,10 @@ impl<'a> Filter<'a> {
         let is_met = match &mut candidate {
             Candidate::Job(row) => self.selection.is_met(&**row),
             Candidate::Twin(row) => {
-                let load = |row: &mut DeviceRow, parts: Parts| row.load(self.context, parts);
-                load(row, self.selection.parts()).map_err(hub_error)?;
+                row.load(self.context, self.selection.parts()).map_err(hub_error)?;
                 let is_met = self.selection.is_met(&row.row());
                 if is_met {
-                    load(row, self.sink.parts()).map_err(hub_error)?;
+                    row.load(self.context, self.sink.parts()).map_err(hub_error)?;
                 }
                 is_met
             }

@@ -91,7 +91,7 @@ impl Queries {
         match query.aggregator() {
             Some(aggregator) => {
                 let grouping = GroupCollector::new(&query, aggregator);
-                Ok(self.grouped(&query, grouping, &caller).await?.page())
+                Ok(self.collect_groups(&query, grouping, &caller).await?.page())
             }
             None => {
                 let scan = Scan::new(self.contexts.clone(), selection, start.at);
@@ -136,7 +136,7 @@ impl Queries {
             Some(aggregator) => {
                 let caller = self.own_caller().await?;
                 let grouping = GroupCollector::new(query, aggregator);
-                let grouping = self.grouped(query, grouping, &caller).await?;
+                let grouping = self.collect_groups(query, grouping, &caller).await?;
                 Ok(grouping.page().rows.len() as u64)
             }
             None => Ok(self.count(Selection::Query(query.clone())).await?.min(top)),
@@ -157,7 +157,7 @@ impl Queries {
     }
 
     /// Calculates the groups of a query, from counters and indexes if possible, or by reading all rows.
-    async fn grouped(
+    async fn collect_groups(
         &self,
         query: &Query,
         grouping: GroupCollector,
@@ -187,7 +187,7 @@ impl Queries {
             let context = context.clone();
             let shared = shared.clone();
             let kind = if shared.0.reads_index() { StepKind::Scan } else { StepKind::Short };
-            let step = move || -> Result<Option<T>, HubError> {
+            let step = self.steps.one(kind, move || -> Result<Option<T>, HubError> {
                 let (count_plan, selection) = &*shared;
                 let devices = count_plan.devices(&context, selection).map_err(hub_error)?;
                 let Some(devices) = devices else { return Ok(None) };
@@ -197,8 +197,8 @@ impl Queries {
                     counter.add_count(value_count, value_count.rows)?;
                 }
                 Ok(Some(counter))
-            };
-            match self.steps.one(kind, step).await?? {
+            });
+            match step.await?? {
                 Some(done) => counter = done,
                 None => return Ok(None),
             }

@@ -8,7 +8,7 @@ use ironhub_domain::twin::size::json_bytes;
 use super::access_path::Candidate;
 use super::device_row::Parts;
 use super::scan::{RowSink, SinkStatus};
-use super::selection::shown;
+use super::selection::output_parts;
 use super::steps::CountSink;
 
 /// Approximate maximum size of a page as JSON. A page that reaches it is full.
@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Collects the rows of a page.
 pub(super) struct PageCollector {
     query: Query,
-    shown: Parts,
+    output_parts: Parts,
     rows: Vec<QueryRow>,
     rows_max: usize,
     /// The remaining rows of the TOP clause, including those of this page.
@@ -29,7 +29,7 @@ impl PageCollector {
     pub(super) fn new(query: &Query, rows_max: usize, top: Option<u64>) -> Self {
         Self {
             query: query.clone(),
-            shown: shown(query),
+            output_parts: output_parts(query),
             rows: Vec::new(),
             rows_max,
             top,
@@ -49,7 +49,7 @@ impl PageCollector {
 
 impl RowSink for PageCollector {
     fn parts(&self) -> Parts {
-        self.shown
+        self.output_parts
     }
 
     fn room(&self) -> usize {
@@ -92,13 +92,13 @@ impl RowSink for PageCollector {
 #[derive(Clone)]
 pub(super) struct GroupCollector {
     item_type: &'static str,
-    shown: Parts,
+    output_parts: Parts,
     groups: Aggregator,
 }
 
 impl GroupCollector {
     pub(super) fn new(query: &Query, groups: Aggregator) -> Self {
-        Self { item_type: query.item_type(), shown: shown(query), groups }
+        Self { item_type: query.item_type(), output_parts: output_parts(query), groups }
     }
 
     /// Returns all groups as one page.
@@ -116,7 +116,7 @@ impl CountSink for GroupCollector {
 
 impl RowSink for GroupCollector {
     fn parts(&self) -> Parts {
-        self.shown
+        self.output_parts
     }
 
     fn push(&mut self, row: Candidate) -> Result<SinkStatus, HubError> {

@@ -26,6 +26,15 @@ struct PolicyLimit {
     scans: Arc<Semaphore>,
 }
 
+impl Default for PolicyLimit {
+    fn default() -> Self {
+        Self {
+            queries: Arc::new(Semaphore::new(QUERIES_MAX)),
+            scans: Arc::new(Semaphore::new(SCANS_MAX)),
+        }
+    }
+}
+
 /// The permit of a query.
 pub(super) struct QueryPermit {
     policy_limit: Arc<PolicyLimit>,
@@ -37,12 +46,7 @@ impl PolicyLimits {
     pub(super) fn acquire(&self, policy: &str) -> Result<QueryPermit, HubError> {
         let mut policy_limits = self.0.lock();
         policy_limits.retain(|_, policy_limit| Arc::strong_count(policy_limit) > 1);
-        let new = || {
-            let queries = Semaphore::new(QUERIES_MAX);
-            let scans = Semaphore::new(SCANS_MAX);
-            Arc::new(PolicyLimit { queries: Arc::new(queries), scans: Arc::new(scans) })
-        };
-        let policy_limit = policy_limits.entry(policy.to_owned()).or_insert_with(new).clone();
+        let policy_limit = policy_limits.entry(policy.to_owned()).or_default().clone();
         let query = policy_limit.queries.clone().try_acquire_owned().map_err(|_| HubError::Busy)?;
         Ok(QueryPermit { policy_limit, _query: query })
     }

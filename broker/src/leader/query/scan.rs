@@ -117,9 +117,10 @@ impl Scan {
             // Allow at least the time that reading took, because the remaining rows must be read again.
             let until = Instant::now() + started.elapsed().max(STEP_TIME_MAX);
             let mut filter = Filter::new(&self.selection, &context, sink, until);
-            let taken = match is_dense {
-                true => filter.in_one_pass(chunk.candidates),
-                false => filter.one_by_one(chunk.candidates),
+            let taken = if is_dense {
+                filter.in_one_pass(chunk.candidates)
+            } else {
+                filter.one_by_one(chunk.candidates)
             };
             if let Some(last) = filter.last {
                 self.at.after = Some(last);
@@ -148,11 +149,12 @@ impl Scan {
             Err(StorageError::NoLeader(_)) => Vec::new(),
             paths => paths.map_err(hub_error)?,
         };
-        let names = |path: &String| path.split('.').map(str::to_owned).collect();
-        let indexed: Vec<Vec<String>> = paths.iter().map(names).collect();
+        let indexed: Vec<Vec<String>> =
+            paths.iter().map(|path| path.split('.').map(str::to_owned).collect()).collect();
         let here = self.at.partition as usize;
-        let is_here = |device: &DeviceId| partition(&self.contexts, device) == here;
-        Ok(AccessPath::new(self.selection.plan(&indexed), self.selection.source(), is_here))
+        Ok(AccessPath::new(self.selection.plan(&indexed), self.selection.source(), |device| {
+            partition(&self.contexts, device) == here
+        }))
     }
 }
 

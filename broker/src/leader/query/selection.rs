@@ -59,7 +59,7 @@ impl Selection {
 }
 
 /// The records that are necessary to return a row, or to add it to its group.
-pub(super) fn shown(query: &Query) -> Parts {
+pub(super) fn output_parts(query: &Query) -> Parts {
     let mut parts = Parts::NONE;
     match &query.select {
         Select::All => parts = Parts::ALL,

@@ -55,8 +55,11 @@ pub(super) struct Steps {
 impl Default for Steps {
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let slots = || Arc::new(Semaphore::new((processors / 2).max(1)));
-        Self { scan_slots: slots(), short_slots: slots() }
+        let slots = (processors / 2).max(1);
+        Self {
+            scan_slots: Arc::new(Semaphore::new(slots)),
+            short_slots: Arc::new(Semaphore::new(slots)),
+        }
     }
 }
 
@@ -79,12 +82,12 @@ impl Steps {
         };
         let mut running = None;
         loop {
-            let step = move || {
+            let step = self.one(kind, move || {
                 let progress = scan.step(&mut sink);
                 (scan, sink, progress)
-            };
+            });
             let progress;
-            (scan, sink, progress) = self.one(kind, step).await?;
+            (scan, sink, progress) = step.await?;
             kind = StepKind::Scan;
             match progress? {
                 Progress::Ended => return Ok(ScanResult { sink, at: None }),

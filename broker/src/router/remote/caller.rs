@@ -46,8 +46,8 @@ impl Caller {
         request: R,
     ) -> Result<R::Reply, HubError> {
         let request = encoded(&request);
-        let call = |number| ToLeader::Call { number, kind: R::KIND, request };
-        let (number, reply) = self.send(call, |_| {});
+        let (number, reply) =
+            self.send(|number| ToLeader::Call { number, kind: R::KIND, request }, |_| {});
         let _cancel = Cancellation { caller: self, number };
         reply.await.map_err(|_| HubError::ShuttingDown)?
     }
@@ -62,12 +62,13 @@ impl Caller {
         let protocol = protocol.to_owned();
         let adapter = adapter.cloned();
         let request = OpenSession { identity, credentials, start, model_id, protocol, adapter };
-        let open = |number| ToLeader::Open { number, request };
         // The first events can arrive together with the reply.
-        let register = |state: &mut State| {
-            state.sinks.insert(state.last_number, sink.clone());
-        };
-        let (session, connected) = self.send::<Connected>(open, register);
+        let (session, connected) = self.send::<Connected>(
+            |number| ToLeader::Open { number, request },
+            |state| {
+                state.sinks.insert(state.last_number, sink.clone());
+            },
+        );
         let link = SessionLink::new(self.clone(), session, sink);
         let connected = connected.await.map_err(|_| HubError::ShuttingDown)??;
         Ok(RemoteSession::new(link, connected))
@@ -128,7 +129,7 @@ impl Caller {
         let Some(sink) = self.0.state.lock().sinks.get(&session).cloned() else { return };
         match event {
             SessionEvent::Push(push) => {
-                super::session::received(self, session);
+                super::session::acknowledge_push(self, session);
                 // A device actor that calls `push` itself would end the session, too.
                 if !sink.push(push) {
                     let end = Control { end: true, ..Control::default() };

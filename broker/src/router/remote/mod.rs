@@ -2,7 +2,7 @@
 //!
 //! [`Caller`] is on the node with the frontends, and [`serve`] on the leader. Both exchange [`ToLeader`] and [`ToCaller`]
 //! in order and without loss. [`wire`] provides this over a connection that can break. Currently only tests use this
-//! path: [`simulated`] connects a router with its own node through a connection that delays and breaks.
+//! path: [`connect_simulated`] connects a router with its own node through a connection that delays and breaks.
 
 mod caller;
 mod server;
@@ -18,7 +18,7 @@ use ironhub_api::{choice, wire};
 
 pub(super) use caller::Caller;
 pub(super) use session::RemoteSession;
-pub(super) use simulation::{is_requested, simulated};
+pub(super) use simulation::{connect_simulated, is_requested};
 
 /// A message of a frontend's node to the leader.
 enum ToLeader {

@@ -140,32 +140,36 @@ async fn serve_session(
     send(out, &ToCaller::Reply { number, reply });
     let Ok(session) = opened else { return };
     while let Some((number, request)) = requests.recv().await {
-        let answer = |pending| forward(out, number, pending);
         match request {
             SessionRequest::Control(control) => session.control(control),
             SessionRequest::SendD2c(mut messages) => loop {
                 match session.send_d2c(messages) {
-                    Ok(stored) => break answer(Ok(stored)),
+                    Ok(stored) => break forward(out, number, Ok(stored)),
                     Err((HubError::Busy, returned)) => messages = returned,
-                    Err((error, _)) => break answer(Err(error)),
+                    Err((error, _)) => break forward::<()>(out, number, Err(error)),
                 }
                 tokio::time::sleep(BUSY_PAUSE).await;
             },
             SessionRequest::SettleC2d { lock, settlement } => {
-                answer(accepted(|| session.settle_c2d(lock, settlement)).await);
+                forward(
+                    out,
+                    number,
+                    retry_while_busy(|| session.settle_c2d(lock, settlement)).await,
+                );
             }
             SessionRequest::GetTwin => {
-                forward(out, number, accepted(|| session.twin()).await);
+                forward(out, number, retry_while_busy(|| session.twin()).await);
             }
             SessionRequest::PatchReported { patch, if_version } => {
-                let patched = accepted(|| session.patch_reported(patch.clone(), if_version));
+                let patched =
+                    retry_while_busy(|| session.patch_reported(patch.clone(), if_version));
                 forward(out, number, patched.await);
             }
             SessionRequest::Store(stored) => {
-                answer(accepted(|| session.store(stored.clone())).await);
+                forward(out, number, retry_while_busy(|| session.store(stored.clone())).await);
             }
             SessionRequest::Renew(credentials) => {
-                forward(out, number, accepted(|| session.renew(credentials.clone())).await);
+                forward(out, number, retry_while_busy(|| session.renew(credentials.clone())).await);
             }
             SessionRequest::PublishWill(message) => {
                 let stored = session.publish_will(*message).await;
@@ -180,7 +184,7 @@ async fn serve_session(
 }
 
 /// Repeats a request until the mailbox of the actor has room.
-async fn accepted<T>(
+async fn retry_while_busy<T>(
     request: impl Fn() -> Result<Pending<T>, HubError>,
 ) -> Result<Pending<T>, HubError> {
     loop {

@@ -55,7 +55,7 @@ impl RemoteSession {
         Self { link, connected, batches: Arc::default() }
     }
 
-    pub(in crate::router) fn connected(&self) -> &Connected {
+    pub(in crate::router) fn login(&self) -> &Connected {
         &self.connected
     }
 
@@ -99,7 +99,7 @@ impl RemoteSession {
 }
 
 /// Reports that a push has arrived, so that the leader may send another one.
-pub(super) fn received(caller: &Caller, session: u64) {
+pub(super) fn acknowledge_push(caller: &Caller, session: u64) {
     notify(caller, session, SessionRequest::Received(1));
 }
 

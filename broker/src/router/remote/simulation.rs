@@ -30,17 +30,16 @@ pub(in crate::router) fn is_requested() -> bool {
 }
 
 /// Connects a caller with the leader. Must be called within an actix runtime.
-pub(in crate::router) fn simulated(leader: Leader) -> Caller {
+pub(in crate::router) fn connect_simulated(leader: Leader) -> Caller {
     let (to_leader, requests) = mpsc::unbounded_channel();
     let (to_caller, replies) = mpsc::unbounded_channel();
     let caller = Caller::new(to_leader);
     let server = Server::new(leader, to_caller);
     let receiver = caller.clone();
-    let deliver = move |end: usize, message| match end {
+    actix_rt::spawn(connect([requests, replies], move |end, message| match end {
         0 => receiver.receive(message),
         _ => server.receive(message),
-    };
-    actix_rt::spawn(connect([requests, replies], deliver));
+    }));
     caller
 }
 

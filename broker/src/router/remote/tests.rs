@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 
 use super::server::Server;
 use super::transport::Endpoint;
-use super::{Caller, simulated};
+use super::{Caller, connect_simulated};
 use crate::hub::test_hub::*;
 use crate::leader::actor::ConnectRequest;
 use crate::router::DeviceSession;
@@ -62,7 +62,7 @@ fn messages_arrive_once_and_in_order_although_connections_break() {
 fn requests_and_sessions_work_over_a_connection_that_breaks() {
     run(|| async {
         let hub = TestHub::new().await;
-        exercise(&simulated(hub.router.clone())).await;
+        exercise(&connect_simulated(hub.router.clone())).await;
     });
 }
 

@@ -26,7 +26,8 @@ impl ErrorLog {
     /// Opens the log with its first `lines` lines. Later lines were not counted and are deleted. Returns `None` if the
     /// log has fewer lines, because they are on another node.
     pub(super) async fn open(dir: &Path, id: &str, lines: u64) -> Result<Option<Self>, Stop> {
-        let (dir, path) = (dir.to_owned(), dir.join(format!("{id}.log")));
+        let path = dir.join(format!("{id}.log"));
+        let dir = dir.to_owned();
         let opened = path.clone();
         let found = blocking(move || {
             fs::create_dir_all(&dir)?;
@@ -49,12 +50,13 @@ impl ErrorLog {
         }
         let text = faults.join("\n") + "\n";
         let path = self.path.clone();
-        let append = move || {
+        blocking(move || {
             let mut file = OpenOptions::new().append(true).open(path)?;
             file.write_all(text.as_bytes())?;
             file.sync_data()
-        };
-        blocking(append).await.map_err(unusable)?;
+        })
+        .await
+        .map_err(unusable)?;
         self.lines += faults.len() as u64;
         Ok(())
     }

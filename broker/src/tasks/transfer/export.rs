@@ -32,8 +32,7 @@ pub(super) async fn run(
     let mut devices_done = 0;
     let mut reported = Instant::now();
     for partition in 0..work.router.partitions() {
-        let read = |after| work.router.call(ReadEntries { partition, after });
-        let mut page = read(None).await?;
+        let mut page = work.router.call(ReadEntries { partition, after: None }).await?;
         while !page.entries.is_empty() {
             let (text, count) = lines(&page.entries, without_keys);
             done += page.entries.len() as u64;
@@ -41,7 +40,9 @@ pub(super) async fn run(
             // The next page is read while this one is written.
             let next = async {
                 match page.last {
-                    Some(last) => read(Some(last)).await,
+                    Some(last) => {
+                        work.router.call(ReadEntries { partition, after: Some(last) }).await
+                    }
                     None => Ok(RegistryEntries::default()),
                 }
             };
