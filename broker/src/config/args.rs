@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::cluster::ClusterArgs;
 use super::connections::ConnectionArgs;
-use super::hub::HubArgs;
+use super::hub_flags::HubArgs;
 use super::listeners::ListenArgs;
 use super::traces::TraceArgs;
 use super::upload::UploadArgs;

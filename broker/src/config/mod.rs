@@ -8,6 +8,7 @@ mod cluster;
 mod connections;
 mod file;
 mod hub;
+mod hub_flags;
 mod listeners;
 mod live_settings;
 mod memory;
