@@ -5,7 +5,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ironhub_domain::auth::PolicySet;
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::method::MethodCall;
 use ironhub_wire::amqp::Role;
@@ -17,13 +16,12 @@ use tokio::sync::watch;
 use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::config::LiveSettings;
 use crate::config::{Config, ServeArgs};
-use crate::frontends::amqp::tests::{client::Client, hub::Events};
+use crate::frontends::amqp::tests::{client::Client, event_log::Events};
 use crate::frontends::amqp::{self, AmqpContext, AmqpOptions};
 use crate::frontends::http::{self, HttpContext};
 use crate::frontends::mqtt::{self, MqttContext};
 use crate::hub::test_hub::{HOST, KEY, TestHub, device, run};
 use crate::net::gradual_close::Handover;
-use crate::router::Router;
 
 /// MQTT packets of a client. The tests of the codec define them.
 #[allow(dead_code)]
@@ -65,7 +63,7 @@ struct Mqtt(DuplexStream);
 impl Mqtt {
     async fn connect(hub: &TestHub, draining: watch::Receiver<bool>) -> Self {
         let config = Config::load(ServeArgs::default()).unwrap();
-        let router = Router::new(hub.state.clone());
+        let router = hub.frontend_router();
         let context = MqttContext::new(router, &config, draining, Handover::default());
         let (client, server) = duplex(64 * 1024);
         actix_rt::spawn(mqtt::serve(server, ADDRESS, context));
@@ -117,11 +115,7 @@ async fn telemetry_mqtt(hub: &TestHub, draining: watch::Receiver<bool>, count: u
 }
 
 async fn telemetry_amqp(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
-    let actors = Arc::new(Router::new(hub.state.clone()));
-    let policies = Box::new(|| Arc::new(PolicySet::defaults(|| KEY.to_owned())));
-    let mut options =
-        AmqpOptions::new(HOST.into(), policies, Arc::new(Events::new()), actors, draining);
-    options.settings = LiveSettings::new(HubSettings::default());
+    let options = AmqpOptions::new(hub.frontend_router(), Arc::new(Events::new()), draining);
     let (client, server) = duplex(64 * 1024);
     actix_rt::spawn(amqp::serve(server, ADDRESS, AmqpContext::new(options)));
     let mut client = Client::new(client);
@@ -138,10 +132,8 @@ async fn telemetry_amqp(hub: &TestHub, draining: watch::Receiver<bool>, count: u
 }
 
 async fn telemetry_https(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
-    let router = Router::new(hub.state.clone());
     let context = HttpContext {
-        registry: Arc::new(router.clone()),
-        hub: Some(router),
+        router: hub.frontend_router(),
         upgrade: None,
         blob: None,
         settings: LiveSettings::new(HubSettings::default()),

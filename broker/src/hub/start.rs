@@ -91,19 +91,8 @@ pub(super) async fn run(
     gate.observe_certificate(renewal.is_some_and(|renewal| renewal.switched));
     let endpoint_logs = EndpointLogs { facts: facts.clone(), watermarks: watermarks.clone() };
     let events = Arc::new(HubEvents::new(hub.info.clone(), store.clone(), endpoint_logs)?);
-    let policies = router.clone();
-    let policies = Box::new(move || policies.policies());
-    let mut amqp = AmqpOptions::new(
-        hostname.clone(),
-        policies,
-        events,
-        Arc::new(router.clone()),
-        draining.clone(),
-    );
-    amqp.services = Some(router.clone());
-    amqp.credential_changes = Some(router.watch_credentials());
+    let mut amqp = AmqpOptions::new(router.clone(), events, draining.clone());
     amqp.handshake_timeout = config.handshake_timeout;
-    amqp.settings = settings.clone();
     amqp.handover = handover.clone();
     let mqtt = MqttContext::new(router.clone(), config, draining.clone(), handover.clone());
     let amqp = AmqpContext::new(amqp);
@@ -129,8 +118,7 @@ pub(super) async fn run(
         mqtt: mqtt.clone(),
         amqp: amqp.clone(),
         http: Arc::new(HttpContext {
-            registry: Arc::new(router.clone()),
-            hub: Some(router.clone()),
+            router: router.clone(),
             upgrade: Some(Arc::new(WebSockets { mqtt, amqp })),
             blob: Some(blob.clone()),
             settings: settings.clone(),

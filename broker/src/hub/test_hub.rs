@@ -14,8 +14,10 @@ use ironhub_cluster::testing::{MemoryStore, SimDisk};
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::auth::{Authority, Outcome, PeerCertificate, PolicySet, SymmetricKeys};
 use ironhub_domain::c2d::{AckMode, C2dMessage, Delivery, LockToken};
+use ironhub_domain::event::Event;
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::partition::Stream;
 use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode,
 };
@@ -30,8 +32,8 @@ use crate::leader::actor::Directory;
 use crate::leader::actor::{ConnectRequest, SessionSink};
 use crate::leader::context::{NodeCondition, NodeFacts, PartitionContext};
 use crate::leader::{HubState, Leader};
-use crate::partition::{LedStore, Partition, PartitionMachine, Watermarks};
-use crate::router::DeviceSession;
+use crate::partition::{EventReader, LedStore, Partition, PartitionMachine, Watermarks};
+use crate::router::{DeviceSession, Router};
 use ironhub_api::session::{CloseReason, Features, MethodRequest, Push, SessionStart};
 use ironhub_api::views::Credentials;
 
@@ -132,6 +134,24 @@ impl TestHub {
         }
         // Actors process their messages in order, so this request is answered after the check.
         self.router.identity(&device().device).await.unwrap();
+    }
+
+    /// Creates the router for a frontend.
+    pub fn frontend_router(&self) -> Router {
+        Router::new(self.state.clone())
+    }
+
+    /// Waits until the built-in event log has at least `count` events, and returns all of them.
+    pub async fn events(&self, count: usize) -> Vec<Event> {
+        let mut readers = Vec::new();
+        for group in (1..=PARTITIONS).map(GroupId) {
+            let log = self.watermarks.subscribe(group, Stream::BUILT_IN).unwrap();
+            readers.push(EventReader::new(self.store.clone(), group, Stream::BUILT_IN, log));
+        }
+        while readers.iter().map(|log| log.bounds().next_sequence).sum::<u64>() < count as u64 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        readers.iter().flat_map(|log| log.read(0, usize::MAX, usize::MAX).unwrap()).collect()
     }
 
     /// The system partition, for changes as other nodes make them.

@@ -4,6 +4,8 @@
 //! Currently one node leads all partitions, and its frontends call it in memory. The requests are plain values
 //! (`ironhub_api`), so that they can be sent to another node.
 
+#[cfg(test)]
+pub(crate) mod probe;
 mod remote;
 pub mod request;
 mod session;
@@ -32,6 +34,8 @@ pub struct Router {
     leader: Leader,
     /// Set if requests must pass through a connection although this node leads the partitions. Only tests do this.
     caller: Option<Caller>,
+    #[cfg(test)]
+    pub(crate) probe: Option<probe::Probe>,
 }
 
 impl Router {
@@ -39,7 +43,12 @@ impl Router {
     pub fn new(state: Arc<HubState>) -> Self {
         let leader = Leader::new(state);
         let caller = remote::is_requested().then(|| remote::connect_simulated(leader.clone()));
-        Self { leader, caller }
+        Self {
+            leader,
+            caller,
+            #[cfg(test)]
+            probe: None,
+        }
     }
 
     /// Passes a request to the node that answers it. The documentation of the request lists no errors that every request
@@ -65,6 +74,10 @@ impl Router {
     /// Errors: `Unauthorized`, also if the identity does not exist; `DeviceDisabled`; `Busy` if memory usage is above
     /// the limit; `ShuttingDown`.
     pub async fn connect(&self, request: ConnectRequest) -> Result<DeviceSession, HubError> {
+        #[cfg(test)]
+        if let Some(probe) = &self.probe {
+            return Box::pin(probe.connect(&self.leader, request)).await;
+        }
         match &self.caller {
             None => self.leader.connect(request).await.map(DeviceSession::from),
             Some(caller) => caller.connect(request, None).await.map(DeviceSession::from),

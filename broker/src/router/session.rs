@@ -19,7 +19,7 @@ use super::request::{D2cReply, Pending};
 use crate::leader::LocalSession;
 
 /// A live session of an identity. Dropping it ends the session.
-pub struct DeviceSession(Port);
+pub struct DeviceSession(Port, #[cfg(test)] pub(super) Option<Box<super::probe::SessionProbe>>);
 
 /// The connection to the actor of the device.
 enum Port {
@@ -29,13 +29,21 @@ enum Port {
 
 impl From<LocalSession> for DeviceSession {
     fn from(session: LocalSession) -> Self {
-        Self(Port::Local(session))
+        Self(
+            Port::Local(session),
+            #[cfg(test)]
+            None,
+        )
     }
 }
 
 impl From<RemoteSession> for DeviceSession {
     fn from(session: RemoteSession) -> Self {
-        Self(Port::Remote(session))
+        Self(
+            Port::Remote(session),
+            #[cfg(test)]
+            None,
+        )
     }
 }
 
@@ -55,6 +63,10 @@ impl DeviceSession {
         &self,
         messages: Vec<D2cMessage>,
     ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
+        #[cfg(test)]
+        if let Self(Port::Local(session), Some(probe)) = self {
+            return probe.send_d2c(session, messages);
+        }
         match &self.0 {
             Port::Local(session) => session.handle.send_d2c(messages),
             Port::Remote(session) => session.send_d2c(messages),
@@ -63,6 +75,10 @@ impl DeviceSession {
 
     /// Sends a control. Cannot fail: if the mailbox is full, the control waits for room, in order.
     pub(super) fn control(&self, control: Control) {
+        #[cfg(test)]
+        if let Some(probe) = &self.1 {
+            probe.record_control(&control);
+        }
         match &self.0 {
             Port::Local(session) => session.handle.control(control),
             Port::Remote(session) => session.control(control),
@@ -103,6 +119,10 @@ impl DeviceSession {
 
     /// Settles a delivery. Returns `LockLost` if its lock has expired.
     pub fn settle_c2d(&self, lock: LockToken, how: Settlement) -> Result<Pending<()>, HubError> {
+        #[cfg(test)]
+        if let Some(probe) = &self.1 {
+            probe.record(|requests| requests.settled.push((lock, how)));
+        }
         match &self.0 {
             Port::Local(session) => session.handle.settle_c2d(lock, how),
             Port::Remote(session) => {
@@ -144,6 +164,10 @@ impl DeviceSession {
 
     /// Replaces the credentials before they expire. The session continues.
     pub fn renew(&self, credentials: Credentials) -> Result<Pending<Connected>, HubError> {
+        #[cfg(test)]
+        if let Some(probe) = &self.1 {
+            probe.record(|requests| requests.renewals += 1);
+        }
         match &self.0 {
             Port::Local(session) => session.renew(credentials),
             Port::Remote(session) => session.request(&SessionRequest::Renew(credentials)),

@@ -75,7 +75,7 @@ pub(super) fn put_token(
     }
     let refused = |error: HubError| Response::failed(401, None, &error.to_string());
     let (parsed, principal) = verify(&token, context, now).map_err(refused)?;
-    let host = &context.options.hub_host;
+    let host = context.options.router.hub_host();
     let named = identities_of(&audience, host);
     // If the audience is not a device, the resource of the token can be one.
     let named = match (named, &principal) {
@@ -141,7 +141,7 @@ pub(super) fn plain(
         HubError::Unauthorized(format!("user name {user:?} {text}"))
     };
     let (name, hub) = user.rsplit_once("@sas.").ok_or_else(unknown)?;
-    let host: &str = &context.options.hub_host;
+    let host = context.options.router.hub_host();
     // Clients use the host of their connection string, or its first label. With localhost, it may also be the IP
     // address.
     let is_ours =
@@ -172,7 +172,7 @@ fn login_with_key(
     let wrong = || HubError::Unauthorized("unknown policy or wrong key".to_owned());
     let key = percent::decode(key);
     let expiry = (now.0 + KEY_LOGIN_MS) / 1000;
-    let token = token(&context.options.hub_host, policy, &key, KeyForm::Decoded, expiry);
+    let token = token(context.options.router.hub_host(), policy, &key, KeyForm::Decoded, expiry);
     let token = token.map_err(|_| wrong())?;
     let principal = verify(&token, context, now)?.1.map_err(|_| wrong())?;
     Ok((token, principal))
@@ -196,8 +196,8 @@ type Verified = (SasToken, Result<Principal, HubError>);
 
 /// Parses the token. The second value is the policy whose key signed it.
 fn verify(token: &str, context: &AmqpContext, now: UnixMs) -> Result<Verified, HubError> {
-    let options = &context.options;
+    let router = &context.options.router;
     let token = SasToken::parse(token)?;
-    let principal = authenticate_policy(&token, &options.hub_host, &(options.policies)(), now);
+    let principal = authenticate_policy(&token, router.hub_host(), &router.policies(), now);
     Ok((token, principal))
 }

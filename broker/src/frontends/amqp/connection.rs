@@ -90,9 +90,9 @@ pub(super) struct ClientConnection<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     pub(super) fn new(stream: S, peer: Peer, context: Arc<AmqpContext>) -> Self {
         peer.login.allow(context.options.handshake_timeout * (OPEN_TIME_FACTOR + 1));
-        let actors = &context.options.devices;
-        let settings = context.options.settings.load();
-        let devices = Devices::new(actors.clone(), settings.fault_injection);
+        let router = &context.options.router;
+        let settings = router.live_settings().load();
+        let devices = Devices::new(router.clone(), settings.fault_injection);
         let mut connection = Connection::new(context.connection.clone(), 0);
         connection.set_budget(budget::ANONYMOUS_BYTES, 0);
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -104,7 +104,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             raw_socket: peer.raw_socket,
             login: peer.login,
             grants: Grants::new(ms(context.options.token_grace), device_grace_ms),
-            token_validator: TokenValidator::new(actors.clone(), devices.wake_queue().clone()),
+            token_validator: TokenValidator::new(router.clone(), devices.wake_queue().clone()),
             devices,
             context,
             services: None,
@@ -303,9 +303,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         moved |= self.devices.wake_queue().poll(cx);
         moved |= self.poll_receivers(cx) | self.poll_revocations(cx);
         moved |= self.login.must_close() && self.connection.is_open();
-        if let (Some(services), Some(router)) = (&mut self.services, &self.context.options.services)
-        {
-            moved |= services.poll(cx, &mut self.connection, router);
+        if let Some(services) = &mut self.services {
+            moved |= services.poll(cx, &mut self.connection, &self.context.options.router);
         }
         if moved {
             return Ok(true);

@@ -81,8 +81,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
             // Events are sent pre-settled, but some clients send a disposition nevertheless.
             Event::Disposition { link, delivery, settled, state } => {
-                if let Some(router) = &self.context.options.services
-                    && let Some(services) = &mut self.services
+                let router = &self.context.options.router;
+                if let Some(services) = &mut self.services
                     && services.on_disposition(link, delivery, settled, state.as_ref(), router)
                 {
                     return;

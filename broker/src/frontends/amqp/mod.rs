@@ -33,16 +33,13 @@ mod value_text;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_domain::auth::PolicySet;
 use ironhub_domain::limits::SAS_CLOCK_SKEW_MS;
 use ironhub_wire::amqp::ConnectionConfig;
 use tokio::sync::watch;
 
-use crate::config::LiveSettings;
 use crate::leader::event_source::{EventSource, Receivers};
 use crate::net::gradual_close::Handover;
 use crate::router::Router;
-use device::DeviceActors;
 
 pub use listener::serve;
 
@@ -55,26 +52,15 @@ pub const OPEN_TIME_FACTOR: u32 = 2;
 
 /// Settings and dependencies of the frontend.
 pub struct AmqpOptions {
-    /// The full host name of the hub without port. Tokens must be valid for it.
-    pub hub_host: String,
-    /// Returns the current shared access policies.
-    pub policies: Box<dyn Fn() -> Arc<PolicySet> + Send + Sync>,
+    pub router: Router,
     /// The built-in event log.
     pub events: Arc<dyn EventSource>,
-    /// The device actors.
-    pub devices: Arc<dyn DeviceActors>,
-    /// The hub behind the service endpoints. Without it, these addresses are unknown.
-    pub services: Option<Router>,
     /// Time limit for the first valid token or certificate after `open`. Afterwards the connection is closed
     /// (service-protocols.md 3.2).
     pub handshake_timeout: Duration,
     /// Time for which an expired token is still accepted, because clocks differ. A token that was valid when it arrived
     /// ends at its expiry time.
     pub token_grace: Duration,
-    /// The settings of the hub. Connections use those at their start.
-    pub settings: LiveSettings,
-    /// Changes whenever a shared access policy changes. Without it, tokens are valid until they expire.
-    pub credential_changes: Option<watch::Receiver<u64>>,
     /// All connections close when this becomes true.
     pub draining: watch::Receiver<bool>,
     /// How connections of devices close then.
@@ -84,20 +70,13 @@ pub struct AmqpOptions {
 impl AmqpOptions {
     /// Uses the time limits of service-protocols.md 3.2.
     pub fn new(
-        hub_host: String,
-        policies: Box<dyn Fn() -> Arc<PolicySet> + Send + Sync>,
+        router: Router,
         events: Arc<dyn EventSource>,
-        devices: Arc<dyn DeviceActors>,
         draining: watch::Receiver<bool>,
     ) -> Self {
         Self {
-            hub_host,
-            policies,
+            router,
             events,
-            devices,
-            services: None,
-            settings: LiveSettings::default(),
-            credential_changes: None,
             handshake_timeout: Duration::from_secs(30),
             token_grace: Duration::from_millis(SAS_CLOCK_SKEW_MS),
             draining,

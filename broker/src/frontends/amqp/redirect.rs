@@ -21,7 +21,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let options = &self.context.options;
         let below = address::relative(text).splitn(3, '/').nth(2).unwrap_or_default();
         let path = format!("{}/{below}", options.events.entity_name());
-        let error = eventhub::redirect(&options.hub_host, AMQPS_PORT, &path);
+        let error = eventhub::redirect(options.router.hub_host(), AMQPS_PORT, &path);
         match attach.role {
             Role::Sender => self.connection.refuse(link, attach, error),
             Role::Receiver => {

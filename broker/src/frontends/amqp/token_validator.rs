@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use ironhub_api::requests::device::AuthenticateClient;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{CredentialMark, Principal};
 use ironhub_domain::ids::IdentityId;
@@ -15,10 +16,10 @@ use ironhub_wire::amqp::LinkId;
 use tokio::task::JoinHandle;
 
 use super::cbs::{ClaimedBearer, PresentedToken};
-use super::device::DeviceActors;
 use super::device::session_waker::{SessionWaker, WakeQueue};
 use super::grants::Bearer;
 use super::requests::Request;
+use crate::router::Router;
 use crate::router::request::Credentials;
 
 /// Maximum number of waiting put-token requests, over all links of a connection.
@@ -64,7 +65,7 @@ type ValidationResult = Result<ValidToken, HubError>;
 
 /// Validates one token at a time.
 pub(super) struct TokenValidator {
-    actors: Arc<dyn DeviceActors>,
+    router: Router,
     wake_queue: Arc<WakeQueue>,
     waiting: VecDeque<PutToken>,
     current: Option<Box<Validation>>,
@@ -79,8 +80,8 @@ struct Validation {
 }
 
 impl TokenValidator {
-    pub(super) fn new(actors: Arc<dyn DeviceActors>, wake_queue: Arc<WakeQueue>) -> Self {
-        Self { actors, wake_queue, waiting: VecDeque::new(), current: None }
+    pub(super) fn new(router: Router, wake_queue: Arc<WakeQueue>) -> Self {
+        Self { router, wake_queue, waiting: VecDeque::new(), current: None }
     }
 
     /// Adds a request. Returns false if too many are waiting.
@@ -111,8 +112,7 @@ impl TokenValidator {
 
     /// Starts to validate a token with the device actors.
     pub(super) fn start(&mut self, source: TokenSource, presented: PresentedToken) {
-        let actors = self.actors.clone();
-        let task = tokio::task::spawn_local(validate(actors, presented));
+        let task = tokio::task::spawn_local(validate(self.router.clone(), presented));
         // No identity has this number.
         let waker = SessionWaker::new(self.wake_queue.clone(), u32::MAX);
         self.current = Some(Box::new(Validation { source, task, waker }));
@@ -133,7 +133,7 @@ impl TokenValidator {
 }
 
 /// Tries all identities that the token may belong to.
-async fn validate(actors: Arc<dyn DeviceActors>, presented: PresentedToken) -> ValidationResult {
+async fn validate(router: Router, presented: PresentedToken) -> ValidationResult {
     let (identities, policy) = match presented.bearer.clone() {
         ClaimedBearer::Policy(principal) => return Ok(ValidToken::of_policy(presented, principal)),
         ClaimedBearer::Identities(identities, policy) => (identities, policy),
@@ -143,7 +143,7 @@ async fn validate(actors: Arc<dyn DeviceActors>, presented: PresentedToken) -> V
         HubError::Unauthorized("token does not identify a device or policy".to_owned());
     for identity in identities {
         let credentials = Credentials::token(token.clone());
-        match actors.authenticate(identity.clone(), credentials).await {
+        match router.call(AuthenticateClient { identity: identity.clone(), credentials }).await {
             Ok(connected) => {
                 let expires = connected.token_expires.unwrap_or_default();
                 let bearer = policy.map_or(Bearer::Identity(identity), Bearer::Policy);

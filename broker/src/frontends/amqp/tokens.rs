@@ -31,10 +31,10 @@ const REVIEW_EVERY: Duration = Duration::from_secs(1);
 pub(super) type Revocations = Pin<Box<dyn Future<Output = Option<watch::Receiver<u64>>>>>;
 
 /// Subscribes to future changes.
-fn changes_of(context: &AmqpContext) -> Option<Revocations> {
-    let mut changes = context.options.credential_changes.clone()?;
+fn changes_of(context: &AmqpContext) -> Revocations {
+    let mut changes = context.options.router.watch_credentials();
     changes.mark_unchanged();
-    Some(next_change(changes))
+    next_change(changes)
 }
 
 fn next_change(mut changes: watch::Receiver<u64>) -> Revocations {
@@ -120,8 +120,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     fn grant(&mut self, token: &mut ValidToken) -> Result<(), Response> {
         if let Bearer::Policy(principal) = &mut token.bearer {
             // Subscribe before you read the policies, so that no change is missed.
-            self.revocations = self.revocations.take().or_else(|| changes_of(&self.context));
-            let policies = (self.context.options.policies)();
+            self.revocations.get_or_insert_with(|| changes_of(&self.context));
+            let policies = self.context.options.router.policies();
             // They may have changed during the validation.
             principal.permissions = policies.permissions_of(principal.key);
             if principal.permissions == Permissions::NONE {
@@ -204,9 +204,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             return;
         }
         self.review_due = Some(now + REVIEW_EVERY);
-        let actors = &self.context.options.devices;
-        let is_valid = |identity: &_, credential| actors.is_valid(identity, credential);
-        if !self.grants.any_valid(clock::now(), is_valid) {
+        let router = &self.context.options.router;
+        if !self.grants.any_valid(clock::now(), |identity, mark| router.is_valid(identity, mark)) {
             let text = "the device's credentials were revoked";
             self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
         }
@@ -231,7 +230,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let Poll::Ready(changes) = revocations.as_mut().poll(cx) else { return false };
         self.revocations = changes.map(next_change);
         let was_authorized = self.is_authorized();
-        self.grants.review(&(self.context.options.policies)());
+        self.grants.review(&self.context.options.router.policies());
         self.detach_expired();
         if was_authorized && !self.is_authorized() {
             let text = "the connection has no valid token";

@@ -35,7 +35,7 @@ impl Entry {
             subject,
             operation: matched.operation.name,
             ids: matched.ids.join("/"),
-            policy: authorize::policy(&head.headers, &*context.registry, clock::now())?,
+            policy: authorize::policy(&head.headers, &context.router, clock::now())?,
             client: head.extensions.get::<SocketAddr>().copied(),
         })
     }

@@ -9,9 +9,10 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::{Permissions, PolicySet, Principal, SasToken, authenticate_policy};
 use ironhub_domain::time::UnixMs;
 
-use super::{HttpContext, Registry};
+use super::HttpContext;
 use crate::clock;
 use crate::net::Identity;
+use crate::router::Router;
 
 /// Interval for checking the credentials of a running request again.
 pub const REVIEW_EVERY: Duration = Duration::from_secs(1);
@@ -24,21 +25,21 @@ pub fn authorize(
     permission: Permissions,
     path: &str,
 ) -> Result<Principal, HubError> {
-    let registry = &*context.registry;
-    let principal = principal(headers, registry.hub_host(), &registry.policies(), clock::now())?;
-    principal.check(permission, path, registry)?;
+    let router = &context.router;
+    let principal = principal(headers, router.hub_host(), &router.policies(), clock::now())?;
+    principal.check(permission, path, router)?;
     context.login.complete(Identity::Policy(&principal.policy))?;
     Ok(principal)
 }
 
 /// Whether the token was signed with the key of a shared access policy.
-pub fn is_of_policy(headers: &HeaderMap, registry: &dyn Registry, now: UnixMs) -> bool {
-    principal(headers, registry.hub_host(), &registry.policies(), now).is_ok()
+pub fn is_of_policy(headers: &HeaderMap, router: &Router, now: UnixMs) -> bool {
+    principal(headers, router.hub_host(), &router.policies(), now).is_ok()
 }
 
 /// Returns the name of the policy with whose key the token was signed, if it is valid.
-pub fn policy(headers: &HeaderMap, registry: &dyn Registry, now: UnixMs) -> Option<String> {
-    let principal = principal(headers, registry.hub_host(), &registry.policies(), now);
+pub fn policy(headers: &HeaderMap, router: &Router, now: UnixMs) -> Option<String> {
+    let principal = principal(headers, router.hub_host(), &router.policies(), now);
     principal.ok().map(|principal| principal.policy)
 }
 
@@ -47,15 +48,15 @@ pub fn policy(headers: &HeaderMap, registry: &dyn Registry, now: UnixMs) -> Opti
 /// own token.
 pub async fn revoked(
     headers: &HeaderMap,
-    registry: &dyn Registry,
+    router: &Router,
     mut before: Arc<PolicySet>,
     began: UnixMs,
 ) {
     loop {
         tokio::time::sleep(REVIEW_EVERY).await;
-        let policies = registry.policies();
+        let policies = router.policies();
         if !Arc::ptr_eq(&before, &policies)
-            && let Ok(principal) = principal(headers, registry.hub_host(), &before, began)
+            && let Ok(principal) = principal(headers, router.hub_host(), &before, began)
             && !policies.permissions_of(principal.key).contains(principal.permissions)
         {
             return;

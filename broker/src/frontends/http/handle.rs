@@ -96,15 +96,15 @@ fn revoked<'a>(
     head: &'a Parts,
     context: &'a HttpContext,
 ) -> impl Future<Output = ()> + use<'a> {
-    let policies = context.registry.policies();
+    let policies = context.router.policies();
     let began = clock::now();
-    let is_of_policy = || authorize::is_of_policy(&head.headers, &*context.registry, began);
+    let is_of_policy = || authorize::is_of_policy(&head.headers, &context.router, began);
     let sender = device::sender(matched, is_of_policy);
     async move {
         match sender {
             Some(identity) => device::revoked(&identity, head, context).await,
             None => {
-                authorize::revoked(&head.headers, &*context.registry, policies, began).await;
+                authorize::revoked(&head.headers, &context.router, policies, began).await;
             }
         }
     }
@@ -117,9 +117,8 @@ async fn act(
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
     let operation = matched.operation;
-    let reads = head.method == Method::GET || operation.confirms_lead;
-    if let Some(hub) = context.hub.as_ref().filter(|_| reads) {
-        hub.confirm_lead().await?;
+    if head.method == Method::GET || operation.confirms_lead {
+        context.router.confirm_lead().await?;
     }
     let sender = admit(matched, head, context).await?;
     (operation.handler)(Call { matched, sender, head, body, context }).await

@@ -20,7 +20,6 @@ mod listener;
 mod object;
 mod openapi;
 mod operation;
-mod registry;
 pub mod route;
 pub mod service;
 #[cfg(test)]
@@ -43,22 +42,17 @@ use crate::net::tls::Certificates;
 use crate::net::{Login, Peer};
 use crate::router::Router;
 
-use errors::HttpError;
 pub use errors::Reply;
 pub use handle::{handle, wants_websocket};
 pub use health::{AdminContext, serve_admin};
 pub use listener::serve;
-pub use registry::Registry;
 pub use service::cluster::{ClusterCommand, ClusterControl, ClusterReply};
 pub use service::keys::{HubKey, KeyStep};
 
 /// Data that all connections of the HTTPS listener share.
 #[derive(Clone)]
 pub struct HttpContext {
-    /// The identity registry and the shared access policies.
-    pub registry: Arc<dyn Registry>,
-    /// The hub. Without it, only the registry is available, as in unit tests.
-    pub hub: Option<Router>,
+    pub router: Router,
     /// Handles upgrades to WebSocket. Without it, they are refused.
     pub upgrade: Option<Arc<dyn UpgradeHandler>>,
     /// Storage for uploaded files. The hub's own storage is also served by this listener.
@@ -75,12 +69,6 @@ pub struct HttpContext {
     pub draining: watch::Receiver<bool>,
     /// Reports the login of the connection. Each connection has its own copy of this context.
     pub login: Login,
-}
-
-impl HttpContext {
-    fn hub(&self) -> Result<&Router, HttpError> {
-        self.hub.as_ref().ok_or(HttpError::NotSupported("registry without a hub"))
-    }
 }
 
 /// Handles upgrades to WebSocket.

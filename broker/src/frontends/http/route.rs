@@ -13,12 +13,13 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 
 use super::device::{files, messages as device_messages, telemetry};
+use super::errors::HttpError;
 use super::operation::{Access, Operation};
 use super::service::{
     bulk, certificates, cluster, configurations, consumer_groups, devices, digital_twins, feedback,
     jobs, keys, messages, modules, policies, queries, routing, settings, storage, transfers, twins,
 };
-use super::{HttpError, edge, openapi};
+use super::{edge, openapi};
 
 /// All operations. The first matching path counts.
 const TABLES: &[&[Operation]] = &[

@@ -1,8 +1,7 @@
-//! Tests of the frontend without sockets, with a registry in memory.
+//! Tests of the frontend without sockets, on the test hub.
 
 mod bad_input;
 mod head;
-mod memory_registry;
 mod registry_calls;
 mod scans;
 mod sockets;
@@ -14,23 +13,19 @@ use hyper::{Request, StatusCode};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::{HttpContext, UpgradeHandler, handle};
-use memory_registry::MemoryRegistry;
+use super::{HttpContext, handle};
+use crate::hub::test_hub::{Disks, HOST, POLICY_KEY, TestHub, run};
+use crate::router::Router;
 
-/// The key of all policies and devices.
-const KEY: &str = "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=";
-const HOST: &str = "hub1.example.test";
 /// In the year 2100.
 const FAR_FUTURE: u64 = 4_102_444_800;
 
-fn context(upgrade: Option<Arc<dyn UpgradeHandler>>) -> HttpContext {
+fn context(router: Router) -> HttpContext {
     // Without a sender, the hub never drains.
     let draining = watch::channel(false).1;
-    let registry = Arc::new(MemoryRegistry::default());
     HttpContext {
-        registry,
-        hub: None,
-        upgrade,
+        router,
+        upgrade: None,
         blob: None,
         settings: Default::default(),
         deliveries: Default::default(),
@@ -48,11 +43,14 @@ fn token(policy: &str) -> String {
 
 fn scoped_token(policy: &str, resource: &str, expiry: u64) -> String {
     use crate::client::sas::{KeyForm, token};
-    token(resource, policy, KEY, KeyForm::Decoded, expiry).unwrap()
+    token(resource, policy, POLICY_KEY, KeyForm::Decoded, expiry).unwrap()
 }
 
-/// A hub in memory and its client.
-struct Hub(HttpContext);
+/// The HTTP frontend of a test hub without devices.
+struct Frontend {
+    context: HttpContext,
+    _hub: TestHub,
+}
 
 struct Answer {
     status: StatusCode,
@@ -71,9 +69,10 @@ impl Answer {
     }
 }
 
-impl Hub {
-    fn new() -> Self {
-        Self(context(None))
+impl Frontend {
+    async fn new() -> Self {
+        let hub = TestHub::start(&Disks::new(), Default::default()).await;
+        Self { context: context(hub.frontend_router()), _hub: hub }
     }
 
     /// `request` is `METHOD /path`, followed by one header per line.
@@ -86,7 +85,7 @@ impl Hub {
             builder = builder.header(name, value);
         }
         let request = builder.body(Full::from(body.into())).unwrap();
-        let reply = handle(request, &self.0).await;
+        let reply = handle(request, &self.context).await;
         let header = |name| {
             let value = reply.headers().get(name).map(|value| value.to_str().unwrap());
             value.unwrap_or_default().to_owned()

@@ -14,9 +14,9 @@ use ironhub_wire::amqp::{
 };
 
 use super::OUTPUT_BYTES_MAX;
-use super::actors::LiveSession;
 use super::operation::Settle;
 use super::session_waker::SessionWaker;
+use crate::router::DeviceSession;
 use crate::router::request::Push;
 
 /// Messages that the device actor may send before the link has written the previous ones. Each one is locked and held
@@ -61,7 +61,7 @@ impl C2dLink {
         &mut self,
         identity: &IdentityId,
         waker: &SessionWaker,
-        session: &dyn LiveSession,
+        session: &DeviceSession,
         connection: &mut Connection,
     ) -> bool {
         let stuck = self.write(identity, waker, session, connection);
@@ -81,7 +81,7 @@ impl C2dLink {
         &mut self,
         identity: &IdentityId,
         waker: &SessionWaker,
-        session: &dyn LiveSession,
+        session: &DeviceSession,
         connection: &mut Connection,
     ) -> bool {
         while connection.can_send(self.link) {
@@ -114,7 +114,7 @@ impl C2dLink {
         &mut self,
         number: u32,
         lock: LockToken,
-        session: &dyn LiveSession,
+        session: &DeviceSession,
         connection: &mut Connection,
     ) {
         if self.settled {

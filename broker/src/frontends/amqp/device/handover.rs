@@ -7,9 +7,9 @@ use std::time::Duration;
 use ironhub_wire::amqp::{Error, condition};
 use tokio::time::{Instant, sleep};
 
-use super::actors::LiveSession;
 use super::operation::{Operation, Progress};
 use super::telemetry::TelemetryQueue;
+use crate::router::DeviceSession;
 use crate::router::request::CloseReason;
 
 /// Time limit for the handover to a busy device actor.
@@ -19,14 +19,14 @@ const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The session of a disconnected client.
 pub(super) struct Handover {
-    session: Box<dyn LiveSession>,
+    session: DeviceSession,
     telemetry: TelemetryQueue,
     operations: Vec<Operation>,
 }
 
 impl Handover {
     pub(super) fn new(
-        session: Box<dyn LiveSession>,
+        session: DeviceSession,
         telemetry: TelemetryQueue,
         mut operations: Vec<Operation>,
     ) -> Self {
@@ -62,12 +62,12 @@ impl Handover {
         for operation in std::mem::take(&mut self.operations) {
             if busy {
                 self.operations.push(operation);
-            } else if let Progress::Busy(operation) = operation.poll(&mut cx, &*self.session) {
+            } else if let Progress::Busy(operation) = operation.poll(&mut cx, &self.session) {
                 busy = true;
                 self.operations.push(operation);
             }
         }
-        self.telemetry.send_rest(&*self.session) && !busy
+        self.telemetry.send_rest(&self.session) && !busy
     }
 }
 

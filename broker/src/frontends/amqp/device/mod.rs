@@ -6,7 +6,6 @@
 //! passes on the remaining messages of disconnected clients. [`d2c`], [`c2d`], [`twin`] and [`methods`] encode and
 //! decode messages.
 
-mod actors;
 pub(crate) mod address;
 mod c2d;
 mod credentials;
@@ -31,6 +30,7 @@ use tokio::time::Instant;
 
 use super::link_map::LinkMap;
 use crate::net::{DeliveryTracker, RawSocket};
+use crate::router::Router;
 use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionStart};
 use address::Node;
 use link::{DeviceLink, purpose};
@@ -38,7 +38,6 @@ use session::{Device, LINKS_MAX, RemovalReason};
 use session_waker::{SessionWaker, WakeQueue};
 use telemetry::IncomingDelivery;
 
-pub use actors::{DeviceActors, LiveSession};
 pub(crate) use faults::DueFault;
 
 /// Output buffer size above which devices wait until the client has read data.
@@ -51,7 +50,7 @@ const DEVICE_BYTES: usize = 2 * 1024;
 
 /// The devices and modules of a connection.
 pub(crate) struct Devices {
-    actors: Arc<dyn DeviceActors>,
+    router: Router,
     wake_queue: Arc<WakeQueue>,
     /// The index is the number of the identity's [`SessionWaker`].
     devices: Vec<Option<Box<Device>>>,
@@ -76,9 +75,9 @@ pub(crate) struct Devices {
 
 impl Devices {
     /// `fault_injection` allows devices to request faults.
-    pub(crate) fn new(actors: Arc<dyn DeviceActors>, fault_injection: bool) -> Self {
+    pub(crate) fn new(router: Router, fault_injection: bool) -> Self {
         Self {
-            actors,
+            router,
             wake_queue: Arc::default(),
             devices: Vec::new(),
             links: LinkMap::default(),
@@ -209,7 +208,8 @@ impl Devices {
             protocol: "amqp",
             sink: waker.clone(),
         };
-        let task = tokio::task::spawn_local(self.actors.connect(request));
+        let router = self.router.clone();
+        let task = tokio::task::spawn_local(async move { router.connect(request).await });
         let mut device = Box::new(Device::new(identity, waker, task));
         device.faults = self.fault_injection.then(Box::default);
         self.devices[at] = Some(device);

@@ -9,8 +9,8 @@ use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_wire::amqp::{DeliveryState, LinkId, MessageId};
 use tokio::sync::oneshot;
 
-use super::actors::LiveSession;
 use super::telemetry::IncomingDelivery;
+use crate::router::DeviceSession;
 use crate::router::request::{Connected, Credentials, DeviceTwin, Pending};
 
 /// A request that arrived on a twin link.
@@ -82,7 +82,7 @@ impl Operation {
         }
     }
 
-    pub(super) fn poll(self, cx: &mut Context<'_>, session: &dyn LiveSession) -> Progress {
+    pub(super) fn poll(self, cx: &mut Context<'_>, session: &DeviceSession) -> Progress {
         match self {
             Self::Twin { context, mut pending } => {
                 match poll_pending(cx, &mut pending, || session.twin()) {

@@ -19,7 +19,6 @@ use ironhub_wire::amqp::{Attach, Connection, Error, LinkId, condition};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::actors::LiveSession;
 use super::faults::Faults;
 use super::handover::Handover;
 use super::link::{self, DeviceLink, Purpose};
@@ -28,6 +27,7 @@ use super::operation::{Operation, Progress};
 use super::session_waker::SessionWaker;
 use super::telemetry::TelemetryQueue;
 use crate::frontends::amqp::{errors, metrics};
+use crate::router::DeviceSession;
 use crate::router::request::{CloseReason, Features};
 
 /// Maximum number of links of an identity on a connection. SDKs use at most eight.
@@ -70,11 +70,11 @@ pub(super) struct Response {
 
 enum State {
     Opening(Box<Opening>),
-    Open(Box<dyn LiveSession>),
+    Open(DeviceSession),
 }
 
 struct Opening {
-    task: JoinHandle<Result<Box<dyn LiveSession>, HubError>>,
+    task: JoinHandle<Result<DeviceSession, HubError>>,
     waiting: Vec<(DeviceLink, Box<Attach>)>,
 }
 
@@ -106,7 +106,7 @@ impl Device {
     pub(super) fn new(
         identity: IdentityId,
         waker: Arc<SessionWaker>,
-        task: JoinHandle<Result<Box<dyn LiveSession>, HubError>>,
+        task: JoinHandle<Result<DeviceSession, HubError>>,
     ) -> Self {
         // Polls the task for the first time, so that it can wake this identity later.
         waker.task_waker().wake();
@@ -129,10 +129,10 @@ impl Device {
     }
 
     /// The session, if it is open.
-    pub(super) fn session(&self) -> Option<&dyn LiveSession> {
+    pub(super) fn session(&self) -> Option<&DeviceSession> {
         match &self.state {
             State::Opening(_) => None,
-            State::Open(session) => Some(&**session),
+            State::Open(session) => Some(session),
         }
     }
 
@@ -274,7 +274,7 @@ impl Device {
             Poll::Ready(true) => {}
         }
         let freed = match &self.state {
-            State::Open(session) => self.telemetry.work(&mut cx, &**session, connection, now),
+            State::Open(session) => self.telemetry.work(&mut cx, session, connection, now),
             State::Opening(_) => 0,
         };
         self.operate(&mut cx, connection, now);
@@ -322,7 +322,7 @@ impl Device {
                 self.operations.push(operation);
                 continue;
             }
-            match operation.poll(cx, &**session) {
+            match operation.poll(cx, session) {
                 Progress::Done(done) => self.finish(done, connection),
                 Progress::Waiting(operation) => self.operations.push(operation),
                 Progress::Busy(operation) => {
@@ -353,7 +353,7 @@ impl Device {
             _ => None,
         });
         let Some(c2d) = c2d else { return false };
-        let stuck = c2d.work(&self.identity, &self.waker, &**session, connection);
+        let stuck = c2d.work(&self.identity, &self.waker, session, connection);
         let operations = self.operations.len();
         self.operations.extend(c2d.take_to_complete().map(Operation::Settle));
         if operations < self.operations.len() {

@@ -16,8 +16,8 @@ use ironhub_wire::amqp::{Connection, DeliveryState, Error, LinkId, condition};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::actors::LiveSession;
 use crate::frontends::amqp::errors;
+use crate::router::DeviceSession;
 use crate::router::request::D2cReply;
 
 /// Batches of one identity that are in flight. Fewer than the mailbox of the device actor holds, so that one client
@@ -108,7 +108,7 @@ impl TelemetryQueue {
     pub(super) fn work(
         &mut self,
         cx: &mut Context<'_>,
-        session: &dyn LiveSession,
+        session: &DeviceSession,
         connection: &mut Connection,
         now: Instant,
     ) -> usize {
@@ -132,7 +132,7 @@ impl TelemetryQueue {
 
     /// Sends the remaining messages of a disconnected client. Their results are ignored. Returns `false` if the device
     /// actor is too busy to accept all of them.
-    pub(super) fn send_rest(&mut self, session: &dyn LiveSession) -> bool {
+    pub(super) fn send_rest(&mut self, session: &DeviceSession) -> bool {
         while let Some(mut batch) = self.queued.pop_front() {
             match session.send_d2c(std::mem::take(&mut batch.messages)) {
                 Ok(_) => {}
@@ -166,7 +166,7 @@ impl TelemetryQueue {
 
     fn send_batches(
         &mut self,
-        session: &dyn LiveSession,
+        session: &DeviceSession,
         connection: &mut Connection,
         now: Instant,
     ) -> bool {

@@ -21,9 +21,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             let text = "the permission ServiceConnect is required";
             return Err(Error::new(condition::UNAUTHORIZED_ACCESS, text));
         }
-        if self.context.options.services.is_none() {
-            return Err(Error::new(condition::NOT_FOUND, "address not found"));
-        }
         let reply = self.services.get_or_insert_default().attach(link, attach, node)?;
         self.connection.accept(link, attach, reply);
         Ok(())
@@ -36,12 +33,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         how: (u32, bool),
         message: &Bytes,
     ) -> bool {
-        match (&mut self.services, &self.context.options.services) {
-            (Some(services), Some(router)) => {
-                services.on_transfer(link, how, message, &mut self.connection, router)
-            }
-            _ => false,
-        }
+        let Some(services) = &mut self.services else { return false };
+        services.on_transfer(link, how, message, &mut self.connection, &self.context.options.router)
     }
 
     /// Handles new credit. Returns false if the link is not a service link.
@@ -51,17 +44,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 
     /// Removes a detached link, if it is a service link.
     pub(crate) fn service_detached(&mut self, link: LinkId) {
-        if let (Some(services), Some(router)) = (&mut self.services, &self.context.options.services)
-        {
-            services.on_detached(link, router);
+        if let Some(services) = &mut self.services {
+            services.on_detached(link, &self.context.options.router);
         }
     }
 
     /// Removes all links.
     pub(crate) fn clear_services(&mut self) {
-        if let (Some(services), Some(router)) = (&mut self.services, &self.context.options.services)
-        {
-            services.clear(router);
+        if let Some(services) = &mut self.services {
+            services.clear(&self.context.options.router);
         }
     }
 

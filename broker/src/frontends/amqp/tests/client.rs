@@ -10,9 +10,9 @@ use ironhub_wire::amqp::performative::{Attach, Begin, Open, Performative, Transf
 use ironhub_wire::amqp::{Map, Message, MessageId, Properties, Role, Text, Value};
 use tokio::io::DuplexStream;
 
-use super::hub::KEY;
 use crate::client::sas::{KeyForm, token};
 use crate::clock;
+use crate::hub::test_hub::POLICY_KEY;
 
 /// Maximum size of the message part in a frame.
 const PART_BYTES: usize = 60_000;
@@ -203,7 +203,7 @@ impl Client {
     /// Sends the token of a policy with this validity in seconds, and returns the status code.
     pub async fn put_token(&mut self, resource: &str, policy: &str, seconds: i64) -> i64 {
         let expiry = (clock::now().0 / 1000).saturating_add_signed(seconds);
-        let token = token(resource, policy, KEY, KeyForm::Decoded, expiry).expect("a token");
+        let token = token(resource, policy, POLICY_KEY, KeyForm::Decoded, expiry).expect("a token");
         self.put(resource, token).await
     }
 

@@ -8,8 +8,9 @@ use ironhub_wire::amqp::{MessageId, Properties, Role, Source, Target, Text, Valu
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::client::{CHANNEL, Client};
-use super::hub::{HOST, Hub, KEY, run};
+use super::frontend::Frontend;
 use crate::client::sas::{KeyForm, token};
+use crate::hub::test_hub::{HOST, POLICY_KEY, run};
 use crate::net::budget::{ANONYMOUS_BYTES, CLIENT_BYTES};
 
 /// Memory that most attacks use in each step.
@@ -83,7 +84,8 @@ fn large_ids(n: usize, out: &mut BytesMut) {
 }
 
 fn large_audiences(n: usize, out: &mut BytesMut) {
-    let token = token(HOST, "service", KEY, KeyForm::Decoded, 4_000_000_000).expect("a token");
+    let token =
+        token(HOST, "service", POLICY_KEY, KeyForm::Decoded, 4_000_000_000).expect("a token");
     let message = MessageBuilder::default()
         .application_properties(|map| {
             map.text("operation").text("put-token");
@@ -97,8 +99,8 @@ fn large_audiences(n: usize, out: &mut BytesMut) {
 }
 
 /// Opens a connection with a small stream buffer, so that the hub has read all data that was sent.
-async fn connect(hub: &Hub) -> Client {
-    let mut client = Client::new(hub.stream(4096));
+async fn connect(amqp: &Frontend) -> Client {
+    let mut client = Client::new(amqp.stream(4096));
     client.open().await;
     client
 }
@@ -146,14 +148,14 @@ async fn check(client: Client, step: Step) -> usize {
 #[test]
 fn limits_memory_strictly_before_login() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         for (name, step) in [
             ("large addresses", large_addresses as Step),
             ("refused links", refused_links),
             ("incomplete messages", incomplete_messages),
             ("large ids", large_ids),
         ] {
-            let mut client = connect(&hub).await;
+            let mut client = connect(&amqp).await;
             client.attach(2, Role::Sender, "$management").await;
             client.attach(3, Role::Receiver, "$management").await;
             let sent = check(client, step).await;
@@ -165,8 +167,8 @@ fn limits_memory_strictly_before_login() {
 #[test]
 fn gateways_can_begin_many_sessions_before_login() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = connect(&hub).await;
+        let amqp = Frontend::new().await;
+        let mut client = connect(&amqp).await;
         for channel in CHANNEL + 1..=1000 {
             let mut frame = BytesMut::new();
             begin(&mut frame, channel);
@@ -181,13 +183,13 @@ fn gateways_can_begin_many_sessions_before_login() {
 #[test]
 fn limits_memory_after_login() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         for (name, step) in [
             ("large addresses", large_addresses as Step),
             ("incomplete messages", incomplete_messages),
             ("large audiences", large_audiences),
         ] {
-            let mut client = connect(&hub).await;
+            let mut client = connect(&amqp).await;
             client.open_cbs().await;
             assert_eq!(client.put_token(HOST, "iothubowner", 3600).await, 200);
             client.grant(1, 0, 100_000).await;

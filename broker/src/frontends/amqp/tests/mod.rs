@@ -1,8 +1,9 @@
-//! Tests of the frontend with streams and an event log in memory. They check the frames that clients receive.
+//! Tests of the frontend with streams in memory. They check the frames that clients receive.
 
 pub mod client;
 mod device;
-pub mod hub;
+pub mod event_log;
+mod frontend;
 mod memory;
 mod receiving;
 mod refusals;

@@ -2,7 +2,8 @@ use ironhub_wire::amqp::performative::{Flow, Performative, SenderSettleMode};
 use ironhub_wire::amqp::{Attach, Map, Message, Symbol, Value};
 
 use super::client::{CHANNEL, Client};
-use super::hub::{Hub, run};
+use super::frontend::Frontend;
+use crate::hub::test_hub::{HOST, run};
 
 const ADDRESS: &str = "hub1/ConsumerGroups/$Default/Partitions/0";
 const EARLIEST: Option<&str> = Some("amqp.annotation.x-opt-offset > '-1'");
@@ -16,13 +17,13 @@ fn sequence(message: &Message) -> i64 {
 /// added later.
 fn check(selector: Option<&'static str>, expected: i64) {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        (0..10).for_each(|n| hub.events.push(0, &[n]));
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        (0..10).for_each(|n| amqp.events.push(0, &[n]));
+        let mut client = amqp.connect_owner().await;
         client.attach_with(Client::receiver(2, ADDRESS, selector)).await;
         client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
         client.grant(2, 0, 1).await;
-        hub.events.push(0, b"later");
+        amqp.events.push(0, b"later");
         assert_eq!(sequence(&client.message(2).await), expected, "{selector:?}");
     });
 }
@@ -41,10 +42,10 @@ fn starts_at_the_requested_position() {
 #[test]
 fn sends_pre_settled_events_in_order_up_to_the_credit() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let count = 5000;
-        (0..count).for_each(|n: u32| hub.events.push(0, &n.to_be_bytes()));
-        let mut client = hub.connect_owner().await;
+        (0..count).for_each(|n: u32| amqp.events.push(0, &n.to_be_bytes()));
+        let mut client = amqp.connect_owner().await;
         client.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         let (answer, _) =
             client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
@@ -72,12 +73,12 @@ fn sends_pre_settled_events_in_order_up_to_the_credit() {
 #[test]
 fn sends_new_events_to_waiting_receivers() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_owner().await;
         client.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         client.grant(2, 0, 1000).await;
         for n in 0..100 {
-            hub.events.push(0, b"x");
+            amqp.events.push(0, b"x");
             assert_eq!(sequence(&client.message(2).await), n);
         }
     });
@@ -86,32 +87,32 @@ fn sends_new_events_to_waiting_receivers() {
 #[test]
 fn reads_few_events_for_clients_that_do_not_read() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         for _ in 0..500 {
-            hub.events.push(0, &[0; 10_000]);
+            amqp.events.push(0, &[0; 10_000]);
         }
-        let mut idle = hub.connect_owner().await;
+        let mut idle = amqp.connect_owner().await;
         idle.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         idle.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
         // When the response to the token arrives, the hub has processed the receivers.
-        assert_eq!(idle.put_token(super::hub::HOST, "service", 60).await, 200);
-        assert_eq!(*hub.events.reads.lock(), 0);
+        assert_eq!(idle.put_token(HOST, "service", 60).await, 200);
+        assert_eq!(*amqp.events.reads.lock(), 0);
 
         // The client grants all credit but never reads from its small stream.
-        let mut deaf = Client::new(hub.stream(8192));
+        let mut deaf = Client::new(amqp.stream(8192));
         deaf.open().await;
         deaf.open_cbs().await;
-        assert_eq!(deaf.put_token(super::hub::HOST, "service", 60).await, 200);
+        assert_eq!(deaf.put_token(HOST, "service", 60).await, 200);
         deaf.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         deaf.grant(2, 0, 1_000_000).await;
-        let mut bystander = hub.connect_owner().await;
+        let mut bystander = amqp.connect_owner().await;
         bystander.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         bystander.grant(2, 0, 500).await;
         for n in 0..500 {
             assert_eq!(sequence(&bystander.message(2).await), n);
         }
         let bystanders = 500 * 10_000 / (3 * 10_000);
-        let reads = *hub.events.reads.lock();
+        let reads = *amqp.events.reads.lock();
         assert!(
             reads < bystanders + 20,
             "{reads} reads: the receiver reads although its client does not"
@@ -126,9 +127,9 @@ fn reads_few_events_for_clients_that_do_not_read() {
 #[test]
 fn splits_large_events_into_frames() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        hub.events.push(0, &[7; 200_000]);
-        let mut client = Client::new(hub.stream(65536));
+        let amqp = Frontend::new().await;
+        amqp.events.push(0, &[7; 200_000]);
+        let mut client = Client::new(amqp.stream(65536));
         client.raw(&ironhub_wire::amqp::frame::AMQP_HEADER).await;
         let open = ironhub_wire::amqp::Open { max_frame_size: Some(4096), ..Default::default() };
         client.write(0, Performative::Open(Box::new(open)), b"").await;
@@ -140,7 +141,7 @@ fn splits_large_events_into_frames() {
         };
         client.write(CHANNEL, Performative::Begin(Box::new(begin)), b"").await;
         client.open_cbs().await;
-        assert_eq!(client.put_token(super::hub::HOST, "service", 60).await, 200);
+        assert_eq!(client.put_token(HOST, "service", 60).await, 200);
         client.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         client.grant(2, 0, 1).await;
         let mut bytes = Vec::new();
@@ -165,10 +166,10 @@ fn splits_large_events_into_frames() {
 #[test]
 fn sends_runtime_metrics_only_on_request() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        hub.events.push(0, b"x");
-        hub.events.push(0, b"y");
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        amqp.events.push(0, b"x");
+        amqp.events.push(0, b"y");
+        let mut client = amqp.connect_owner().await;
         let metric = Symbol::from_static("com.microsoft:enable-receiver-runtime-metric");
         let georeplication = Symbol::from_static("com.microsoft:georeplication");
         for (handle, wanted) in [(2, vec![metric.clone(), georeplication]), (3, vec![])] {
@@ -193,37 +194,37 @@ fn sends_runtime_metrics_only_on_request() {
 #[test]
 fn a_higher_epoch_replaces_the_receiver_and_disconnecting_removes_it() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let epoch = |n| Attach {
             properties: Some(Map::default().with("com.microsoft:epoch", Value::Long(n))),
             ..Client::receiver(2, ADDRESS, EARLIEST)
         };
         let stolen = ("detach", "amqp:link:stolen".to_owned());
-        let mut first = hub.connect_owner().await;
+        let mut first = amqp.connect_owner().await;
         first.attach_with(epoch(1)).await;
         first.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
         // A receiver with the checkpoint of another hub replaces nobody.
-        (0..2).for_each(|n| hub.events.push(0, &[n]));
-        let mut foreign = hub.connect_owner().await;
+        (0..2).for_each(|n| amqp.events.push(0, &[n]));
+        let mut foreign = amqp.connect_owner().await;
         let checkpoint = Some("amqp.annotation.x-opt-offset > '5'");
         let source = Client::receiver(2, ADDRESS, checkpoint).source;
         foreign.attach_with(Attach { source, ..epoch(9) }).await;
         assert_eq!(foreign.fault().await, ("detach", "com.microsoft:argument-error".to_owned()));
         first.grant(2, 0, 1).await;
         assert_eq!(sequence(&first.message(2).await), 0);
-        let mut second = hub.connect_owner().await;
+        let mut second = amqp.connect_owner().await;
         second.attach_with(epoch(2)).await;
         assert_eq!(first.fault().await, stolen);
-        let mut third = hub.connect_owner().await;
+        let mut third = amqp.connect_owner().await;
         third.attach_with(epoch(1)).await;
         assert_eq!(third.fault().await, stolen);
         drop(second);
         // The hub notices the end of the stream in the next iteration of the connection.
         loop {
-            let mut fourth = hub.connect_owner().await;
+            let mut fourth = amqp.connect_owner().await;
             fourth.attach_with(epoch(0)).await;
             fourth.grant(2, 0, 1).await;
-            hub.events.push(0, b"x");
+            amqp.events.push(0, b"x");
             let (read, _) = fourth
                 .expect(|p| matches!(p, Performative::Detach(_) | Performative::Transfer(_)))
                 .await;
@@ -238,9 +239,9 @@ fn a_higher_epoch_replaces_the_receiver_and_disconnecting_removes_it() {
 #[test]
 fn drain_returns_the_credit() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        (0..3).for_each(|n| hub.events.push(0, &[n]));
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        (0..3).for_each(|n| amqp.events.push(0, &[n]));
+        let mut client = amqp.connect_owner().await;
         client.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         let drain = Flow {
             next_incoming_id: Some(0),
@@ -265,14 +266,14 @@ fn drain_returns_the_credit() {
 #[test]
 fn serves_the_built_in_path_and_closes_when_the_hub_stops() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        hub.events.push(0, b"x");
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        amqp.events.push(0, b"x");
+        let mut client = amqp.connect_owner().await;
         let address = "messages/events/ConsumerGroups/$default/Partitions/0";
         client.attach_with(Client::receiver(2, address, EARLIEST)).await;
         client.grant(2, 0, 10).await;
         assert_eq!(sequence(&client.message(2).await), 0);
-        hub.drain.send(true).expect("the hub listens");
+        amqp.drain.send(true).expect("the hub listens");
         assert_eq!(client.fault().await, ("close", "amqp:connection:forced".to_owned()));
     });
 }

@@ -2,16 +2,17 @@ use ironhub_wire::amqp::performative::{Begin, Detach, End, Performative};
 use ironhub_wire::amqp::{Attach, Map, Role, Value};
 
 use super::client::{CHANNEL, Client};
-use super::hub::{Hub, run};
+use super::frontend::Frontend;
+use crate::hub::test_hub::{HOST, run};
 
 const EARLIEST: Option<&str> = Some("amqp.annotation.x-opt-offset > '-1'");
 
 /// Returns the result of attaching a link with all permissions. Partition 0 has events at the offsets 0 and 10.
 fn check(attach: Attach, expected: &str) {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        (0..2).for_each(|n| hub.events.push(0, &[n]));
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        (0..2).for_each(|n| amqp.events.push(0, &[n]));
+        let mut client = amqp.connect_owner().await;
         let shown = format!("{:?}", attach.source);
         client.attach_with(Attach { handle: 2, ..attach }).await;
         let (answer, _) =
@@ -25,7 +26,7 @@ fn check(attach: Attach, expected: &str) {
         // The connection stays open.
         let detach = Detach { handle: 2, closed: true, error: None };
         client.write(CHANNEL, Performative::Detach(detach), b"").await;
-        assert_eq!(client.put_token(super::hub::HOST, "service", 3600).await, 200);
+        assert_eq!(client.put_token(HOST, "service", 3600).await, 200);
     });
 }
 
@@ -79,11 +80,11 @@ fn python_event_sdk_gets_an_error_that_it_reports() {
             ("my app azsdk-python-eventhubs/5.15.1 (Linux)", "amqp:link:stolen"),
             ("azsdk-js-azureeventhubs/6.0.4", "amqp:not-found"),
         ] {
-            let hub = Hub::new(|_| {});
-            let mut client = Client::new(hub.stream(1024 * 1024));
+            let amqp = Frontend::new().await;
+            let mut client = Client::new(amqp.stream(1024 * 1024));
             client.open_as(agent).await;
             client.open_cbs().await;
-            assert_eq!(client.put_token(super::hub::HOST, "service", 3600).await, 200);
+            assert_eq!(client.put_token(HOST, "service", 3600).await, 200);
             let address = partition("nobody/Partitions/0");
             client.attach_with(Client::receiver(2, &address, EARLIEST)).await;
             client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
@@ -95,8 +96,8 @@ fn python_event_sdk_gets_an_error_that_it_reports() {
 #[test]
 fn refuses_to_receive_events_from_services() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_owner().await;
         let partition = partition("$Default/Partitions/0");
         let addresses =
             ["hub1", "HUB1/Partitions/0", "hub1/Publishers/p", "messages/events", &partition];
@@ -113,15 +114,15 @@ fn refuses_to_receive_events_from_services() {
 #[test]
 fn redirects_receivers_of_the_event_hub() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_owner().await;
         for (handle, address) in (2..).zip(["messages/events/", "/messages/events"]) {
             client.attach(handle, Role::Receiver, address).await;
             let (detach, _) = client.expect(|p| matches!(p, Performative::Detach(_))).await;
             let Performative::Detach(Detach { error: Some(error), .. }) = detach else { panic!() };
             assert_eq!(error.condition, "amqp:link:redirect");
             // Clients omit the last slash.
-            let expected = format!("amqps://{}:5671/hub1/", super::hub::HOST);
+            let expected = format!("amqps://{}:5671/hub1/", HOST);
             assert_eq!(error.info.expect("info").text("address"), Some(expected.as_str()));
         }
     });
@@ -130,8 +131,8 @@ fn redirects_receivers_of_the_event_hub() {
 #[test]
 fn only_cbs_is_available_without_a_token() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         let refused = ("detach", "amqp:unauthorized-access".to_owned());
         let partition = partition("$Default/Partitions/0");
         for (handle, address) in
@@ -146,8 +147,8 @@ fn only_cbs_is_available_without_a_token() {
 #[test]
 fn malformed_data_ends_only_its_connection() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut bystander = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        let mut bystander = amqp.connect_owner().await;
         bystander
             .attach_with(Client::receiver(2, &partition("$Default/Partitions/0"), EARLIEST))
             .await;
@@ -162,11 +163,11 @@ fn malformed_data_ends_only_its_connection() {
             (&short, "amqp:connection:framing-error"),
             (&garbage, "amqp:decode-error"),
         ] {
-            let mut client = hub.connect_owner().await;
+            let mut client = amqp.connect_owner().await;
             client.raw(bytes).await;
             assert_eq!(client.fault().await, ("close", condition.to_owned()), "{bytes:02x?}");
             client.ended().await;
-            hub.events.push(0, b"x");
+            amqp.events.push(0, b"x");
             bystander.message(2).await;
         }
     });
@@ -175,7 +176,7 @@ fn malformed_data_ends_only_its_connection() {
 #[test]
 fn unexpected_frames_end_the_session_or_connection() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let begin = || Performative::Begin(Box::<Begin>::default());
         for (channel, frame, expected) in [
             (CHANNEL, begin(), ("close", "amqp:not-allowed")),
@@ -188,7 +189,7 @@ fn unexpected_frames_end_the_session_or_connection() {
                 ("end", "amqp:session:unattached-handle"),
             ),
         ] {
-            let mut client = hub.connect().await;
+            let mut client = amqp.connect().await;
             client.write(channel, frame, b"").await;
             let (kind, condition) = client.fault().await;
             assert_eq!((kind, condition.as_str()), expected);

@@ -3,15 +3,16 @@ use ironhub_wire::amqp::performative::Performative;
 use ironhub_wire::amqp::{DeliveryState, Map, MessageId, Role, Value};
 
 use super::client::{Client, Keys, status};
-use super::hub::{HOST, Hub, run};
+use super::frontend::Frontend;
+use crate::hub::test_hub::{HOST, run};
 
 const EVENT_HUB: (&str, &str) = ("type", "com.microsoft:eventhub");
 const PARTITION: (&str, &str) = ("type", "com.microsoft:partition");
 const READ: (&str, &str) = ("operation", "READ");
 const NAME: (&str, &str) = ("name", "hub1");
 
-async fn managed(hub: &Hub) -> Client {
-    let mut client = hub.connect_owner().await;
+async fn managed(amqp: &Frontend) -> Client {
+    let mut client = amqp.connect_owner().await;
     client.attach(2, Role::Sender, "$management").await;
     client.attach(3, Role::Receiver, "$management").await;
     client.grant(3, 0, 100).await;
@@ -21,10 +22,10 @@ async fn managed(hub: &Hub) -> Client {
 fn check(keys: Keys<'static>, expected: i64) -> Option<Map> {
     let mut body = None;
     run(|| async {
-        let hub = Hub::new(|_| {});
-        hub.events.push(1, b"x");
-        hub.events.push(1, b"y");
-        let mut client = managed(&hub).await;
+        let amqp = Frontend::new().await;
+        amqp.events.push(1, b"x");
+        amqp.events.push(1, b"y");
+        let mut client = managed(&amqp).await;
         client.request(2, MessageId::String("q".into()), keys, &Value::Null).await;
         let answer = client.message(3).await;
         assert_eq!(status(&answer), expected, "{keys:?}");
@@ -84,8 +85,8 @@ fn invalid_requests_return_an_error_status() {
 #[test]
 fn settles_requests_first_and_returns_their_id() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = managed(&hub).await;
+        let amqp = Frontend::new().await;
+        let mut client = managed(&amqp).await;
         for id in [
             MessageId::Ulong(0),
             MessageId::Uuid([7; 16]),
@@ -111,8 +112,8 @@ fn settles_requests_first_and_returns_their_id() {
 #[test]
 fn responses_wait_for_credit() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_owner().await;
         client.attach(2, Role::Sender, "$management").await;
         client.attach(3, Role::Receiver, "$management").await;
         for n in 0..3 {
@@ -132,8 +133,8 @@ fn responses_wait_for_credit() {
 #[test]
 fn closes_clients_that_never_accept_responses() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_owner().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_owner().await;
         client.attach(2, Role::Sender, "$management").await;
         client.attach(3, Role::Receiver, "$management").await;
         for n in 0..150 {
@@ -147,8 +148,8 @@ fn closes_clients_that_never_accept_responses() {
 #[test]
 fn rejects_malformed_messages_and_keeps_the_link() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = managed(&hub).await;
+        let amqp = Frontend::new().await;
+        let mut client = managed(&amqp).await;
         client.transfer(2, b"\x00\x53\x99\x40").await;
         let (told, _) = client.expect(|p| matches!(p, Performative::Disposition(_))).await;
         let Performative::Disposition(told) = told else { panic!("a disposition") };

@@ -6,8 +6,9 @@ use ironhub_wire::amqp::sasl::{SaslCode, SaslFrame};
 use ironhub_wire::amqp::{MessageId, Role, Symbol, Value};
 
 use super::client::{Client, status};
-use super::hub::{HOST, Hub, KEY, run};
+use super::frontend::Frontend;
 use crate::client::sas::{KeyForm, token};
+use crate::hub::test_hub::{HOST, POLICY_KEY, run};
 
 const PARTITION: &str = "hub1/ConsumerGroups/$Default/Partitions/0";
 const FAR: u64 = 4_000_000_000;
@@ -15,7 +16,7 @@ const FAR: u64 = 4_000_000_000;
 #[test]
 fn accepts_tokens_for_iot_hub_and_event_hubs() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         // Node clients of IoT hubs accept only 200, and Rust clients of event hubs only 202.
         for (resource, form, expected) in [
             (HOST.to_owned(), KeyForm::Decoded, 200),
@@ -23,14 +24,14 @@ fn accepts_tokens_for_iot_hub_and_event_hubs() {
             (format!("sb://{HOST}:5671/HUB1/consumergroups/$default"), KeyForm::Text, 202),
             (format!("{HOST}/messages/events"), KeyForm::Decoded, 200),
         ] {
-            let mut client = hub.connect().await;
+            let mut client = amqp.connect().await;
             client.open_cbs().await;
-            let token = token(&resource, "service", KEY, form, FAR).expect("a token");
+            let token = token(&resource, "service", POLICY_KEY, form, FAR).expect("a token");
             assert_eq!(client.put(&resource, token).await, expected, "{resource}");
             client.attach(2, Role::Receiver, PARTITION).await;
             client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
             client.grant(2, 0, 1).await;
-            hub.events.push(0, b"x");
+            amqp.events.push(0, b"x");
             client.message(2).await;
         }
     });
@@ -39,10 +40,10 @@ fn accepts_tokens_for_iot_hub_and_event_hubs() {
 #[test]
 fn accepts_all_names_of_the_token_type() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
-        let token = token(HOST, "service", KEY, KeyForm::Decoded, FAR).expect("a token");
+        let token = token(HOST, "service", POLICY_KEY, KeyForm::Decoded, FAR).expect("a token");
         for (kind, expected) in [
             ("servicebus.windows.net:sastoken", 200),
             ("azure-devices.net:sastoken", 200),
@@ -60,17 +61,17 @@ fn accepts_all_names_of_the_token_type() {
 #[test]
 fn refuses_invalid_tokens_and_keeps_the_connection() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         let of = |host: &str, policy, key: &str, expiry| {
             token(host, policy, key, KeyForm::Decoded, expiry).expect("a token")
         };
         for bad in [
             of(HOST, "service", "YW5vdGhlcmFub3RoZXJhbm90aGVyYW5vdGhlcg==", FAR),
-            of(HOST, "nobody", KEY, FAR),
-            of(HOST, "service", KEY, 1_000_000_000),
-            of("other.example.test", "service", KEY, FAR),
+            of(HOST, "nobody", POLICY_KEY, FAR),
+            of(HOST, "service", POLICY_KEY, 1_000_000_000),
+            of("other.example.test", "service", POLICY_KEY, FAR),
             "Bearer x".to_owned(),
             "SharedAccessSignature ".to_owned(),
             "x".repeat(20_000),
@@ -84,12 +85,12 @@ fn refuses_invalid_tokens_and_keeps_the_connection() {
 #[test]
 fn reading_events_requires_service_connect_and_the_scope() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let other = format!("{HOST}/devices/dev1");
         for (resource, policy) in
             [(HOST, "device"), (HOST, "registryReadWrite"), (other.as_str(), "iothubowner")]
         {
-            let mut client = hub.connect().await;
+            let mut client = amqp.connect().await;
             client.open_cbs().await;
             assert_eq!(client.put_token(resource, policy, 3600).await, 200);
             client.attach(2, Role::Receiver, PARTITION).await;
@@ -118,11 +119,14 @@ async fn ask(client: &mut Client, name: &str, token: Option<&str>) -> i64 {
 #[test]
 fn management_requests_can_contain_a_token() {
     run(|| async {
-        let hub = Hub::new(|options| options.handshake_timeout = Duration::from_millis(500));
-        let mut client = hub.connect().await;
+        let amqp = Frontend::with_options(|options| {
+            options.handshake_timeout = Duration::from_millis(500)
+        })
+        .await;
+        let mut client = amqp.connect().await;
         manage(&mut client).await;
         let of = |resource: &str, policy: &str, end| {
-            token(resource, policy, KEY, KeyForm::Text, end).expect("a token")
+            token(resource, policy, POLICY_KEY, KeyForm::Text, end).expect("a token")
         };
         let entity = format!("sb://{HOST}/hub1");
         for bad in [
@@ -149,11 +153,11 @@ fn management_requests_can_contain_a_token() {
 #[test]
 fn unknown_event_hubs_return_not_found() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         let wrong = format!("sb://{HOST}/hub2");
-        let token = token(&wrong, "service", KEY, KeyForm::Text, FAR).expect("a token");
+        let token = token(&wrong, "service", POLICY_KEY, KeyForm::Text, FAR).expect("a token");
         assert_eq!(client.put(&wrong, token).await, 202);
         manage(&mut client).await;
         assert_eq!(ask(&mut client, "hub2", None).await, 404);
@@ -169,8 +173,11 @@ fn unknown_event_hubs_return_not_found() {
 #[test]
 fn closes_connections_without_a_token() {
     run(|| async {
-        let hub = Hub::new(|options| options.handshake_timeout = Duration::from_millis(500));
-        let mut client = hub.connect().await;
+        let amqp = Frontend::with_options(|options| {
+            options.handshake_timeout = Duration::from_millis(500)
+        })
+        .await;
+        let mut client = amqp.connect().await;
         assert_eq!(client.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
     });
 }
@@ -178,8 +185,10 @@ fn closes_connections_without_a_token() {
 #[test]
 fn closes_clients_that_never_send_open() {
     run(|| async {
-        let hub = Hub::new(|options| options.handshake_timeout = Duration::from_millis(50));
-        let mut client = Client::new(hub.stream(1024));
+        let amqp =
+            Frontend::with_options(|options| options.handshake_timeout = Duration::from_millis(50))
+                .await;
+        let mut client = Client::new(amqp.stream(1024));
         client.raw(&SASL_HEADER).await;
         client.ended().await;
     });
@@ -189,9 +198,9 @@ fn closes_clients_that_never_send_open() {
 fn expired_tokens_detach_links_and_renewed_ones_keep_them() {
     run(|| async {
         // The grace period is only for tokens that have already expired when they arrive.
-        let hub = Hub::new(|options| assert!(!options.token_grace.is_zero()));
-        let mut renewed = hub.connect().await;
-        let mut expiring = hub.connect().await;
+        let amqp = Frontend::with_options(|options| assert!(!options.token_grace.is_zero())).await;
+        let mut renewed = amqp.connect().await;
+        let mut expiring = amqp.connect().await;
         for client in [&mut renewed, &mut expiring] {
             client.open_cbs().await;
             assert_eq!(client.put_token(HOST, "service", 3).await, 200);
@@ -202,7 +211,7 @@ fn expired_tokens_detach_links_and_renewed_ones_keep_them() {
         assert_eq!(renewed.put_token(HOST, "service", 3600).await, 200);
         let gone = ("detach", "amqp:unauthorized-access".to_owned());
         assert_eq!(expiring.fault().await, gone);
-        hub.events.push(0, b"x");
+        amqp.events.push(0, b"x");
         renewed.message(2).await;
         // It was the only token, so a client that renews it too late must reconnect.
         assert_eq!(expiring.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
@@ -230,21 +239,21 @@ async fn plain(client: &mut Client, user: &str, password: &str) -> SaslCode {
 #[test]
 fn plain_requires_a_policy_with_its_token_or_key() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let good = token(HOST, "service", KEY, KeyForm::Decoded, FAR).expect("a token");
+        let amqp = Frontend::new().await;
+        let good = token(HOST, "service", POLICY_KEY, KeyForm::Decoded, FAR).expect("a token");
         for (user, password, expected) in [
             ("service@sas.root.hub1", good.as_str(), SaslCode::Ok),
             ("iothubowner@sas.root.hub1", good.as_str(), SaslCode::Auth),
             ("service", good.as_str(), SaslCode::Auth),
-            ("service", KEY, SaslCode::Ok),
-            ("service", &KEY.replace('=', "%3D"), SaslCode::Ok),
+            ("service", POLICY_KEY, SaslCode::Ok),
+            ("service", &POLICY_KEY.replace('=', "%3D"), SaslCode::Ok),
             ("service", "d3Jvbmc=", SaslCode::Auth),
             ("service", "", SaslCode::Auth),
-            ("nobody", KEY, SaslCode::Auth),
-            ("dev1@sas.hub1", KEY, SaslCode::Auth),
-            ("service@sas.root.hub1", KEY, SaslCode::Auth),
+            ("nobody", POLICY_KEY, SaslCode::Auth),
+            ("dev1@sas.hub1", POLICY_KEY, SaslCode::Auth),
+            ("service@sas.root.hub1", POLICY_KEY, SaslCode::Auth),
         ] {
-            let mut client = Client::new(hub.stream(65536));
+            let mut client = Client::new(amqp.stream(65536));
             assert_eq!(plain(&mut client, user, password).await, expected, "{user}");
         }
     });
@@ -253,16 +262,16 @@ fn plain_requires_a_policy_with_its_token_or_key() {
 #[test]
 fn plain_clients_can_read_and_are_redirected_from_the_built_in_path() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = Client::new(hub.stream(65536));
-        let good = token(HOST, "service", KEY, KeyForm::Decoded, FAR).expect("a token");
+        let amqp = Frontend::new().await;
+        let mut client = Client::new(amqp.stream(65536));
+        let good = token(HOST, "service", POLICY_KEY, KeyForm::Decoded, FAR).expect("a token");
         assert_eq!(plain(&mut client, "service@sas.root.hub1", &good).await, SaslCode::Ok);
         client.raw(&AMQP_HEADER).await;
         client.open_frames().await;
         client.attach(0, Role::Receiver, PARTITION).await;
         client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 0)).await;
         client.grant(0, 0, 1).await;
-        hub.events.push(0, b"x");
+        amqp.events.push(0, b"x");
         client.message(0).await;
         for (handle, suffix) in [(1, "$management"), (2, "ConsumerGroups/g/Partitions/3")] {
             let address = format!("amqps://{HOST}/messages/events/{suffix}");

@@ -76,10 +76,10 @@ async fn announce(call: Call<'_>) -> Result<Reply, HttpError> {
         blob_name: target.blob_name.clone(),
         expires,
     };
-    context.hub()?.call(OpenUpload { device, ticket }).await?;
+    context.router.call(OpenUpload { device, ticket }).await?;
     Ok(json_reply(&json!({
         "correlationId": correlation_id,
-        "hostName": host_with_port(target.host_name, context.registry.hub_host(), head),
+        "hostName": host_with_port(target.host_name, context.router.hub_host(), head),
         "containerName": target.container_name,
         "blobName": target.blob_name,
         "sasToken": target.sas_token,
@@ -99,7 +99,7 @@ async fn finish(call: Call<'_>) -> Result<Reply, HttpError> {
         .filter(|id| !id.is_empty())
         .or_else(|| matched.ids.get(1).cloned())
         .ok_or_else(|| HubError::UploadNotFound(String::new()))?;
-    let hub = context.hub()?;
+    let hub = &context.router;
     let get = GetUpload { device: device.clone(), correlation_id: correlation_id.clone() };
     let ticket = hub.call(get).await?;
     let result = if is_success { stored(&ticket, context).await? } else { UploadResult::Failed };

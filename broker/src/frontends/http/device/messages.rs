@@ -42,7 +42,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// `GET …/devicebound`: locks and returns the oldest available message, or 204 if the queue is empty.
 async fn receive(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.sender.identity()?.identity;
-    Ok(match call.context.hub()?.call(ReceiveC2d { identity: identity.clone() }).await? {
+    Ok(match call.context.router.call(ReceiveC2d { identity: identity.clone() }).await? {
         Some(delivery) => shown(&identity, delivery),
         None => no_content(),
     })
@@ -63,7 +63,7 @@ async fn settle(how: Settlement, call: Call<'_>) -> Result<Reply, HttpError> {
     // An invalid token is treated like an expired one. The `If-Match` header is ignored, because SDKs format it in
     // different ways.
     let lock = LockToken::parse(lock.trim_matches('"')).ok_or(HubError::LockLost)?;
-    call.context.hub()?.call(SettleC2d { identity, lock, settlement: how }).await?;
+    call.context.router.call(SettleC2d { identity, lock, settlement: how }).await?;
     Ok(no_content())
 }
 

@@ -78,7 +78,7 @@ pub(crate) async fn authenticate(
     // Clients without valid credentials must not learn whether a device exists, but SDKs distinguish an unknown device
     // from an invalid token (device-protocols.md 4.5).
     let authenticate = Authenticate { identity: identity.clone(), credentials };
-    let connected = context.hub()?.call(authenticate).await?;
+    let connected = context.router.call(authenticate).await?;
     context.login.complete(identity.into())?;
     Ok(connected)
 }

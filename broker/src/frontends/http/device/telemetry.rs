@@ -64,7 +64,7 @@ async fn send(call: Call<'_>) -> Result<Reply, HttpError> {
         }
         vec![message]
     };
-    context.hub()?.call(SendD2c { identity, auth, messages }).await?;
+    context.router.call(SendD2c { identity, auth, messages }).await?;
     Ok(no_content())
 }
 

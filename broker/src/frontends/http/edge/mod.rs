@@ -170,7 +170,7 @@ const MODULE: &[(u16, Content)] = &[(200, Json("Module"))];
 /// Returns the device of the `$edgeHub` module that sent the request.
 async fn gateway(sender: Sender, context: &HttpContext) -> Result<DeviceIdentity, HttpError> {
     let Identified { identity, credential, .. } = sender.identity()?;
-    Ok(context.hub()?.call(GetGateway { device: identity.device, credential }).await?)
+    Ok(context.router.call(GetGateway { device: identity.device, credential }).await?)
 }
 
 async fn read<T>(body: RequestBody<'_>) -> Result<T, HttpError>

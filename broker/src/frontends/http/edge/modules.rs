@@ -57,7 +57,7 @@ pub(super) async fn put(
     let module = ModuleId::new(id).map_err(HubError::from)?;
     let mode = if_match(&head.headers)?.map_or(PutMode::Create, PutMode::Update);
     let wanted = module_json::read(device, module, asked.module.to_string().as_bytes())?;
-    let hub = context.hub()?;
+    let hub = &context.router;
     hub.call(CountOwnChange { device: wanted.device.clone() }).await?;
     let module = hub.call(PutModule { mode, request: wanted }).await?;
     Ok(json_reply(&module_json::write(&module)))
@@ -71,7 +71,7 @@ pub(super) async fn get(
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, &asked.auth_chain, context).await?;
     let module = ModuleId::new(&asked.target_module_id).map_err(HubError::from)?;
-    let module = context.hub()?.call(GetModule { device, module }).await?;
+    let module = context.router.call(GetModule { device, module }).await?;
     Ok(json_reply(&module_json::write(&module)))
 }
 
@@ -82,7 +82,7 @@ pub(super) async fn list(
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, &asked.auth_chain, context).await?;
-    let modules = context.hub()?.call(ListModules { device }).await?;
+    let modules = context.router.call(ListModules { device }).await?;
     Ok(json_reply(&Value::Array(modules.iter().map(module_json::write).collect())))
 }
 
@@ -95,7 +95,7 @@ pub(super) async fn delete(
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, &asked.auth_chain, context).await?;
     let module = ModuleId::new(&asked.module_id).map_err(HubError::from)?;
-    let hub = context.hub()?;
+    let hub = &context.router;
     let condition = if_match(&head.headers)?;
     hub.call(CountOwnChange { device: device.clone() }).await?;
     hub.call(DeleteModule { device, module, if_match: condition }).await?;
@@ -110,6 +110,6 @@ async fn below(
 ) -> Result<DeviceId, HttpError> {
     let device = target(auth_chain)?;
     let check = CheckBelow { gateway: gateway.clone(), device: device.clone() };
-    context.hub()?.call(check).await?;
+    context.router.call(check).await?;
     Ok(device)
 }

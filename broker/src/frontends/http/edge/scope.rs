@@ -81,7 +81,7 @@ async fn read_page(
         from: from.unwrap_or_default(),
         entries_max: size,
     };
-    Ok(context.hub()?.call(read).await?)
+    Ok(context.router.call(read).await?)
 }
 
 #[derive(Deserialize)]
@@ -124,7 +124,7 @@ async fn read_entry(
     let module = module.transpose().map_err(HubError::from)?;
     let identity = IdentityId { device: DeviceId::new(device).map_err(HubError::from)?, module };
     let read = ReadScopeIdentity { gateway: gateway.clone(), edge: edge.clone(), identity };
-    let (device, module) = context.hub()?.call(read).await?;
+    let (device, module) = context.router.call(read).await?;
     let modules: Vec<_> = module.iter().map(module_json).collect();
     Ok(reply(&[device_json(&device)], &modules, None))
 }

@@ -49,7 +49,7 @@ async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply,
     let text = body::read(body, BULK_JSON_BYTES_MAX).await?;
     let items = bulk::parse(&text)?;
     drop(text);
-    let faults = context.hub()?.call(ChangeRegistry { items }).await?;
+    let faults = context.router.call(ChangeRegistry { items }).await?;
     let mut reply = json_reply(&bulk::result_json(&faults));
     if !faults.is_empty() {
         *reply.status_mut() = StatusCode::BAD_REQUEST;
@@ -68,6 +68,6 @@ async fn regenerate_keys(
     let text = body::read(body, REGENERATE_JSON_BYTES_MAX).await?;
     let request = RegenerateRequest::parse(&text)?;
     let (rotated, faults) =
-        context.hub()?.call(RegenerateKeys { request: request.clone() }).await?;
+        context.router.call(RegenerateKeys { request: request.clone() }).await?;
     Ok(json_reply(&request.result_json(&rotated, &faults, may_read)))
 }

@@ -86,14 +86,14 @@ struct CertificateProperties {
 
 /// `GET /certificates`.
 async fn list(context: &HttpContext) -> Result<Reply, HttpError> {
-    let authorities = context.hub()?.authorities();
+    let authorities = context.router.authorities();
     let value: Vec<Value> = authorities.iter().map(write).collect();
     Ok(json_reply(&json!({ "value": value })))
 }
 
 /// `GET /certificates/{name}`.
 async fn get(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    let authorities = context.hub()?.authorities();
+    let authorities = context.router.authorities();
     let found = authorities.iter().find(|authority| authority.is_named(name));
     Ok(reply(found.ok_or_else(|| HubError::CertificateNotFound(name.to_owned()))?))
 }
@@ -109,7 +109,7 @@ async fn put(
     let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
     let authority = read(name, &text)?;
     let put = PutAuthority { authority, if_match: condition };
-    let authority = context.hub()?.call(put).await?;
+    let authority = context.router.call(put).await?;
     let mut reply = reply(&authority);
     if authority.created == authority.updated {
         *reply.status_mut() = StatusCode::CREATED;
@@ -120,7 +120,7 @@ async fn put(
 /// `DELETE /certificates/{name}`.
 async fn delete(name: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let delete = DeleteAuthority { name: name.to_owned(), if_match: if_match(&head.headers)? };
-    context.hub()?.call(delete).await?;
+    context.router.call(delete).await?;
     Ok(no_content())
 }
 

@@ -89,7 +89,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// `GET /configurations?top=N`: returns the first N configurations by id with their metrics, or all without N.
 async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let top = top(head.uri.query().unwrap_or_default())?;
-    let hub = context.hub()?;
+    let hub = &context.router;
     let mut all = hub.call(ListConfigurations {}).await?;
     all.truncate(top);
     let counts = all.iter().cloned();
@@ -102,7 +102,7 @@ async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
 /// `GET /configurations/{id}`.
 async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let id = ConfigurationId::new(id)?;
-    let hub = context.hub()?;
+    let hub = &context.router;
     let configuration = hub.call(GetConfiguration { id }).await?;
     let results = hub.call(CountConfiguration { configuration: configuration.clone() }).await?;
     Ok(reply(&configuration, &results))
@@ -120,7 +120,7 @@ async fn put(
     let text = body::read(body, CONFIGURATION_JSON_BYTES_MAX).await?;
     let request = ConfigurationRequest::parse(id, &text)?;
     let configuration =
-        context.hub()?.call(PutConfiguration { request, if_match: condition }).await?;
+        context.router.call(PutConfiguration { request, if_match: condition }).await?;
     Ok(reply(&configuration, &MetricResults::default()))
 }
 
@@ -128,7 +128,7 @@ async fn put(
 async fn delete(id: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let id = ConfigurationId::new(id)?;
     let condition = if_match(&head.headers)?;
-    context.hub()?.call(DeleteConfiguration { id, if_match: condition }).await?;
+    context.router.call(DeleteConfiguration { id, if_match: condition }).await?;
     Ok(no_content())
 }
 
@@ -144,7 +144,7 @@ async fn apply(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result
     let id = DeviceId::new(id).map_err(ironhub_domain::HubError::from)?;
     let text = body::read(body, CONFIGURATION_JSON_BYTES_MAX).await?;
     let content = DirectContent::parse(&text)?;
-    context.hub()?.call(ApplyContent { device: id, content }).await?;
+    context.router.call(ApplyContent { device: id, content }).await?;
     Ok(no_content())
 }
 

@@ -62,7 +62,7 @@ fn path<'a>(call: &Call<'a>) -> &'a str {
 }
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
-    let groups = call.context.hub()?.call(ListConsumerGroups {}).await?;
+    let groups = call.context.router.call(ListConsumerGroups {}).await?;
     let path = path(&call);
     let shown = |group: &ConsumerGroup| write(&format!("{path}/{}", group.name), group);
     let value: Vec<Value> = groups.iter().map(shown).collect();
@@ -70,19 +70,19 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
-    let hub = call.context.hub()?;
+    let hub = &call.context.router;
     Ok(json_reply(&write(path(&call), &find(hub, call.name()).await?)))
 }
 
 /// The body is ignored, because a group has only a name.
 async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
-    let hub = call.context.hub()?;
+    let hub = &call.context.router;
     let group = hub.call(PutConsumerGroup { name: call.name().to_owned() }).await?;
     Ok(json_reply(&write(path(&call), &group)))
 }
 
 async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
-    let hub = call.context.hub()?;
+    let hub = &call.context.router;
     find(hub, call.name()).await?;
     hub.call(DeleteConsumerGroup { name: call.name().to_owned() }).await?;
     Ok(no_content())

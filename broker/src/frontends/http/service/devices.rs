@@ -5,10 +5,11 @@
 
 use http::request::Parts;
 use hyper::header::{ETAG, HeaderValue};
+use ironhub_api::requests::registry::{DeleteDevice, GetDevice, ListDevices, PutDevice};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
-use ironhub_domain::registry::AuthenticationRequest;
+use ironhub_domain::registry::{AuthenticationRequest, PutMode};
 use ironhub_wire::query_string;
 use serde_json::Value;
 
@@ -52,37 +53,38 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// `GET /devices?top=N`: returns up to N devices; the default and maximum is 1000.
 async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let top = top(head.uri.query().unwrap_or_default())?;
-    let devices = context.registry.list_identities(top).await?;
+    let devices = context.router.call(ListDevices { top }).await?;
     let list = devices.iter().map(device_json::write).collect();
     Ok(json_reply(&Value::Array(list)))
 }
 
 /// `GET /devices/{id}`.
 async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    let id = device_id(id)?;
-    Ok(device_reply(&context.registry.identity(&id).await?, None))
+    let device = device_id(id)?;
+    Ok(device_reply(&context.router.call(GetDevice { device }).await?, None))
 }
 
 /// `PUT /devices/{id}`.
 async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
-    let registry = &call.context.registry;
+    let router = &call.context.router;
     let id = device_id(call.id())?;
     let condition = if_match(&call.head.headers)?;
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
-    let wanted = device_json::read(id, &text)?;
+    let request = device_json::read(id, &text)?;
     let Some(condition) = condition else {
-        return Ok(device_reply(&registry.create_identity(wanted).await?, None));
+        let device = router.call(PutDevice { mode: PutMode::Create, request }).await?;
+        return Ok(device_reply(&device, None));
     };
-    let sent = (!call.sender.may_read()).then(|| wanted.authentication.clone());
-    let device = registry.update_identity(wanted, condition).await?;
+    let sent = (!call.sender.may_read()).then(|| request.authentication.clone());
+    let device = router.call(PutDevice { mode: PutMode::Update(condition), request }).await?;
     Ok(device_reply(&device, sent.as_ref()))
 }
 
 /// `DELETE /devices/{id}`.
 async fn delete(id: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let id = device_id(id)?;
+    let device = device_id(id)?;
     let condition = if_match(&head.headers)?;
-    context.registry.delete_identity(&id, condition).await?;
+    context.router.call(DeleteDevice { device, if_match: condition }).await?;
     Ok(no_content())
 }
 

@@ -62,7 +62,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
-    let twin = call.context.hub()?.call(GetTwin { identity: identity.clone() }).await?;
+    let twin = call.context.router.call(GetTwin { identity: identity.clone() }).await?;
     let model = twin.model_id.as_deref().unwrap_or_default();
     let mut reply = json_reply(&digital::view(&identity.device, model, &twin.twin).into());
     tag(&mut reply, &twin);
@@ -95,7 +95,7 @@ async fn patch(
     condition: Option<IfMatch>,
     context: &HttpContext,
 ) -> Result<TwinView, HttpError> {
-    let hub = context.hub()?;
+    let hub = &context.router;
     let mut tries = 0;
     loop {
         let current = hub.call(GetTwin { identity: identity.clone() }).await?.twin;
@@ -134,7 +134,7 @@ async fn invoke(
         response_timeout: response.unwrap_or(MethodCall::RESPONSE_TIMEOUT_DEFAULT),
         connect_timeout: seconds(query, "connectTimeoutInSeconds")?.unwrap_or_default(),
     };
-    let hub = context.hub()?;
+    let hub = &context.router;
     call.validate(hub.method_payload_bytes_max().min(METHOD_PAYLOAD_BYTES_MAX))?;
     let invoke = InvokeMethod { identity: identity.clone(), call };
     let answer = hub.call(invoke).await.map_err(HttpError::Method)?;

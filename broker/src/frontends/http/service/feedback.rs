@@ -43,7 +43,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 
 /// `GET …/feedback`: locks and returns the next batch, with the lock token as `ETag`, or 204 if there is no feedback.
 async fn receive(context: &HttpContext) -> Result<Reply, HttpError> {
-    let batch = context.hub()?.call(TakeNotices { kind: NoticeKind::Feedback }).await?;
+    let batch = context.router.call(TakeNotices { kind: NoticeKind::Feedback }).await?;
     Ok(batch.map_or_else(no_content, |batch| shown(&batch)))
 }
 
@@ -61,7 +61,7 @@ async fn settle(lock: &str, how: Settlement, context: &HttpContext) -> Result<Re
     // An invalid token is treated like an expired one.
     let lock = LockToken::parse(lock.trim_matches('"')).ok_or(HubError::LockLost)?;
     let settle = SettleNotices { kind: NoticeKind::Feedback, lock, settlement: how };
-    context.hub()?.call(settle).await?;
+    context.router.call(settle).await?;
     Ok(no_content())
 }
 

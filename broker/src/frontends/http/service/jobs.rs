@@ -56,7 +56,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 async fn put(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
     let id = JobId::new(id)?;
     let text = body::read(body, JOB_JSON_BYTES_MAX).await?;
-    let hub = context.hub()?;
+    let hub = &context.router;
     let request = JobRequest::parse(id, &text, hub.method_payload_bytes_max())?;
     let job = hub.call(CreateJob { request }).await?;
     let mut answer = job.json();
@@ -70,13 +70,13 @@ async fn put(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<R
 /// `GET /jobs/v2/{id}`.
 async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let id = JobId::new(id)?;
-    Ok(json_reply(&context.hub()?.call(GetJob { id }).await?.json()))
+    Ok(json_reply(&context.router.call(GetJob { id }).await?.json()))
 }
 
 /// `POST /jobs/v2/{id}/cancel`.
 async fn cancel(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let id = JobId::new(id)?;
-    Ok(json_reply(&context.hub()?.call(CancelJob { id }).await?.json()))
+    Ok(json_reply(&context.router.call(CancelJob { id }).await?.json()))
 }
 
 /// `GET /jobs/v2/query?jobType=&jobStatus=`: returns jobs in pages, the newest first. The continuation token contains
@@ -85,7 +85,7 @@ async fn query(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> 
     let Filter { job_type, status } = Filter::read(head.uri.query().unwrap_or_default())?;
     let max = page_rows(&head.headers)?;
     let after = continuation(&head.headers)?;
-    let mut jobs = context.hub()?.call(ListJobs { job_type, status }).await?;
+    let mut jobs = context.router.call(ListJobs { job_type, status }).await?;
     jobs.sort_by_key(place);
     let from = after.map_or(0, |after| jobs.partition_point(|job| place(job) <= after));
     let rest = &jobs[from..];

@@ -145,7 +145,7 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
             };
             changed.map_err(|error| HubError::Internal(format!("renewing the key: {error}")))?;
             // The connection strings in hub.env depend on the key.
-            call.context.hub()?.leader().credentials_changed();
+            call.context.router.leader().credentials_changed();
         }
         _ => {}
     }
@@ -161,7 +161,7 @@ async fn devices(call: Call<'_>) -> Result<Reply, HttpError> {
     let policy = String::new();
     let rows_max = page_rows(headers)?;
     let query = RunQuery { policy, text: DEVICES.into(), rows_max, continuation };
-    let mut page = call.context.hub()?.call(query).await?;
+    let mut page = call.context.router.call(query).await?;
     let login = &call.context.login;
     page.rows.retain(|row| match row {
         QueryRow::Columns(columns) => {

@@ -50,14 +50,14 @@ async fn send(call: Call<'_>) -> Result<Reply, HttpError> {
     let head = call.head;
     let mut message = message(&head.headers, head.extensions.get())?;
     message.body = body::read(call.body, C2D_MESSAGE_BYTES_MAX).await?;
-    call.context.hub()?.call(SendC2d { identity, message }).await?;
+    call.context.router.call(SendC2d { identity, message }).await?;
     Ok(no_content())
 }
 
 /// `DELETE /devices/{id}/commands`, also for modules.
 async fn purge(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
-    let purged = call.context.hub()?.call(PurgeC2d { identity: identity.clone() }).await?;
+    let purged = call.context.router.call(PurgeC2d { identity: identity.clone() }).await?;
     Ok(json_reply(&json!({
         "totalMessagesPurged": purged,
         "deviceId": identity.device.as_str(),

@@ -65,14 +65,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// `GET /devices/{id}/modules`.
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let IdentityId { device, .. } = call.identity()?;
-    let modules = call.context.hub()?.call(ListModules { device }).await?;
+    let modules = call.context.router.call(ListModules { device }).await?;
     Ok(json_reply(&Value::Array(modules.iter().map(module_json::write).collect())))
 }
 
 /// `GET /devices/{id}/modules/{mid}`.
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let (device, module) = module(&call)?;
-    Ok(reply(&call.context.hub()?.call(GetModule { device, module }).await?, None))
+    Ok(reply(&call.context.router.call(GetModule { device, module }).await?, None))
 }
 
 /// `PUT /devices/{id}/modules/{mid}`. Returns 200 for new modules too, because IoT Edge treats 201 as a failure.
@@ -84,7 +84,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let wanted = module_json::read(device, module, &text)?;
     let may_read = matches!(mode, PutMode::Create) || call.sender.may_read();
     let sent = (!may_read).then(|| wanted.authentication.clone());
-    let module = call.context.hub()?.call(PutModule { mode, request: wanted }).await?;
+    let module = call.context.router.call(PutModule { mode, request: wanted }).await?;
     Ok(reply(&module, sent.as_ref()))
 }
 
@@ -93,7 +93,7 @@ async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
     let (device, module) = module(&call)?;
     count_own_change(&call.sender, call.context).await?;
     let condition = if_match(&call.head.headers)?;
-    call.context.hub()?.call(DeleteModule { device, module, if_match: condition }).await?;
+    call.context.router.call(DeleteModule { device, module, if_match: condition }).await?;
     Ok(no_content())
 }
 
@@ -101,7 +101,7 @@ async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
 async fn count_own_change(sender: &Sender, context: &HttpContext) -> Result<(), HttpError> {
     if let Sender::Identity(Identified { identity, .. }) = sender {
         let device = identity.device.clone();
-        context.hub()?.call(CountOwnChange { device }).await?;
+        context.router.call(CountOwnChange { device }).await?;
     }
     Ok(())
 }

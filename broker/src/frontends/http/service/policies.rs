@@ -70,19 +70,19 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 const POLICY: &[(u16, Content)] = &[(200, Json("Policy"))];
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
-    let value: Vec<Value> = call.context.hub()?.policies().iter().map(write).collect();
+    let value: Vec<Value> = call.context.router.policies().iter().map(write).collect();
     Ok(json_reply(&json!({ "value": value })))
 }
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
-    let policies = call.context.hub()?.policies();
+    let policies = call.context.router.policies();
     let found = policies.get(call.name());
     let found = found.ok_or_else(|| HubError::PolicyNotFound(call.name().to_owned()))?;
     Ok(json_reply(&write(found)))
 }
 
 async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
-    let hub = call.context.hub()?;
+    let hub = &call.context.router;
     let name = call.name();
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
     let (policy, is_new) = hub.call(PutPolicy { policy: read(name, &text)? }).await?;
@@ -94,12 +94,12 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
-    call.context.hub()?.call(DeletePolicy { name: call.name().to_owned() }).await?;
+    call.context.router.call(DeletePolicy { name: call.name().to_owned() }).await?;
     Ok(no_content())
 }
 
 async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
-    let hub = call.context.hub()?;
+    let hub = &call.context.router;
     let name = call.name().to_owned();
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
     let body: Value = serde_json::from_slice(&text)

@@ -67,7 +67,7 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
     let continuation = continuation.map(str::to_owned);
     // Each policy has its own share of the time for queries.
     let policy = sender.policy().to_owned();
-    let page = context.hub()?.call(RunQuery { policy, text, rows_max, continuation });
+    let page = context.router.call(RunQuery { policy, text, rows_max, continuation });
     let Some(client) = head.extensions.get::<Client>() else { return Ok(reply(page.await?)) };
     // Scans can take long, so they end if the client disconnects.
     tokio::select! {
@@ -78,7 +78,7 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
 
 /// `GET /statistics/devices`.
 async fn devices(context: &HttpContext) -> Result<Reply, HttpError> {
-    let counts = context.hub()?.call(CountRegistry {}).await?;
+    let counts = context.router.call(CountRegistry {}).await?;
     Ok(json_reply(&json!({
         "totalDeviceCount": counts.devices,
         "enabledDeviceCount": counts.devices.saturating_sub(counts.disabled),
@@ -88,7 +88,7 @@ async fn devices(context: &HttpContext) -> Result<Reply, HttpError> {
 
 /// `GET /statistics/service`.
 async fn service(context: &HttpContext) -> Result<Reply, HttpError> {
-    let counts = context.hub()?.call(CountRegistry {}).await?;
+    let counts = context.router.call(CountRegistry {}).await?;
     Ok(json_reply(&json!({"connectedDeviceCount": counts.connected})))
 }
 

@@ -120,7 +120,7 @@ impl PartKind {
 
 /// `GET /routing`: returns the document without its secrets.
 async fn get(context: &HttpContext) -> Result<Reply, HttpError> {
-    let (routing, etag) = context.hub()?.call(GetRouting {}).await?;
+    let (routing, etag) = context.router.call(GetRouting {}).await?;
     Ok(tagged(json_reply(&routing.to_json_masked()), &etag))
 }
 
@@ -132,7 +132,7 @@ async fn put(
 ) -> Result<Reply, HttpError> {
     let condition = if_match(&head.headers)?;
     let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
-    let hub = context.hub()?;
+    let hub = &context.router;
     let etag =
         hub.call(PutRouting { routing: Routing::parse(&text)?, if_match: condition }).await?;
     let (routing, _) = hub.call(GetRouting {}).await?;
@@ -141,7 +141,7 @@ async fn put(
 
 /// `GET /routing/routes/{name}`, `/routing/endpoints/{name}`, `/routing/enrichments/{key}`.
 async fn get_part(kind: PartKind, name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    let (routing, etag) = context.hub()?.call(GetRouting {}).await?;
+    let (routing, etag) = context.router.call(GetRouting {}).await?;
     let found = routing.part_json(kind.named(name)).ok_or_else(|| kind.not_found(name))?;
     Ok(tagged(json_reply(&found), &etag))
 }
@@ -158,7 +158,7 @@ async fn put_part(
     let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
     let change = |routing: &mut Routing| Ok(routing.put_part(kind.named(name), &text)?);
     let (is_new, etag) = change_routing(context, condition, change).await?;
-    let (routing, _) = context.hub()?.call(GetRouting {}).await?;
+    let (routing, _) = context.router.call(GetRouting {}).await?;
     let value = routing.part_json(kind.named(name)).unwrap_or_default();
     let mut reply = tagged(json_reply(&value), &etag);
     if is_new {
@@ -185,7 +185,7 @@ async fn delete_part(
 
 /// `GET /routing/endpoints/{name}/health`: the health of an endpoint.
 async fn health(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    let (routing, _) = context.hub()?.call(GetRouting {}).await?;
+    let (routing, _) = context.router.call(GetRouting {}).await?;
     let endpoint = routing.endpoints.iter().find(|e| e.name.eq_ignore_ascii_case(name));
     let endpoint = endpoint.ok_or_else(|| PartKind::Endpoint.not_found(name))?;
     Ok(json_reply(&context.deliveries.report(&endpoint.name)))
@@ -195,7 +195,7 @@ async fn health(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
 async fn test_all(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
     let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
     let trial = TestAllRoutes::parse(&text)?;
-    let hub = context.hub()?;
+    let hub = &context.router;
     let host = hub.hub_host();
     let (routing, _) = hub.call(GetRouting {}).await?;
     let table = RoutingTable::compile(&routing, host.split('.').next().unwrap_or(host))?;
@@ -214,7 +214,7 @@ async fn change_routing<T>(
     condition: Option<IfMatch>,
     change: impl Fn(&mut Routing) -> Result<T, HttpError>,
 ) -> Result<(T, String), HttpError> {
-    let hub = context.hub()?;
+    let hub = &context.router;
     let mut tries = 0;
     loop {
         tries += 1;

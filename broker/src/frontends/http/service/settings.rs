@@ -32,7 +32,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 
 /// `GET /settings`: returns all settings.
 async fn get(context: &HttpContext) -> Result<Reply, HttpError> {
-    Ok(reply(context.hub()?.call(GetSettings {}).await?))
+    Ok(reply(context.router.call(GetSettings {}).await?))
 }
 
 /// `PATCH /settings`: changes the settings in the body, and returns all settings. Null restores the default value.
@@ -45,7 +45,7 @@ async fn patch(
     let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
     let changes = serde_json::from_slice(&text)
         .map_err(|error| HttpError::Json(format!("the body is not valid JSON: {error}")))?;
-    Ok(reply(context.hub()?.call(ChangeSettings { changes, if_match: condition }).await?))
+    Ok(reply(context.router.call(ChangeSettings { changes, if_match: condition }).await?))
 }
 
 fn reply((settings, etag): (HubSettings, String)) -> Reply {

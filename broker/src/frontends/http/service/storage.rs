@@ -29,7 +29,7 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
     let failed = |error| HubError::Internal(format!("renewing the storage key: {error}"));
     storage.endpoint().renew_key(false).await.map_err(failed)?;
     // The connection strings in hub.env depend on the key.
-    context.hub()?.leader().credentials_changed();
+    context.router.leader().credentials_changed();
     cluster.carry_out(ClusterCommand::ShareFiles).await?;
     Ok(no_content())
 }

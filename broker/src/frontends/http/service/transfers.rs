@@ -45,7 +45,7 @@ async fn create(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, H
     let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
     let request = TransferRequest::parse(&text)?;
     check_containers(&request, context)?;
-    let job = context.hub()?.call(CreateTransfer { request }).await?;
+    let job = context.router.call(CreateTransfer { request }).await?;
     Ok(json_reply(&job.json()))
 }
 
@@ -70,17 +70,17 @@ fn check_containers(request: &TransferRequest, context: &HttpContext) -> Result<
 
 /// `GET /jobs`.
 async fn list(context: &HttpContext) -> Result<Reply, HttpError> {
-    let jobs = context.hub()?.call(ListTransfers {}).await?;
+    let jobs = context.router.call(ListTransfers {}).await?;
     Ok(json_reply(&Value::Array(jobs.iter().map(TransferJob::json).collect())))
 }
 
 /// `GET /jobs/{id}`.
 async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    Ok(json_reply(&context.hub()?.call(GetTransfer { id: id.to_owned() }).await?.json()))
+    Ok(json_reply(&context.router.call(GetTransfer { id: id.to_owned() }).await?.json()))
 }
 
 /// `DELETE /jobs/{id}`: cancels a job. Imported devices stay, and a partial export is discarded.
 async fn cancel(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    context.hub()?.call(CancelTransfer { id: id.to_owned() }).await?;
+    context.router.call(CancelTransfer { id: id.to_owned() }).await?;
     Ok(no_content())
 }

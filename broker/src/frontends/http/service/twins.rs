@@ -61,7 +61,7 @@ enum Change {
 /// `GET /twins/…`.
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
-    Ok(reply(&call.context.hub()?.call(GetTwin { identity }).await?))
+    Ok(reply(&call.context.router.call(GetTwin { identity }).await?))
 }
 
 /// `PATCH` and `PUT /twins/…`. Without `If-Match`, the ETag is ignored.
@@ -74,7 +74,7 @@ async fn change(how: Change, call: Call<'_>) -> Result<Reply, HttpError> {
         Change::Replace => TwinUpdate::parse_replace(&text)?,
     };
     let update = UpdateTwin { identity, update, if_match: condition };
-    Ok(reply(&call.context.hub()?.call(update).await?))
+    Ok(reply(&call.context.router.call(update).await?))
 }
 
 /// `POST /twins/…/methods`. The HTTP status is that of the hub. The status of the device is in the body.
@@ -82,7 +82,7 @@ async fn invoke(request: Call<'_>) -> Result<Reply, HttpError> {
     let identity = request.identity()?;
     let text = body::read(request.body, METHOD_BODY_BYTES_MAX).await?;
     let call = MethodCall::parse(&text, METHOD_PAYLOAD_BYTES_MAX)?;
-    let answer = request.context.hub()?.call(InvokeMethod { identity, call }).await;
+    let answer = request.context.router.call(InvokeMethod { identity, call }).await;
     let answer = answer.map_err(HttpError::Method)?;
     let payload = payload(&answer)?;
     Ok(json_text(format!(r#"{{"status":{},"payload":{payload}}}"#, answer.status)))

@@ -35,25 +35,31 @@ async fn ask(stream: DuplexStream, method: Method, path: &str) -> (u16, String, 
     (reply.status().as_u16(), length, reply.into_body().collect().await.unwrap().to_bytes())
 }
 
-#[tokio::test]
-async fn responses_to_head_have_a_length_and_no_content() {
-    let main = || connect(context(None));
-    for (is_admin, path, status) in [
-        (false, "/", 404),
-        (false, "/devices/d1", 401),
-        (true, "/health/live", 200),
-        (true, "/ca.pem", 503),
-        (true, "/", 404),
-    ] {
-        let stream = || if is_admin { connect_admin() } else { main() };
-        let (got, length, content) = ask(stream(), Method::GET, path).await;
-        assert_eq!((got, length.as_str()), (status, content.len().to_string().as_str()), "{path}");
-        let (got, head_length, content) = ask(stream(), Method::HEAD, path).await;
-        assert!(content.is_empty() && head_length != "0", "{path}");
-        if is_admin {
-            assert_eq!((got, head_length), (status, length), "{path}");
+#[test]
+fn responses_to_head_have_a_length_and_no_content() {
+    run(|| async {
+        let http = Frontend::new().await;
+        for (is_admin, path, status) in [
+            (false, "/", 404),
+            (false, "/devices/d1", 401),
+            (true, "/health/live", 200),
+            (true, "/ca.pem", 503),
+            (true, "/", 404),
+        ] {
+            let stream = || if is_admin { connect_admin() } else { connect(http.context.clone()) };
+            let (got, length, content) = ask(stream(), Method::GET, path).await;
+            assert_eq!(
+                (got, length.as_str()),
+                (status, content.len().to_string().as_str()),
+                "{path}"
+            );
+            let (got, head_length, content) = ask(stream(), Method::HEAD, path).await;
+            assert!(content.is_empty() && head_length != "0", "{path}");
+            if is_admin {
+                assert_eq!((got, head_length), (status, length), "{path}");
+            }
         }
-    }
-    let answer = exchange(&format!("HEAD / HTTP/1.1\r\nHost: {HOST}\r\n\r\n")).await;
-    assert!(answer.starts_with("HTTP/1.1 404") && answer.ends_with("\r\n\r\n"), "{answer}");
+        let answer = exchange(&http, &format!("HEAD / HTTP/1.1\r\nHost: {HOST}\r\n\r\n")).await;
+        assert!(answer.starts_with("HTTP/1.1 404") && answer.ends_with("\r\n\r\n"), "{answer}");
+    });
 }

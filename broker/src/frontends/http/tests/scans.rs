@@ -6,7 +6,6 @@ use tokio::io::{AsyncWriteExt, duplex};
 
 use super::*;
 use crate::frontends::http::listener::serve;
-use crate::leader::query::tests::run;
 use crate::leader::query::tests::scheduling::Stalled;
 
 #[test]
@@ -19,9 +18,7 @@ fn scans_end_when_the_client_disconnects() {
         ] {
             let (mut client, stream) = duplex(64 * 1024);
             let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
-            let context = HttpContext { hub: Some(hub.router()), ..context(None) };
-            let context = HttpContext { registry: Arc::new(hub.router()), ..context };
-            actix_rt::spawn(serve(stream, peer.into(), Arc::new(context)));
+            actix_rt::spawn(serve(stream, peer.into(), Arc::new(context(hub.router()))));
             let (host, token) = Stalled::login();
             let body = serde_json::json!({ "query": text }).to_string();
             let head = format!(

@@ -1,4 +1,4 @@
-//! Tests of whole connections in memory, with malformed data. They use the clock of tokio, so waiting takes no time.
+//! Tests of whole connections in memory, with malformed data.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use super::*;
 use crate::frontends::http::listener::{HEAD_TIME_MAX, speak_http};
 use crate::frontends::http::timeout_stream::SEND_STALL_MAX;
-use crate::frontends::http::{Reply, Serve};
+use crate::frontends::http::{Reply, Serve, UpgradeHandler};
 use crate::net::header_case::HEAD_BYTES_MAX;
 
 pub(super) const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
@@ -20,6 +20,16 @@ pub(super) fn connect(context: HttpContext) -> DuplexStream {
     client
 }
 
+/// Runs a test in which waiting takes no time. Its requests must not change anything: the clock would advance while the
+/// thread of the partitions writes.
+fn run_paused(test: impl AsyncFnOnce(Frontend)) {
+    actix_rt::System::new().block_on(async {
+        let http = Frontend::new().await;
+        tokio::time::pause();
+        test(http).await;
+    });
+}
+
 /// Returns all data until the hub closes the connection.
 async fn rest(client: &mut DuplexStream) -> String {
     let mut answer = Vec::new();
@@ -27,8 +37,8 @@ async fn rest(client: &mut DuplexStream) -> String {
     String::from_utf8(answer).unwrap()
 }
 
-pub(super) async fn exchange(request: &str) -> String {
-    let mut client = connect(context(None));
+pub(super) async fn exchange(http: &Frontend, request: &str) -> String {
+    let mut client = connect(http.context.clone());
     client.write_all(request.as_bytes()).await.unwrap();
     client.shutdown().await.unwrap();
     rest(&mut client).await
@@ -41,150 +51,178 @@ fn put(length: &str, body: &str) -> String {
     )
 }
 
-#[tokio::test(start_paused = true)]
-async fn connections_can_send_several_requests() {
-    let mut client = connect(context(None));
-    let get = |end| {
+#[test]
+fn connections_can_send_several_requests() {
+    run(|| async {
+        let http = Frontend::new().await;
+        let mut client = connect(http.context.clone());
+        let get = |end| {
+            let token = token("iothubowner");
+            format!("GET /devices HTTP/1.1\r\nHost: {HOST}\r\nAuthorization: {token}\r\n{end}\r\n")
+        };
+        let requests = put("Content-Length: 2", "{}") + &get("") + &get("Connection: close\r\n");
+        client.write_all(requests.as_bytes()).await.unwrap();
+        let answers = rest(&mut client).await;
+        assert_eq!(answers.matches("HTTP/1.1 200 OK").count(), 3, "{answers}");
+    });
+}
+
+#[test]
+fn unneeded_bodies_do_not_end_the_connection() {
+    run(|| async {
+        let http = Frontend::new().await;
+        let mut client = connect(http.context.clone());
         let token = token("iothubowner");
-        format!("GET /devices HTTP/1.1\r\nHost: {HOST}\r\nAuthorization: {token}\r\n{end}\r\n")
-    };
-    let requests = put("Content-Length: 2", "{}") + &get("") + &get("Connection: close\r\n");
-    client.write_all(requests.as_bytes()).await.unwrap();
-    let answers = rest(&mut client).await;
-    assert_eq!(answers.matches("HTTP/1.1 200 OK").count(), 3, "{answers}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn unneeded_bodies_do_not_end_the_connection() {
-    let mut client = connect(context(None));
-    let token = token("iothubowner");
-    let get = |end| {
-        format!(
-            "GET /devices HTTP/1.1\r\nHost: {HOST}\r\nAuthorization: {token}\r\n\
+        let get = |end| {
+            format!(
+                "GET /devices HTTP/1.1\r\nHost: {HOST}\r\nAuthorization: {token}\r\n\
              Content-Length: 50000\r\n{end}\r\n{}",
-            "x".repeat(50_000)
-        )
-    };
-    client.write_all((get("") + &get("Connection: close\r\n")).as_bytes()).await.unwrap();
-    let answers = rest(&mut client).await;
-    assert_eq!(answers.matches("HTTP/1.1 200 OK").count(), 2, "{answers}");
+                "x".repeat(50_000)
+            )
+        };
+        client.write_all((get("") + &get("Connection: close\r\n")).as_bytes()).await.unwrap();
+        let answers = rest(&mut client).await;
+        assert_eq!(answers.matches("HTTP/1.1 200 OK").count(), 2, "{answers}");
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn accepts_chunked_bodies() {
-    let answer =
-        exchange(&put("Transfer-Encoding: chunked", "1\r\n{\r\n1\r\n}\r\n0\r\n\r\n")).await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    let endless = "7ff\r\n".to_owned() + &"y".repeat(0x7ff) + "\r\n";
-    let answer = exchange(&put("Transfer-Encoding: chunked", &endless.repeat(33))).await;
-    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
-    let answer = exchange(&put("Transfer-Encoding: chunked", "zz\r\n{}\r\n")).await;
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+#[test]
+fn accepts_chunked_bodies() {
+    run(|| async {
+        let http = Frontend::new().await;
+        let answer =
+            exchange(&http, &put("Transfer-Encoding: chunked", "1\r\n{\r\n1\r\n}\r\n0\r\n\r\n"))
+                .await;
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let endless = "7ff\r\n".to_owned() + &"y".repeat(0x7ff) + "\r\n";
+        let answer = exchange(&http, &put("Transfer-Encoding: chunked", &endless.repeat(33))).await;
+        assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+        let answer = exchange(&http, &put("Transfer-Encoding: chunked", "zz\r\n{}\r\n")).await;
+        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn wrong_content_lengths_never_create_devices() {
-    // The announced size is too large: the rest never arrives.
-    let answer = exchange(&put("Content-Length: 10", "{}")).await;
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
-    // The announced size is too small: the body is incomplete, and its rest is not a valid request.
-    let answer = exchange(&put("Content-Length: 1", "{}")).await;
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
-    // The announced size is above the limit: refused without reading.
-    let answer = exchange(&put("Content-Length: 99999999999", "{}")).await;
-    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
-    for length in [
-        "Content-Length: -1",
-        "Content-Length: two",
-        "Content-Length: 2\r\nContent-Length: 3",
-        "Content-Length: 99999999999999999999999",
-    ] {
-        let answer = exchange(&put(length, "{}")).await;
-        assert!(answer.starts_with("HTTP/1.1 400"), "{length}: {answer}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn disconnects_clients_that_do_not_complete_the_body() {
-    let mut client = connect(context(None));
-    client.write_all(put("Content-Length: 10", "{").as_bytes()).await.unwrap();
-    let answer = rest(&mut client).await;
-    assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn closes_connections_with_incomplete_headers() {
-    for start in
-        ["", "G", "GET /dev", "PRI * HTTP/2.0\r\n\r\n", "GET /devices HTTP/1.1\r\nHost: x\r\n"]
-    {
-        let mut client = connect(context(None));
-        client.write_all(start.as_bytes()).await.unwrap();
-        let ended = tokio::time::timeout(HEAD_TIME_MAX * 3, rest(&mut client)).await;
-        assert!(ended.is_ok(), "{start:?} keeps its connection");
-    }
-    // One byte every ten seconds is too slow as well.
-    let mut client = connect(context(None));
-    let drip = async {
-        while client.write_all(b"G").await.is_ok() {
-            tokio::time::sleep(Duration::from_secs(10)).await;
+#[test]
+fn wrong_content_lengths_never_create_devices() {
+    run(|| async {
+        let http = Frontend::new().await;
+        // The announced size is too large: the rest never arrives.
+        let answer = exchange(&http, &put("Content-Length: 10", "{}")).await;
+        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+        // The announced size is too small: the body is incomplete, and its rest is not a valid request.
+        let answer = exchange(&http, &put("Content-Length: 1", "{}")).await;
+        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+        // The announced size is above the limit: refused without reading.
+        let answer = exchange(&http, &put("Content-Length: 99999999999", "{}")).await;
+        assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+        for length in [
+            "Content-Length: -1",
+            "Content-Length: two",
+            "Content-Length: 2\r\nContent-Length: 3",
+            "Content-Length: 99999999999999999999999",
+        ] {
+            let answer = exchange(&http, &put(length, "{}")).await;
+            assert!(answer.starts_with("HTTP/1.1 400"), "{length}: {answer}");
         }
-    };
-    assert!(tokio::time::timeout(HEAD_TIME_MAX * 3, drip).await.is_ok());
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn refuses_headers_that_are_too_large() {
-    let answer =
-        exchange(&format!("GET /devices HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(HEAD_BYTES_MAX)))
-            .await;
-    assert!(answer.starts_with("HTTP/1.1 431"), "{answer}");
-    let answer = exchange("nonsense\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+#[test]
+fn disconnects_clients_that_do_not_complete_the_body() {
+    run_paused(async |http| {
+        let mut client = connect(http.context.clone());
+        client.write_all(put("Content-Length: 10", "{").as_bytes()).await.unwrap();
+        let answer = rest(&mut client).await;
+        assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn draining_closes_idle_connections() {
-    let (drain, draining) = watch::channel(false);
-    let mut client = connect(HttpContext { draining, ..context(None) });
-    client.write_all(put("Content-Length: 2", "{}").as_bytes()).await.unwrap();
-    let mut first = [0; 15];
-    client.read_exact(&mut first).await.unwrap();
-    assert_eq!(&first, b"HTTP/1.1 200 OK");
-    drain.send(true).unwrap();
-    rest(&mut client).await;
+#[test]
+fn closes_connections_with_incomplete_headers() {
+    run_paused(async |http| {
+        for start in
+            ["", "G", "GET /dev", "PRI * HTTP/2.0\r\n\r\n", "GET /devices HTTP/1.1\r\nHost: x\r\n"]
+        {
+            let mut client = connect(http.context.clone());
+            client.write_all(start.as_bytes()).await.unwrap();
+            let ended = tokio::time::timeout(HEAD_TIME_MAX * 3, rest(&mut client)).await;
+            assert!(ended.is_ok(), "{start:?} keeps its connection");
+        }
+        // One byte every ten seconds is too slow as well.
+        let mut client = connect(http.context.clone());
+        let drip = async {
+            while client.write_all(b"G").await.is_ok() {
+                tokio::time::sleep(Duration::from_secs(10)).await;
+            }
+        };
+        assert!(tokio::time::timeout(HEAD_TIME_MAX * 3, drip).await.is_ok());
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn disconnects_clients_that_do_not_read_the_response() {
-    let hub = context(None);
-    let (mut client, server) = duplex(512);
-    let served = tokio::spawn(speak_http(server, PEER.into(), Arc::new(hub)));
-    let ask = put("Content-Length: 2", "{}");
-    let asking = async { while client.write_all(ask.as_bytes()).await.is_ok() {} };
-    let ended = async { tokio::join!(asking, served).1 };
-    tokio::time::timeout(SEND_STALL_MAX * 3, ended).await.expect("let go").unwrap();
+#[test]
+fn refuses_headers_that_are_too_large() {
+    run(|| async {
+        let http = Frontend::new().await;
+        let answer = exchange(
+            &http,
+            &format!("GET /devices HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(HEAD_BYTES_MAX)),
+        )
+        .await;
+        assert!(answer.starts_with("HTTP/1.1 431"), "{answer}");
+        let answer = exchange(&http, "nonsense\r\n\r\n").await;
+        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn disconnects_http_2_clients_that_do_not_accept_the_response() {
-    let (client, server) = duplex(64 * 1024);
-    let served = tokio::spawn(speak_http(server, PEER.into(), Arc::new(context(None))));
-    // Answers pings.
-    let (mut sender, connection) =
-        hyper::client::conn::http2::Builder::new(hyper_util::rt::TokioExecutor::new())
-            .initial_stream_window_size(0_u32)
-            .handshake(hyper_util::rt::TokioIo::new(client))
-            .await
+#[test]
+fn draining_closes_idle_connections() {
+    run(|| async {
+        let http = Frontend::new().await;
+        let (drain, draining) = watch::channel(false);
+        let mut client = connect(HttpContext { draining, ..http.context.clone() });
+        client.write_all(put("Content-Length: 2", "{}").as_bytes()).await.unwrap();
+        let mut first = [0; 15];
+        client.read_exact(&mut first).await.unwrap();
+        assert_eq!(&first, b"HTTP/1.1 200 OK");
+        drain.send(true).unwrap();
+        rest(&mut client).await;
+    });
+}
+
+#[test]
+fn disconnects_clients_that_do_not_read_the_response() {
+    run_paused(async |http| {
+        let (mut client, server) = duplex(512);
+        let served = tokio::spawn(speak_http(server, PEER.into(), Arc::new(http.context.clone())));
+        let ask = put("Content-Length: 2", "[]");
+        let asking = async { while client.write_all(ask.as_bytes()).await.is_ok() {} };
+        let ended = async { tokio::join!(asking, served).1 };
+        tokio::time::timeout(SEND_STALL_MAX * 3, ended).await.expect("let go").unwrap();
+    });
+}
+
+#[test]
+fn disconnects_http_2_clients_that_do_not_accept_the_response() {
+    run_paused(async |http| {
+        let (client, server) = duplex(64 * 1024);
+        let served = tokio::spawn(speak_http(server, PEER.into(), Arc::new(http.context.clone())));
+        // Answers pings.
+        let (mut sender, connection) =
+            hyper::client::conn::http2::Builder::new(hyper_util::rt::TokioExecutor::new())
+                .initial_stream_window_size(0_u32)
+                .handshake(hyper_util::rt::TokioIo::new(client))
+                .await
+                .unwrap();
+        tokio::spawn(connection);
+        let request = Request::builder()
+            .uri(format!("https://{HOST}/devices"))
+            .header("authorization", token("iothubowner"))
+            .body(Full::new(bytes::Bytes::new()))
             .unwrap();
-    tokio::spawn(connection);
-    let request = Request::builder()
-        .uri(format!("https://{HOST}/devices"))
-        .header("authorization", token("iothubowner"))
-        .body(Full::new(bytes::Bytes::new()))
-        .unwrap();
-    let response = sender.send_request(request).await.unwrap();
-    assert_eq!(response.status(), StatusCode::OK);
-    tokio::time::timeout(SEND_STALL_MAX * 4, served).await.expect("disconnected").unwrap();
+        let response = sender.send_request(request).await.unwrap();
+        assert_eq!(response.status(), StatusCode::OK);
+        tokio::time::timeout(SEND_STALL_MAX * 4, served).await.expect("disconnected").unwrap();
+    });
 }
 
 struct Teapot;
@@ -201,74 +239,87 @@ impl UpgradeHandler for Teapot {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn passes_upgrades_to_their_handler() {
-    for (path, status) in [("/teapot", 418), ("/devices", 401)] {
-        let mut client = connect(context(Some(Arc::new(Teapot))));
-        let request = format!("GET {path} HTTP/1.1\r\n\r\n");
-        client.write_all(request.as_bytes()).await.unwrap();
-        client.shutdown().await.unwrap();
-        let answer = rest(&mut client).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {answer}");
-    }
+#[test]
+fn passes_upgrades_to_their_handler() {
+    run(|| async {
+        let http = Frontend::new().await;
+        for (path, status) in [("/teapot", 418), ("/devices", 401)] {
+            let mut client =
+                connect(HttpContext { upgrade: Some(Arc::new(Teapot)), ..http.context.clone() });
+            let request = format!("GET {path} HTTP/1.1\r\n\r\n");
+            client.write_all(request.as_bytes()).await.unwrap();
+            client.shutdown().await.unwrap();
+            let answer = rest(&mut client).await;
+            assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {answer}");
+        }
+    });
 }
 
-#[tokio::test]
-async fn http_2_supports_concurrent_requests() {
-    let client = hyper_util::rt::TokioIo::new(connect(context(None)));
-    let executor = hyper_util::rt::TokioExecutor::new();
-    let (sender, connection) =
-        hyper::client::conn::http2::handshake(executor, client).await.unwrap();
-    tokio::spawn(connection);
-    let put = |n: usize, body: String| {
-        let mut sender = sender.clone();
-        let request = Request::builder()
-            .method("PUT")
-            .uri(format!("https://{HOST}/devices/d{n}"))
-            .header("authorization", token("iothubowner"))
-            .body(Full::new(bytes::Bytes::from(body)))
-            .unwrap();
-        async move { sender.send_request(request).await.unwrap().status().as_u16() }
-    };
-    let created = futures_util::future::join_all((0..100).map(|n| put(n, "{}".into()))).await;
-    assert_eq!(created, [200; 100]);
-    assert_eq!(put(200, "x".repeat(70_000)).await, 413);
-    assert_eq!(put(201, "{".into()).await, 400);
-    assert_eq!(put(202, "{}".into()).await, 200);
+#[test]
+fn http_2_supports_concurrent_requests() {
+    run(|| async {
+        let http = Frontend::new().await;
+        let client = hyper_util::rt::TokioIo::new(connect(http.context.clone()));
+        let executor = hyper_util::rt::TokioExecutor::new();
+        let (sender, connection) =
+            hyper::client::conn::http2::handshake(executor, client).await.unwrap();
+        tokio::spawn(connection);
+        let put = |n: usize, body: String| {
+            let mut sender = sender.clone();
+            let request = Request::builder()
+                .method("PUT")
+                .uri(format!("https://{HOST}/devices/d{n}"))
+                .header("authorization", token("iothubowner"))
+                .body(Full::new(bytes::Bytes::from(body)))
+                .unwrap();
+            async move { sender.send_request(request).await.unwrap().status().as_u16() }
+        };
+        let created = futures_util::future::join_all((0..100).map(|n| put(n, "{}".into()))).await;
+        assert_eq!(created, [200; 100]);
+        assert_eq!(put(200, "x".repeat(70_000)).await, 413);
+        assert_eq!(put(201, "{".into()).await, 400);
+        assert_eq!(put(202, "{}".into()).await, 200);
+    });
 }
 
 /// Sends a request in pieces, each after the hub has read the previous one. Returns the response, or the error when
 /// reading it.
-async fn send_all_then_read(request: &str, buffer: usize) -> String {
+async fn send_all_then_read(http: &Frontend, request: &str, buffer: usize) -> String {
     let (mut client, server) = duplex(buffer);
-    tokio::spawn(speak_http(server, PEER.into(), Arc::new(context(None))));
+    tokio::spawn(speak_http(server, PEER.into(), Arc::new(http.context.clone())));
     client.write_all(request.as_bytes()).await.expect("the hub takes all of it");
     rest(&mut client).await
 }
 
-#[tokio::test(start_paused = true)]
-async fn clients_receive_the_error_after_sending_a_refused_body() {
-    let body = "y".repeat(300_000);
-    let length = format!("Connection: close\r\nContent-Length: {}", body.len());
-    let large = put(&length, &body);
-    assert!(send_all_then_read(&large, 512).await.starts_with("HTTP/1.1 413"));
-    let forged = large.replace("skn=iothubowner", "skn=nobody");
-    assert!(send_all_then_read(&forged, 512).await.starts_with("HTTP/1.1 401"));
+#[test]
+fn clients_receive_the_error_after_sending_a_refused_body() {
+    run(|| async {
+        let http = Frontend::new().await;
+        let body = "y".repeat(300_000);
+        let length = format!("Connection: close\r\nContent-Length: {}", body.len());
+        let large = put(&length, &body);
+        assert!(send_all_then_read(&http, &large, 512).await.starts_with("HTTP/1.1 413"));
+        let forged = large.replace("skn=iothubowner", "skn=nobody");
+        assert!(send_all_then_read(&http, &forged, 512).await.starts_with("HTTP/1.1 401"));
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn expect_100_continue_is_answered_immediately() {
-    let mut client = connect(context(None));
-    let length = "Connection: close\r\nExpect: 100-continue\r\nContent-Length: 300000";
-    client.write_all(put(length, "").as_bytes()).await.unwrap();
-    let answer = rest(&mut client).await;
-    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
-    let mut client = connect(context(None));
-    let length = "Connection: close\r\nExpect: 100-continue\r\nContent-Length: 2";
-    client.write_all(put(length, "").as_bytes()).await.unwrap();
-    let mut go_on = [0; 25];
-    client.read_exact(&mut go_on).await.unwrap();
-    assert_eq!(&go_on, b"HTTP/1.1 100 Continue\r\n\r\n");
-    client.write_all(b"{}").await.unwrap();
-    assert!(rest(&mut client).await.starts_with("HTTP/1.1 200"));
+#[test]
+fn expect_100_continue_is_answered_immediately() {
+    run(|| async {
+        let http = Frontend::new().await;
+        let mut client = connect(http.context.clone());
+        let length = "Connection: close\r\nExpect: 100-continue\r\nContent-Length: 300000";
+        client.write_all(put(length, "").as_bytes()).await.unwrap();
+        let answer = rest(&mut client).await;
+        assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+        let mut client = connect(http.context.clone());
+        let length = "Connection: close\r\nExpect: 100-continue\r\nContent-Length: 2";
+        client.write_all(put(length, "").as_bytes()).await.unwrap();
+        let mut go_on = [0; 25];
+        client.read_exact(&mut go_on).await.unwrap();
+        assert_eq!(&go_on, b"HTTP/1.1 100 Continue\r\n\r\n");
+        client.write_all(b"{}").await.unwrap();
+        assert!(rest(&mut client).await.starts_with("HTTP/1.1 200"));
+    });
 }

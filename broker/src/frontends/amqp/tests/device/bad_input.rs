@@ -5,7 +5,9 @@ use ironhub_wire::amqp::performative::{Detach, Performative, Transfer};
 use ironhub_wire::amqp::{DeliveryState, Role};
 
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
-use crate::frontends::amqp::tests::hub::{Hub, run};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::run;
+use crate::router::probe::Telemetry;
 
 const EVENTS: &str = "/devices/dev1/messages/events";
 
@@ -19,8 +21,8 @@ async fn neighbour_lives(client: &mut Client) {
     client.expect(wanted).await;
 }
 
-async fn with_neighbour(hub: &Hub) -> Client {
-    let mut client = hub.connect_device().await;
+async fn with_neighbour(amqp: &Frontend) -> Client {
+    let mut client = amqp.connect_device().await;
     assert_eq!(client.put_own("devices/dev2").await, 200);
     client.attached(9, Role::Sender, "/devices/dev2/messages/events").await;
     client.attached(2, Role::Sender, EVENTS).await;
@@ -30,16 +32,16 @@ async fn with_neighbour(hub: &Hub) -> Client {
 #[test]
 fn transfers_beyond_credit_or_size_detach_the_link() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = with_neighbour(&hub).await;
+        let amqp = Frontend::new().await;
+        let mut client = with_neighbour(&amqp).await;
         // Larger than all messages that only the hub's own limit refuses.
         client.transfer(2, &vec![0; 1_000_000]).await;
         let large = ("detach", "amqp:link:message-size-exceeded".to_owned());
         assert_eq!(client.fault().await, large);
         neighbour_lives(&mut client).await;
 
-        let mut client = with_neighbour(&hub).await;
-        hub.devices.state(|state| state.telemetry = super::actors::Telemetry::Held);
+        let mut client = with_neighbour(&amqp).await;
+        amqp.probe.set_telemetry(Telemetry::Held);
         let mut out = bytes::BytesMut::new();
         for n in 0..1_001u32 {
             let transfer = Transfer { handle: 2, delivery_id: Some(n), ..Transfer::default() };
@@ -50,8 +52,7 @@ fn transfers_beyond_credit_or_size_detach_the_link() {
         client.raw(&out).await;
         let beyond = ("detach", "amqp:link:transfer-limit-exceeded".to_owned());
         assert_eq!(client.fault().await, beyond);
-        hub.devices.state(|state| state.telemetry = super::actors::Telemetry::Stored);
-        hub.devices.store_held("dev1");
+        amqp.probe.set_telemetry(Telemetry::Stored);
         neighbour_lives(&mut client).await;
     });
 }
@@ -59,14 +60,14 @@ fn transfers_beyond_credit_or_size_detach_the_link() {
 #[test]
 fn transfers_on_receiver_or_unknown_links_end_the_session() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         for (handle, expected) in [(3, "amqp:not-allowed"), (77, "amqp:session:unattached-handle")]
         {
-            let mut client = hub.connect_device().await;
+            let mut client = amqp.connect_device().await;
             client.attached(3, Role::Receiver, "/devices/dev1/messages/devicebound").await;
             client.transfer(handle, b"").await;
             assert_eq!(client.fault().await, ("end", expected.to_owned()));
-            hub.devices.until("dev1", |dev1| dev1.sink.is_none()).await;
+            amqp.probe.until("dev1", |dev1| !dev1.is_open()).await;
         }
     });
 }
@@ -74,15 +75,15 @@ fn transfers_on_receiver_or_unknown_links_end_the_session() {
 #[test]
 fn clients_can_disconnect_during_the_login() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         for handle in 2..20 {
             client.attach(handle, Role::Sender, EVENTS).await;
             let detach = Detach { handle, closed: true, error: None };
             client.write(CHANNEL, Performative::Detach(detach), b"").await;
         }
         assert_eq!(client.put_own("devices/dev1").await, 200);
-        hub.devices.until("dev1", |dev1| dev1.sink.is_none()).await;
+        amqp.probe.until("dev1", |dev1| !dev1.is_open()).await;
         client.attached(30, Role::Sender, EVENTS).await;
     });
 }
@@ -90,28 +91,29 @@ fn clients_can_disconnect_during_the_login() {
 #[test]
 fn a_lost_connection_ends_its_sessions() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         for garbage in [&[0xff; 8][..], &[0, 0, 0, 12, 2, 0, 0, 0, 0xde, 0xad, 0xbe, 0xef]] {
-            let mut client = with_neighbour(&hub).await;
+            let mut client = with_neighbour(&amqp).await;
             client.raw(garbage).await;
             assert_eq!(client.fault().await.0, "close");
             for id in ["dev1", "dev2"] {
-                hub.devices.until(id, |device| device.sink.is_none()).await;
+                amqp.probe.until(id, |device| !device.is_open()).await;
             }
         }
-        let client = with_neighbour(&hub).await;
+        let client = with_neighbour(&amqp).await;
         drop(client);
-        hub.devices.until("dev1", |device| device.sink.is_none()).await;
+        amqp.probe.until("dev1", |device| !device.is_open()).await;
     });
 }
 
 #[test]
 fn clients_without_a_token_are_refused() {
     run(|| async {
-        let hub = Hub::new(|options| {
+        let amqp = Frontend::with_options(|options| {
             options.handshake_timeout = std::time::Duration::from_millis(500);
-        });
-        let mut client = hub.connect().await;
+        })
+        .await;
+        let mut client = amqp.connect().await;
         client.attach(2, Role::Sender, EVENTS).await;
         assert_eq!(client.fault().await, ("detach", "amqp:unauthorized-access".to_owned()));
         // Transfers on a refused link are ignored.
@@ -123,6 +125,6 @@ fn clients_without_a_token_are_refused() {
         };
         client.write(CHANNEL, Performative::Transfer(transfer), b"x").await;
         assert_eq!(client.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
-        assert_eq!(hub.devices.state(|state| state.connects), 0);
+        assert_eq!(amqp.probe.sessions(), 0);
     });
 }

@@ -1,21 +1,25 @@
 //! Cloud-to-device messages (device-protocols.md 3.7, 3.9).
 
-use bytes::Bytes;
-use ironhub_domain::c2d::{C2dMessage, LockToken, Settlement};
+use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_wire::amqp::frame::{FrameKind, put_frame};
 use ironhub_wire::amqp::performative::{
     Close, Detach, Disposition, Performative, ReceiverSettleMode, SenderSettleMode, Transfer,
 };
 use ironhub_wire::amqp::{DeliveryState, Message, Role};
 
-use super::modes;
+use super::{id, modes};
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
-use crate::frontends::amqp::tests::hub::{Hub, run};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::run;
 
 const C2D: &str = "/devices/dev1/messages/deviceBound";
 
-fn text(body: &str) -> C2dMessage {
-    C2dMessage { body: Bytes::copy_from_slice(body.as_bytes()), ..C2dMessage::default() }
+async fn send(amqp: &Frontend, body: &str) {
+    amqp.hub.send_c2d(&id("dev1"), body).await;
+}
+
+fn lock(transfer: &Transfer) -> LockToken {
+    LockToken(transfer.delivery_tag.as_deref().unwrap().try_into().unwrap())
 }
 
 async fn transfer(client: &mut Client) -> (Transfer, Message) {
@@ -44,8 +48,8 @@ async fn confirmed(client: &mut Client, delivery: u32) -> DeliveryState {
     found.state.expect("a state")
 }
 
-async fn receiver(hub: &Hub, rcv: ReceiverSettleMode) -> Client {
-    let mut client = hub.connect_device().await;
+async fn receiver(amqp: &Frontend, rcv: ReceiverSettleMode) -> Client {
+    let mut client = amqp.connect_device().await;
     client.attach_with(modes(2, Role::Receiver, C2D, SenderSettleMode::Mixed, rcv)).await;
     let answer = client.answer_to_attach(2).await;
     assert_eq!(answer.rcv_settle_mode, Some(rcv));
@@ -56,22 +60,23 @@ async fn receiver(hub: &Hub, rcv: ReceiverSettleMode) -> Client {
 #[test]
 fn sends_messages_up_to_the_credit_with_the_lock_as_tag() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        (1..=10).for_each(|n| _ = hub.devices.send("dev1", text(&n.to_string())));
-        let mut client = receiver(&hub, ReceiverSettleMode::First).await;
+        let amqp = Frontend::new().await;
+        for n in 1..=10 {
+            send(&amqp, &n.to_string()).await;
+        }
+        let mut client = receiver(&amqp, ReceiverSettleMode::First).await;
         client.grant(2, 0, 7).await;
         for n in 1..=7 {
             let (transfer, message) = transfer(&mut client).await;
             assert_eq!(&message.body().bytes().unwrap()[..], n.to_string().as_bytes());
             assert_eq!(transfer.settled, Some(false));
-            let tag: [u8; 16] = transfer.delivery_tag.as_deref().unwrap().try_into().unwrap();
-            let lock = LockToken(tag).to_string();
+            let lock = lock(&transfer).to_string();
             let annotations = message.message_annotations().unwrap();
             assert_eq!(annotations.text("x-opt-lock-token"), Some(lock.as_str()));
         }
         // Without credit there are no more messages: the next frame is the response of `$cbs`.
         assert_eq!(client.put_own("devices/dev1").await, 200);
-        assert_eq!(hub.devices.with("dev1", |dev1| dev1.locked.len()), 7);
+        assert_eq!(amqp.probe.requests("dev1").credit, 7);
         client.grant(2, 7, 1).await;
         let (_, message) = transfer(&mut client).await;
         assert_eq!(&message.body().bytes().unwrap()[..], b"8");
@@ -81,9 +86,9 @@ fn sends_messages_up_to_the_credit_with_the_lock_as_tag() {
 #[test]
 fn accepts_credit_before_the_attach_is_answered() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        hub.devices.send("dev1", text("x"));
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        send(&amqp, "x").await;
+        let mut client = amqp.connect_device().await;
         client.attach(2, Role::Receiver, C2D).await;
         client.grant(2, 0, 50).await;
         transfer(&mut client).await;
@@ -93,17 +98,18 @@ fn accepts_credit_before_the_attach_is_answered() {
 /// The effect of delivery states that the client settles, or that the hub confirms.
 fn check(state: DeliveryState, expected: Settlement) {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         for (settled, rcv) in
             [(true, ReceiverSettleMode::First), (false, ReceiverSettleMode::Second)]
         {
-            let number = hub.devices.send("dev1", text("x"));
-            let mut client = receiver(&hub, rcv).await;
+            send(&amqp, "x").await;
+            let mut client = receiver(&amqp, rcv).await;
             client.grant(2, 0, 1).await;
-            let delivery = transfer(&mut client).await.0.delivery_id.unwrap();
+            let (sent, _) = transfer(&mut client).await;
+            let delivery = sent.delivery_id.unwrap();
             tell(&mut client, delivery, settled, Some(state.clone())).await;
-            let done = (number, expected);
-            hub.devices.until("dev1", |dev1| dev1.settled.last() == Some(&done)).await;
+            let done = (lock(&sent), expected);
+            amqp.probe.until("dev1", |dev1| dev1.settled.last() == Some(&done)).await;
             if !settled {
                 assert_eq!(confirmed(&mut client, delivery).await, DeliveryState::Accepted);
             }
@@ -128,17 +134,17 @@ fn all_delivery_states_are_passed_to_the_device_actor() {
 #[test]
 fn settles_messages_before_the_link_is_detached() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let detach = Performative::Detach(Detach { handle: 2, closed: true, error: None });
         let close = Performative::Close(Close::default());
-        for (n, (channel, ending)) in [(CHANNEL, detach), (0, close)].into_iter().enumerate() {
-            let number = hub.devices.send("dev1", text("x"));
-            let mut client = receiver(&hub, ReceiverSettleMode::First).await;
+        for (channel, ending) in [(CHANNEL, detach), (0, close)] {
+            send(&amqp, "x").await;
+            let mut client = receiver(&amqp, ReceiverSettleMode::First).await;
             client.grant(2, 0, 1).await;
-            let first = transfer(&mut client).await.0.delivery_id.unwrap();
+            let (sent, _) = transfer(&mut client).await;
             let disposition = Disposition {
                 role: Role::Receiver,
-                first,
+                first: sent.delivery_id.unwrap(),
                 last: None,
                 settled: true,
                 state: Some(DeliveryState::Accepted),
@@ -152,9 +158,8 @@ fn settles_messages_before_the_link_is_detached() {
                 put_frame(&mut out, FrameKind::Amqp, channel, |out| frame.encode(out));
             }
             client.raw(&out).await;
-            hub.devices.until("dev1", |dev1| dev1.settled.len() == n + 1).await;
-            let settled = hub.devices.with("dev1", |dev1| dev1.settled.last().copied());
-            assert_eq!(settled, Some((number, Settlement::Complete)));
+            let done = (lock(&sent), Settlement::Complete);
+            amqp.probe.until("dev1", |dev1| dev1.settled == [done]).await;
         }
     });
 }
@@ -162,12 +167,12 @@ fn settles_messages_before_the_link_is_detached() {
 #[test]
 fn reports_lost_locks_to_clients_that_wait_for_it() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        hub.devices.send("dev1", text("x"));
-        let mut client = receiver(&hub, ReceiverSettleMode::Second).await;
+        let amqp = Frontend::new().await;
+        send(&amqp, "x").await;
+        let mut client = receiver(&amqp, ReceiverSettleMode::Second).await;
         client.grant(2, 0, 1).await;
         let delivery = transfer(&mut client).await.0.delivery_id.unwrap();
-        hub.devices.lapse("dev1");
+        amqp.hub.router.purge_c2d(&id("dev1")).await.unwrap();
         tell(&mut client, delivery, false, Some(DeliveryState::Accepted)).await;
         let DeliveryState::Rejected(Some(error)) = confirmed(&mut client, delivery).await else {
             panic!("rejected");
@@ -182,17 +187,17 @@ fn reports_lost_locks_to_clients_that_wait_for_it() {
 #[test]
 fn detaching_the_link_releases_its_messages() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        hub.devices.send("dev1", text("x"));
-        let mut client = receiver(&hub, ReceiverSettleMode::First).await;
+        let amqp = Frontend::new().await;
+        send(&amqp, "x").await;
+        let mut client = receiver(&amqp, ReceiverSettleMode::First).await;
         client.attached(3, Role::Sender, "/devices/dev1/messages/events").await;
         client.grant(2, 0, 5).await;
         let first = transfer(&mut client).await.0.delivery_tag;
         let detach =
             ironhub_wire::amqp::performative::Detach { handle: 2, closed: true, error: None };
         client.write(CHANNEL, Performative::Detach(detach), b"").await;
-        hub.devices.until("dev1", |dev1| dev1.queue.len() == 1 && !dev1.features.c2d).await;
-        assert_eq!(hub.devices.with("dev1", |dev1| dev1.credit), 0);
+        amqp.probe.until("dev1", |dev1| !dev1.features.c2d).await;
+        assert_eq!(amqp.probe.requests("dev1").credit, 0);
         client.attached(4, Role::Receiver, C2D).await;
         client.grant(4, 0, 5).await;
         let (again, message) = transfer(&mut client).await;
@@ -204,30 +209,31 @@ fn detaching_the_link_releases_its_messages() {
 #[test]
 fn pre_settled_messages_are_completed_when_sent() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let number = hub.devices.send("dev1", text("x"));
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        send(&amqp, "x").await;
+        let mut client = amqp.connect_device().await;
         let settled = SenderSettleMode::Settled;
         let first = ReceiverSettleMode::First;
         client.attach_with(modes(2, Role::Receiver, C2D, settled, first)).await;
         client.answer_to_attach(2).await;
         client.grant(2, 0, 1).await;
-        assert_eq!(transfer(&mut client).await.0.settled, Some(true));
-        let done = (number, Settlement::Complete);
-        hub.devices.until("dev1", |dev1| dev1.settled == [done]).await;
+        let (sent, _) = transfer(&mut client).await;
+        assert_eq!(sent.settled, Some(true));
+        let done = (lock(&sent), Settlement::Complete);
+        amqp.probe.until("dev1", |dev1| dev1.settled == [done]).await;
     });
 }
 
 #[test]
 fn a_second_link_replaces_the_first() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = receiver(&hub, ReceiverSettleMode::First).await;
+        let amqp = Frontend::new().await;
+        let mut client = receiver(&amqp, ReceiverSettleMode::First).await;
         client.attach(3, Role::Receiver, C2D).await;
         assert_eq!(client.fault().await, ("detach", "amqp:link:stolen".to_owned()));
         client.answer_to_attach(3).await;
         client.grant(3, 0, 1).await;
-        hub.devices.send("dev1", text("x"));
+        send(&amqp, "x").await;
         let wanted = |p: &Performative| matches!(p, Performative::Transfer(t) if t.handle == 3);
         client.expect(wanted).await;
     });
@@ -236,10 +242,10 @@ fn a_second_link_replaces_the_first() {
 #[test]
 fn splits_large_messages_into_frames() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let body = "x".repeat(60_000);
-        hub.devices.send("dev1", text(&body));
-        let mut client = Client::new(hub.stream(1 << 20));
+        send(&amqp, &body).await;
+        let mut client = Client::new(amqp.stream(1 << 20));
         client.open_with_frames(4_096).await;
         client.open_cbs().await;
         assert_eq!(client.put_own("devices/dev1").await, 200);

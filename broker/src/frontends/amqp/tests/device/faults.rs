@@ -10,7 +10,8 @@ use ironhub_wire::amqp::performative::Performative;
 use ironhub_wire::amqp::{DeliveryState, Error, Role, Value};
 
 use crate::frontends::amqp::tests::client::Client;
-use crate::frontends::amqp::tests::hub::{Hub, run};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::run;
 
 const TELEMETRY: u32 = 2;
 const LINKS: [(u32, Role, &str); 6] = [
@@ -22,8 +23,8 @@ const LINKS: [(u32, Role, &str); 6] = [
     (7, Role::Receiver, "twin"),
 ];
 
-fn hub() -> Hub {
-    Hub::with_settings(|settings| settings.fault_injection = true)
+async fn frontend() -> Frontend {
+    Frontend::with_settings(|settings| settings.fault_injection = true).await
 }
 
 /// A request as the Node SDK sends it: the times are numbers or null.
@@ -41,8 +42,8 @@ fn request(kind: &str, delay: f64, duration: Option<f64>) -> Bytes {
 }
 
 /// Opens a connection of `dev1` with these links, in addition to those to `$cbs`.
-async fn device(hub: &Hub, links: &[(u32, Role, &str)]) -> Client {
-    let mut client = hub.connect_device().await;
+async fn device(amqp: &Frontend, links: &[(u32, Role, &str)]) -> Client {
+    let mut client = amqp.connect_device().await;
     for (handle, role, node) in links {
         client.attached(*handle, *role, &format!("/devices/dev1/{node}")).await;
     }
@@ -74,8 +75,8 @@ async fn next(client: &mut Client) -> String {
 #[track_caller]
 fn check(links: &'static [(u32, Role, &str)], kind: &'static str, expected: &[&str]) {
     run(|| async {
-        let hub = hub();
-        let mut client = device(&hub, links).await;
+        let amqp = frontend().await;
+        let mut client = device(&amqp, links).await;
         client.transfer(TELEMETRY, &request(kind, 0.0, None)).await;
         assert_eq!(next(&mut client).await, "accepted", "{kind}");
         for expected in expected {
@@ -86,7 +87,7 @@ fn check(links: &'static [(u32, Role, &str)], kind: &'static str, expected: &[&s
             }
             assert_eq!(seen, *expected, "{kind}");
         }
-        hub.devices.with("dev1", |device| assert!(device.stored.is_empty(), "{kind}"));
+        assert_eq!(amqp.probe.requests("dev1").batches, 0, "{kind}");
     });
 }
 
@@ -116,8 +117,8 @@ fn detaches_the_telemetry_link_if_the_requested_one_is_not_open() {
 #[test]
 fn drops_the_tcp_connection_after_accepting_the_request() {
     run(|| async {
-        let hub = hub();
-        let mut client = device(&hub, &LINKS).await;
+        let amqp = frontend().await;
+        let mut client = device(&amqp, &LINKS).await;
         let begun = Instant::now();
         client.transfer(TELEMETRY, &request("KillTcp", 0.2, None)).await;
         assert_eq!(next(&mut client).await, "accepted");
@@ -129,13 +130,13 @@ fn drops_the_tcp_connection_after_accepting_the_request() {
 #[test]
 fn requests_are_telemetry_if_fault_injection_is_disabled() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = device(&hub, &LINKS).await;
+        let amqp = Frontend::new().await;
+        let mut client = device(&amqp, &LINKS).await;
         for _ in 0..2 {
             client.transfer(TELEMETRY, &request("KillTcp", 0.0, None)).await;
             assert_eq!(next(&mut client).await, "accepted");
         }
-        assert_eq!(hub.devices.with("dev1", |device| device.stored.len()), 2);
+        assert_eq!(amqp.hub.events(2).await.len(), 2);
     });
 }
 
@@ -147,8 +148,8 @@ fn refuses_telemetry_for_the_requested_duration() {
         ("InvokeAuthError", "amqp:unauthorized-access"),
     ] {
         run(|| async {
-            let hub = hub();
-            let mut client = device(&hub, &LINKS).await;
+            let amqp = frontend().await;
+            let mut client = device(&amqp, &LINKS).await;
             assert_eq!(client.put_own("devices/dev2").await, 200);
             client.attached(8, Role::Sender, "/devices/dev2/messages/events").await;
             let begun = Instant::now();
@@ -177,8 +178,8 @@ fn refuses_telemetry_for_the_requested_duration() {
 #[test]
 fn accepts_requests_in_the_properties_of_a_batch() {
     run(|| async {
-        let hub = hub();
-        let mut client = device(&hub, &LINKS).await;
+        let amqp = frontend().await;
+        let mut client = device(&amqp, &LINKS).await;
         let message = MessageBuilder::default().data(b"x").finish();
         let batch = MessageBuilder::default()
             .application_properties(|map| properties(map, "KillAmqpD2CLink", 0.0, None))
@@ -186,15 +187,15 @@ fn accepts_requests_in_the_properties_of_a_batch() {
         client.transfer_of(TELEMETRY, BATCH_FORMAT, false, &batch.finish()).await;
         assert_eq!(next(&mut client).await, "accepted");
         assert_eq!(next(&mut client).await, "detach 2 amqp:link:detach-forced");
-        hub.devices.with("dev1", |device| assert!(device.stored.is_empty()));
+        assert_eq!(amqp.probe.requests("dev1").batches, 0);
     });
 }
 
 #[test]
 fn limits_the_number_of_pending_faults() {
     run(|| async {
-        let hub = hub();
-        let mut client = device(&hub, &LINKS).await;
+        let amqp = frontend().await;
+        let mut client = device(&amqp, &LINKS).await;
         for _ in 0..FAULTS_PENDING_MAX {
             let late = FAULT_TIME_MAX.as_secs_f64();
             client.transfer(TELEMETRY, &request("KillTcp", late, None)).await;
@@ -205,6 +206,6 @@ fn limits_the_number_of_pending_faults() {
         assert_eq!(next(&mut client).await, "accepted");
         client.transfer(TELEMETRY, b"").await;
         assert_eq!(next(&mut client).await, "accepted");
-        assert_eq!(hub.devices.with("dev1", |device| device.stored.len()), 1);
+        assert_eq!(amqp.hub.events(1).await.len(), 1);
     });
 }

@@ -1,18 +1,20 @@
 //! Permissions of device links, and reasons to detach them (device-protocols.md 3.4, 3.5, 3.12).
 
+use ironhub_domain::device::DeviceStatus;
 use ironhub_wire::amqp::performative::{Detach, End, Performative};
 use ironhub_wire::amqp::{Attach, Map, Role, Value};
 
-use super::modes;
+use super::{disable, id, modes, update};
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
-use crate::frontends::amqp::tests::hub::{HOST, Hub, run};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::{HOST, OTHER_KEY, run};
 use crate::router::request::CloseReason;
 
 /// Returns the result of attaching a link, for a client with the tokens of `dev1` and its module `mod1`.
 fn check(role: Role, address: &str, expected: Option<&str>) {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         assert_eq!(client.put_own("devices/dev1/modules/mod1").await, 200);
         client.attach(2, role, address).await;
         match expected {
@@ -20,7 +22,7 @@ fn check(role: Role, address: &str, expected: Option<&str>) {
             Some(condition) => {
                 assert_eq!(client.fault().await, ("detach", condition.to_owned()), "{address}");
                 // No session was opened.
-                assert_eq!(hub.devices.state(|state| state.connects), 0);
+                assert_eq!(amqp.probe.sessions(), 0);
             }
         }
     });
@@ -61,19 +63,21 @@ fn permits_links_by_address_and_direction() {
 #[test]
 fn policies_can_act_for_all_existing_devices() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         assert_eq!(client.put_token(HOST, "device", 3600).await, 200);
         client.attached(2, Role::Sender, "/devices/dev1/messages/events").await;
         client.attached(3, Role::Sender, "/devices/dev2/modules/mod1/messages/events").await;
-        for (handle, address, expected) in [
-            (4, "/devices/nobody/twin", "amqp:not-found"),
-            (5, "/devices/dev1/modules/none/twin", "amqp:not-found"),
-            (6, "/devices/off/twin", "amqp:unauthorized-access"),
+        // The error does not reveal whether the identity exists.
+        for (handle, address) in [
+            (4, "/devices/nobody/twin"),
+            (5, "/devices/dev1/modules/none/twin"),
+            (6, "/devices/off/twin"),
         ] {
             client.attach(handle, Role::Sender, address).await;
-            assert_eq!(client.fault().await, ("detach", expected.to_owned()), "{address}");
+            let refused = ("detach", "amqp:unauthorized-access".to_owned());
+            assert_eq!(client.fault().await, refused, "{address}");
         }
     });
 }
@@ -81,10 +85,10 @@ fn policies_can_act_for_all_existing_devices() {
 #[test]
 fn acting_for_devices_requires_device_connect_and_the_scope() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let other = format!("{HOST}/devices/dev2");
         for (resource, policy) in [(HOST, "service"), (other.as_str(), "device")] {
-            let mut client = hub.connect().await;
+            let mut client = amqp.connect().await;
             client.open_cbs().await;
             assert_eq!(client.put_token(resource, policy, 3600).await, 200);
             client.attach(2, Role::Sender, "/devices/dev1/messages/events").await;
@@ -97,8 +101,8 @@ fn acting_for_devices_requires_device_connect_and_the_scope() {
 #[test]
 fn only_cbs_is_available_before_login() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         for (handle, address) in
             (2..).zip(["/devices/dev1/messages/events", "/devices/nobody/twin", "/devices/dev1/x"])
         {
@@ -114,8 +118,8 @@ fn only_cbs_is_available_before_login() {
 #[test]
 fn identities_are_connected_while_they_have_links() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         let model = Map::default().with("com.microsoft:model-id", Value::string("dtmi:x;1"));
         let snd = ironhub_wire::amqp::performative::SenderSettleMode::Mixed;
         let rcv = ironhub_wire::amqp::performative::ReceiverSettleMode::First;
@@ -123,17 +127,17 @@ fn identities_are_connected_while_they_have_links() {
         client.attach_with(Attach { properties: Some(model), ..attach }).await;
         client.answer_to_attach(2).await;
         client.attached(3, Role::Receiver, "/devices/dev1/messages/devicebound").await;
-        let (live, model) = hub.devices.with("dev1", |d| (d.sink.is_some(), d.model_id.clone()));
-        assert_eq!((live, model.as_deref()), (true, Some("dtmi:x;1")));
-        assert_eq!(hub.devices.state(|state| state.connects), 1);
+        let dev1 = amqp.probe.requests("dev1");
+        assert_eq!((dev1.is_open(), dev1.model_id.as_deref()), (true, Some("dtmi:x;1")));
+        assert_eq!(amqp.probe.sessions(), 1);
         detach(&mut client, 2).await;
         detach(&mut client, 3).await;
-        hub.devices.until("dev1", |dev1| dev1.sink.is_none()).await;
+        amqp.probe.until("dev1", |dev1| !dev1.is_open()).await;
         client.attached(4, Role::Sender, "/devices/dev1/messages/events").await;
-        assert_eq!(hub.devices.state(|state| state.connects), 2);
+        assert_eq!(amqp.probe.sessions(), 2);
         // Ending the AMQP session detaches its links.
         client.write(CHANNEL, Performative::End(End::default()), b"").await;
-        hub.devices.until("dev1", |dev1| dev1.sink.is_none()).await;
+        amqp.probe.until("dev1", |dev1| !dev1.is_open()).await;
     });
 }
 
@@ -146,11 +150,11 @@ async fn detach(client: &mut Client, handle: u32) {
 #[test]
 fn a_newer_connection_replaces_the_session() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let events = "/devices/dev1/messages/events";
-        let mut alone = hub.connect_device().await;
+        let mut alone = amqp.connect_device().await;
         alone.attached(2, Role::Sender, events).await;
-        let mut shared = hub.connect_device().await;
+        let mut shared = amqp.connect_device().await;
         assert_eq!(shared.put_own("devices/dev2").await, 200);
         shared.attached(2, Role::Sender, "/devices/dev2/messages/events").await;
         shared.attached(3, Role::Sender, events).await;
@@ -158,7 +162,7 @@ fn a_newer_connection_replaces_the_session() {
         assert_eq!(alone.fault().await, ("detach", "amqp:link:stolen".to_owned()));
         assert_eq!(alone.fault().await, ("close", "amqp:link:stolen".to_owned()));
         // The connection stays open, because it has another identity.
-        let mut newest = hub.connect_device().await;
+        let mut newest = amqp.connect_device().await;
         newest.attached(2, Role::Sender, events).await;
         assert_eq!(shared.fault().await, ("detach", "amqp:link:stolen".to_owned()));
         shared.transfer(2, b"").await;
@@ -171,16 +175,21 @@ fn a_newer_connection_replaces_the_session() {
 #[test]
 fn detaches_closed_sessions_with_the_reason() {
     run(|| async {
-        let hub = Hub::new(|_| {});
         for (reason, expected) in [
             (CloseReason::Disabled, "amqp:unauthorized-access"),
             (CloseReason::Rekeyed, "amqp:unauthorized-access"),
             (CloseReason::Deleted, "amqp:not-found"),
         ] {
-            let mut client = hub.connect_device().await;
+            let amqp = Frontend::new().await;
+            let mut client = amqp.connect_device().await;
             client.attached(2, Role::Sender, "/devices/dev1/messages/events").await;
             client.attached(3, Role::Receiver, "/devices/dev1/messages/devicebound").await;
-            hub.devices.close("dev1", reason);
+            let hub = &amqp.hub;
+            match reason {
+                CloseReason::Disabled => disable(hub, "dev1").await,
+                CloseReason::Rekeyed => update(hub, "dev1", OTHER_KEY, DeviceStatus::Enabled).await,
+                _ => hub.router.delete_identity(&id("dev1").device, None).await.unwrap(),
+            }
             for _ in 0..2 {
                 assert_eq!(client.fault().await, ("detach", expected.to_owned()), "{reason:?}");
             }
@@ -191,8 +200,8 @@ fn detaches_closed_sessions_with_the_reason() {
 #[test]
 fn limits_the_links_of_an_identity() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         for handle in 2..18 {
             client.attached(handle, Role::Sender, "/devices/dev1/messages/events").await;
         }

@@ -1,13 +1,17 @@
 //! Many identities on one connection (device-protocols.md 3.4).
 
+use std::ops::Range;
+
 use bytes::BytesMut;
-use ironhub_domain::c2d::C2dMessage;
+use futures_util::future::join_all;
 use ironhub_wire::amqp::frame::{FrameKind, put_frame};
 use ironhub_wire::amqp::performative::{Attach, Begin, Flow, Performative, Transfer};
 use ironhub_wire::amqp::{Role, Source, Target, Text};
 
+use super::{disable, id};
 use crate::frontends::amqp::tests::client::Client;
-use crate::frontends::amqp::tests::hub::{HOST, Hub, run};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::{HOST, run};
 
 const DEVICES: u16 = 900;
 
@@ -52,6 +56,21 @@ fn device(out: &mut BytesMut, channel: u16) {
     put(out, channel, Performative::Flow(credit));
 }
 
+/// Registers the devices with these numbers, of which `dev1` and `dev2` exist already.
+async fn register(amqp: &Frontend, numbers: Range<u16>) {
+    let names: Vec<_> = (3..numbers.end).map(|n| format!("dev{n}")).collect();
+    join_all(names.iter().map(|name| amqp.hub.create(name))).await;
+}
+
+/// Checks that the hub stores one message of each device.
+async fn check_senders(amqp: &Frontend, numbers: Range<u16>) {
+    let events = amqp.hub.events(numbers.len()).await;
+    let mut senders: Vec<u16> =
+        events.iter().map(|event| event.origin.device.as_str()[3..].parse().unwrap()).collect();
+    senders.sort_unstable();
+    assert_eq!(senders, numbers.collect::<Vec<_>>());
+}
+
 async fn all_attached(client: &mut Client) {
     for _ in 0..usize::from(DEVICES) * 6 {
         client.expect(|p| matches!(p, Performative::Attach(_))).await;
@@ -61,8 +80,9 @@ async fn all_attached(client: &mut Client) {
 #[test]
 fn devices_have_their_own_sessions_with_one_token() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = Client::new(hub.stream(16 << 20));
+        let amqp = Frontend::new().await;
+        register(&amqp, 2..DEVICES + 2).await;
+        let mut client = Client::new(amqp.stream(16 << 20));
         client.open().await;
         client.open_cbs().await;
         assert_eq!(client.put_token(HOST, "device", 3600).await, 200);
@@ -71,7 +91,7 @@ fn devices_have_their_own_sessions_with_one_token() {
         (2..DEVICES + 2).for_each(|channel| device(&mut out, channel));
         client.raw(&out).await;
         all_attached(&mut client).await;
-        assert_eq!(hub.devices.state(|state| state.connects), usize::from(DEVICES));
+        assert_eq!(amqp.probe.sessions(), usize::from(DEVICES));
 
         // Each device sends its own telemetry.
         let mut out = BytesMut::new();
@@ -85,29 +105,28 @@ fn devices_have_their_own_sessions_with_one_token() {
             put(&mut out, channel, Performative::Transfer(transfer));
         }
         client.raw(&out).await;
-        for channel in 2..DEVICES + 2 {
-            hub.devices.until(&format!("dev{channel}"), |device| device.stored.len() == 1).await;
-        }
+        check_senders(&amqp, 2..DEVICES + 2).await;
 
-        // A message for a device is sent on its own channel.
-        hub.devices.send("dev77", C2dMessage::default());
-        hub.devices.with("dev77", |device| device.credit = device.credit.max(1));
-        hub.devices.until("dev77", |device| device.features.c2d).await;
+        // A device receives its messages on its own link.
+        amqp.hub.send_c2d(&id("dev77"), "x").await;
+        let to = client.message(1).await.properties().unwrap().to;
+        assert_eq!(to.unwrap().as_str(), "/devices/dev77/messages/devicebound");
         // Closing the session of one device does not affect the others.
-        hub.devices.close("dev5", crate::router::request::CloseReason::Disabled);
+        disable(&amqp.hub, "dev5").await;
         for _ in 0..6 {
             assert_eq!(client.fault().await, ("detach", "amqp:unauthorized-access".to_owned()));
         }
-        let live = |id: u16| hub.devices.with(&format!("dev{id}"), |device| device.sink.is_some());
-        assert_eq!((2..DEVICES + 2).filter(|id| live(*id)).count(), usize::from(DEVICES) - 1);
+        let open = (2..DEVICES + 2).filter(|n| amqp.probe.requests(&format!("dev{n}")).is_open());
+        assert_eq!(open.count(), usize::from(DEVICES) - 1);
     });
 }
 
 #[test]
 fn one_amqp_session_can_carry_all_devices() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = Client::new(hub.stream(1 << 20));
+        let amqp = Frontend::new().await;
+        register(&amqp, 1..10).await;
+        let mut client = Client::new(amqp.stream(1 << 20));
         client.open().await;
         client.open_cbs().await;
         for n in 1..=9 {
@@ -118,8 +137,6 @@ fn one_amqp_session_can_carry_all_devices() {
             client.attached(10 + n, Role::Sender, &address).await;
             client.transfer_of(10 + n, 0, true, b"").await;
         }
-        for n in 1..=9 {
-            hub.devices.until(&format!("dev{n}"), |device| device.stored.len() == 1).await;
-        }
+        check_senders(&amqp, 1..10).await;
     });
 }

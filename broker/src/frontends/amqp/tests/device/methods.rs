@@ -1,17 +1,20 @@
 //! Direct methods (device-protocols.md 3.11).
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use ironhub_domain::method::MethodAnswer;
+use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_wire::amqp::message::MessageBuilder;
 use ironhub_wire::amqp::performative::{
     Detach, Performative, ReceiverSettleMode, SenderSettleMode,
 };
 use ironhub_wire::amqp::{DeliveryState, MessageId, Properties, Role, Value};
+use tokio::task::JoinHandle;
 
-use super::{modes, paired};
+use super::{id, modes, paired};
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
-use crate::frontends::amqp::tests::hub::{Hub, run};
-use crate::router::request::{MethodRequest, Push};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::run;
 
 const METHODS: &str = "/devices/dev1/methods/devicebound";
 
@@ -23,18 +26,25 @@ async fn attach(client: &mut Client, handle: u32, role: Role, pair: &str) {
 }
 
 /// Links 2 (responses) and 3 (requests).
-async fn online(hub: &Hub) -> Client {
-    let mut client = hub.connect_device().await;
+async fn online(amqp: &Frontend) -> Client {
+    let mut client = amqp.connect_device().await;
     attach(&mut client, 2, Role::Sender, "methods:1").await;
     attach(&mut client, 3, Role::Receiver, "methods:1").await;
     client.grant(3, 0, 100).await;
-    hub.devices.until("dev1", |dev1| dev1.features.methods).await;
+    amqp.probe.until("dev1", |dev1| dev1.features.methods).await;
     client
 }
 
-fn call(id: u32) -> Push {
-    let payload = Bytes::from_static(b"{\"x\":1}");
-    Push::Method(MethodRequest { id, name: format!("method{id}"), payload, timeout_ms: 0 })
+/// Calls the method with this number, as a service does.
+fn call(amqp: &Frontend, number: i32) -> JoinHandle<MethodAnswer> {
+    let call = MethodCall {
+        name: format!("method{number}"),
+        payload: Bytes::from_static(b"{\"x\":1}"),
+        response_timeout: Duration::from_secs(300),
+        connect_timeout: Duration::ZERO,
+    };
+    let leader = amqp.hub.router.clone();
+    actix_rt::spawn(async move { leader.invoke_method(&id("dev1"), call).await.unwrap() })
 }
 
 fn answer(id: Option<MessageId>, status: Value) -> Bytes {
@@ -47,7 +57,7 @@ fn answer(id: Option<MessageId>, status: Value) -> Bytes {
 }
 
 /// Returns the state with which an unsettled response is settled.
-async fn told(client: &mut Client, answer: &Bytes) -> DeliveryState {
+async fn respond(client: &mut Client, answer: &Bytes) -> DeliveryState {
     let delivery = client.transfer(2, answer).await;
     let wanted =
         |p: &Performative| matches!(p, Performative::Disposition(d) if d.first == delivery);
@@ -59,26 +69,26 @@ async fn told(client: &mut Client, answer: &Bytes) -> DeliveryState {
 #[test]
 fn devices_are_online_with_both_links_of_a_pair() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         attach(&mut client, 2, Role::Sender, "methods:1").await;
         attach(&mut client, 3, Role::Receiver, "methods:2").await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
-        assert!(!hub.devices.with("dev1", |dev1| dev1.features.methods));
+        assert!(!amqp.probe.requests("dev1").features.methods);
         attach(&mut client, 4, Role::Receiver, "methods:1").await;
-        hub.devices.until("dev1", |dev1| dev1.features.methods).await;
+        amqp.probe.until("dev1", |dev1| dev1.features.methods).await;
         let detach = Detach { handle: 2, closed: true, error: None };
         client.write(CHANNEL, Performative::Detach(detach), b"").await;
-        hub.devices.until("dev1", |dev1| !dev1.features.methods).await;
+        amqp.probe.until("dev1", |dev1| !dev1.features.methods).await;
     });
 }
 
 #[test]
 fn accepts_responses_in_any_order() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = online(&hub).await;
-        (0..20).for_each(|id| assert!(hub.devices.push("dev1", call(id))));
+        let amqp = Frontend::new().await;
+        let mut client = online(&amqp).await;
+        let calls: Vec<_> = (0..20).map(|n| call(&amqp, n)).collect();
         let mut ids = Vec::new();
         for n in 0..20 {
             let message = client.message(3).await;
@@ -90,26 +100,23 @@ fn accepts_responses_in_any_order() {
             ids.push(id);
         }
         for (n, id) in ids.into_iter().enumerate().rev() {
-            let state = told(&mut client, &answer(id, Value::Int(n as i32))).await;
+            let state = respond(&mut client, &answer(id, Value::Int(n as i32))).await;
             assert_eq!(state, DeliveryState::Accepted);
         }
-        let answers = hub.devices.with("dev1", |dev1| std::mem::take(&mut dev1.answers));
-        let payload = Bytes::from_static(b"\"done\"");
-        let expected: Vec<_> = (0..20)
-            .rev()
-            .map(|n| (n, MethodAnswer { status: n as i32, payload: payload.clone() }))
-            .collect();
-        assert_eq!(answers, expected);
+        for (status, call) in (0..).zip(calls) {
+            let payload = Bytes::from_static(b"\"done\"");
+            assert_eq!(call.await.unwrap(), MethodAnswer { status, payload });
+        }
     });
 }
 
 #[test]
 fn accepts_unknown_responses_and_rejects_malformed_ones() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = online(&hub).await;
+        let amqp = Frontend::new().await;
+        let mut client = online(&amqp).await;
         let foreign = Some(MessageId::Uuid([1; 16]));
-        let state = told(&mut client, &answer(foreign.clone(), Value::Int(200))).await;
+        let state = respond(&mut client, &answer(foreign.clone(), Value::Int(200))).await;
         assert_eq!(state, DeliveryState::Accepted);
         for (id, status) in [
             (None, Value::Int(200)),
@@ -117,23 +124,23 @@ fn accepts_unknown_responses_and_rejects_malformed_ones() {
             (foreign.clone(), Value::string("200")),
             (foreign, Value::Long(1 << 40)),
         ] {
-            let state = told(&mut client, &answer(id.clone(), status)).await;
+            let state = respond(&mut client, &answer(id.clone(), status)).await;
             assert!(matches!(state, DeliveryState::Rejected(Some(_))), "{id:?}");
         }
-        let state = told(&mut client, &Bytes::from_static(b"\xff")).await;
+        let state = respond(&mut client, &Bytes::from_static(b"\xff")).await;
         assert!(matches!(state, DeliveryState::Rejected(Some(_))));
-        assert!(hub.devices.with("dev1", |dev1| dev1.answers.is_empty()));
+        assert_eq!(amqp.probe.requests("dev1").method_answers, 0);
     });
 }
 
 #[test]
 fn calls_wait_for_credit() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = online(&hub).await;
+        let amqp = Frontend::new().await;
+        let mut client = online(&amqp).await;
         client.grant(3, 0, 1).await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
-        (0..2).for_each(|id| assert!(hub.devices.push("dev1", call(id))));
+        let _calls = [call(&amqp, 0), call(&amqp, 1)];
         client.message(3).await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
         client.grant(3, 1, 1).await;

@@ -1,6 +1,5 @@
-//! Tests of device links, with device actors in memory.
+//! Tests of device links.
 
-mod actors;
 mod bad_input;
 mod c2d;
 mod faults;
@@ -12,17 +11,60 @@ mod telemetry;
 mod tokens;
 mod twin;
 
+use ironhub_domain::device::{DeviceStatus, Thumbprints};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::registry::{
+    AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode,
+};
 use ironhub_wire::amqp::performative::{Performative, ReceiverSettleMode, SenderSettleMode};
 use ironhub_wire::amqp::{Attach, Map, Role, Source, Target, Text, Value};
 
-pub use actors::FakeActors;
-
 use super::client::Client;
-use super::hub::{HOST, Hub, KEY};
+use super::frontend::Frontend;
 use crate::client::sas::{KeyForm, token};
+use crate::hub::test_hub::{HOST, KEY, TestHub, keys};
 
 /// Far in the future, in seconds since 1970.
 const FAR: u64 = 4_000_000_000;
+
+/// The thumbprint of the device `cert`.
+const SHA1: &str = "A94A8FE5CCB19BA61C4C0873D391E987982FBBD3";
+
+/// Registers `dev1` and `dev2`, each with a module `mod1`, the disabled device `off`, and the device `cert`, which uses a
+/// certificate.
+pub async fn register_devices(hub: &TestHub) {
+    for name in ["dev1", "dev2"] {
+        hub.create(name).await;
+        let module = ModuleRequest {
+            device: id(name).device,
+            id: ModuleId::new("mod1").unwrap(),
+            authentication: AuthenticationRequest::Sas(keys(KEY)),
+            managed_by: None,
+        };
+        hub.router.put_module(PutMode::Create, module).await.unwrap();
+    }
+    hub.create("off").await;
+    disable(hub, "off").await;
+    let mut cert = DeviceRequest::new(id("cert").device);
+    let thumbprints = Thumbprints { primary: Some(SHA1.into()), secondary: None };
+    cert.authentication = AuthenticationRequest::SelfSigned(thumbprints);
+    hub.router.put(PutMode::Create, cert).await.unwrap();
+}
+
+async fn disable(hub: &TestHub, device: &str) {
+    update(hub, device, KEY, DeviceStatus::Disabled).await;
+}
+
+async fn update(hub: &TestHub, device: &str, key: &str, status: DeviceStatus) {
+    let mut request = DeviceRequest::new(id(device).device);
+    request.authentication = AuthenticationRequest::Sas(keys(key));
+    request.status = status;
+    hub.router.put(PutMode::Update(IfMatch::Any), request).await.unwrap();
+}
+
+fn id(device: &str) -> IdentityId {
+    IdentityId::device(DeviceId::new(device).unwrap())
+}
 
 /// Creates a token with the key of an identity; `path` is for example `devices/dev1`.
 pub fn own_token(path: &str, expiry: u64) -> String {
@@ -54,7 +96,7 @@ impl Client {
     }
 }
 
-impl Hub {
+impl Frontend {
     /// Opens a connection with the token of `dev1`. Links 0 and 1 are used.
     pub async fn connect_device(&self) -> Client {
         let mut client = self.connect().await;

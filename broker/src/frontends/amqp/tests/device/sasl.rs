@@ -6,16 +6,17 @@ use ironhub_wire::amqp::frame::{AMQP_HEADER, FrameKind, SASL_HEADER, put_frame};
 use ironhub_wire::amqp::sasl::{SaslCode, SaslFrame};
 use ironhub_wire::amqp::{Role, Symbol};
 
-use super::{FAR, own_token};
+use super::{FAR, SHA1, own_token};
 use crate::client::sas::{KeyForm, token};
 use crate::frontends::amqp::tests::client::Client;
-use crate::frontends::amqp::tests::hub::{HOST, Hub, KEY, run};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::{HOST, POLICY_KEY, run};
 
 const EVENTS: &str = "/devices/dev1/messages/events";
 
 fn certificate(common_name: &str) -> PeerCertificate {
     PeerCertificate {
-        sha1: "A".repeat(40),
+        sha1: if common_name == "cert" { SHA1.into() } else { "A".repeat(40) },
         sha256: "B".repeat(64),
         common_name: Some(common_name.to_owned()),
         chain: Vec::new(),
@@ -47,7 +48,7 @@ async fn sasl(client: &mut Client, mechanism: &str, response: Option<&[u8]>) -> 
     }
 }
 
-async fn opened(client: &mut Client) {
+async fn open(client: &mut Client) {
     client.raw(&AMQP_HEADER).await;
     client.open_frames().await;
 }
@@ -55,13 +56,13 @@ async fn opened(client: &mut Client) {
 #[test]
 fn mechanisms_without_credentials_permit_only_cbs() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let responses: [Option<&[u8]>; 3] = [None, Some(b""), Some(b"\0service")];
         for mechanism in ["MSSBCBS", "ANONYMOUS", "EXTERNAL"] {
             for response in responses {
-                let mut client = Client::new(hub.stream(1 << 20));
+                let mut client = Client::new(amqp.stream(1 << 20));
                 assert_eq!(sasl(&mut client, mechanism, response).await, SaslCode::Ok);
-                opened(&mut client).await;
+                open(&mut client).await;
                 client.open_cbs().await;
                 assert_eq!(client.put_own("devices/dev1").await, 200);
                 client.attached(2, Role::Sender, EVENTS).await;
@@ -73,10 +74,10 @@ fn mechanisms_without_credentials_permit_only_cbs() {
 #[test]
 fn plain_accepts_identities_and_policies() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let own = own_token("devices/dev1", FAR);
         let module = own_token("devices/dev1/modules/mod1", FAR);
-        let policy = |name| token(HOST, name, KEY, KeyForm::Decoded, FAR).unwrap();
+        let policy = |name| token(HOST, name, POLICY_KEY, KeyForm::Decoded, FAR).unwrap();
         let module_events = "/devices/dev1/modules/mod1/messages/events";
         for (user, token, address) in [
             ("dev1@sas.hub1", own.clone(), EVENTS),
@@ -85,11 +86,11 @@ fn plain_accepts_identities_and_policies() {
             ("device@sas.root.hub1", policy("device"), EVENTS),
             ("iothubowner@sas.root.hub1", policy("iothubowner"), module_events),
         ] {
-            let mut client = Client::new(hub.stream(1 << 20));
+            let mut client = Client::new(amqp.stream(1 << 20));
             let response = format!("\0{user}\0{token}");
             let code = sasl(&mut client, "PLAIN", Some(response.as_bytes())).await;
             assert_eq!(code, SaslCode::Ok, "{user}");
-            opened(&mut client).await;
+            open(&mut client).await;
             client.attached(2, Role::Sender, address).await;
         }
     });
@@ -98,9 +99,9 @@ fn plain_accepts_identities_and_policies() {
 #[test]
 fn refuses_invalid_plain_credentials() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let own = own_token("devices/dev1", FAR);
-        let service = token(HOST, "service", KEY, KeyForm::Decoded, FAR).unwrap();
+        let service = token(HOST, "service", POLICY_KEY, KeyForm::Decoded, FAR).unwrap();
         for (user, token) in [
             ("dev2@sas.hub1", own.as_str()),
             ("dev1@sas.other", &own),
@@ -112,7 +113,7 @@ fn refuses_invalid_plain_credentials() {
             ("dev1@sas.hub1", &own_token("devices/dev1", 1_000_000_000)),
             ("device@sas.root.hub1", &service),
         ] {
-            let mut client = Client::new(hub.stream(1 << 20));
+            let mut client = Client::new(amqp.stream(1 << 20));
             let response = format!("\0{user}\0{token}");
             let code = sasl(&mut client, "PLAIN", Some(response.as_bytes())).await;
             assert_eq!(code, SaslCode::Auth, "{user}");
@@ -124,21 +125,22 @@ fn refuses_invalid_plain_credentials() {
 #[test]
 fn devices_with_a_certificate_need_no_token() {
     run(|| async {
-        let hub = Hub::new(|_| {});
+        let amqp = Frontend::new().await;
         let events = "/devices/cert/messages/events";
-        let mut client = Client::new(hub.stream_of(1 << 20, Some(certificate("cert"))));
+        let mut client = Client::new(amqp.stream_of(1 << 20, Some(certificate("cert"))));
         client.open().await;
         client.attached(2, Role::Sender, events).await;
-        for (shown, address, expected) in [
-            (Some("other"), events, "amqp:unauthorized-access"),
-            (Some("cert"), EVENTS, "amqp:unauthorized-access"),
-            (Some("cert"), "/devices/nobody/twin", "amqp:not-found"),
-            (None, events, "amqp:unauthorized-access"),
+        for (name, address) in [
+            (Some("other"), events),
+            (Some("cert"), EVENTS),
+            (Some("cert"), "/devices/nobody/twin"),
+            (None, events),
         ] {
-            let mut client = Client::new(hub.stream_of(1 << 20, shown.map(certificate)));
+            let mut client = Client::new(amqp.stream_of(1 << 20, name.map(certificate)));
             client.open().await;
             client.attach(2, Role::Sender, address).await;
-            assert_eq!(client.fault().await, ("detach", expected.to_owned()), "{address}");
+            let refused = ("detach", "amqp:unauthorized-access".to_owned());
+            assert_eq!(client.fault().await, refused, "{address}");
         }
     });
 }

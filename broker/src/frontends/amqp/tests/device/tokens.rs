@@ -5,19 +5,20 @@ use std::time::Duration;
 use ironhub_wire::amqp::performative::Performative;
 use ironhub_wire::amqp::{MessageId, Role, Value};
 
-use super::{FAR, own_token};
+use super::{FAR, disable, own_token};
 use crate::client::sas::{KeyForm, token};
 use crate::clock;
 use crate::frontends::amqp::tests::client::status;
-use crate::frontends::amqp::tests::hub::{HOST, Hub, KEY, run};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::{HOST, POLICY_KEY, run};
 
 const EVENTS: &str = "/devices/dev1/messages/events";
 
 /// Returns the status code of a put-token request, and whether the client may then send telemetry for `path`.
 fn check(audience: &str, token: String, path: &str, expected: i64) {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         assert_eq!(client.put(audience, token.clone()).await, expected, "{audience}");
         let address = format!("/{path}/messages/events");
@@ -32,7 +33,7 @@ fn check(audience: &str, token: String, path: &str, expected: i64) {
 }
 
 fn policy(resource: &str, name: &str) -> String {
-    token(resource, name, KEY, KeyForm::Decoded, FAR).unwrap()
+    token(resource, name, POLICY_KEY, KeyForm::Decoded, FAR).unwrap()
 }
 
 #[test]
@@ -59,8 +60,8 @@ fn accepts_all_forms_of_audiences() {
 #[test]
 fn a_module_token_with_the_audience_of_its_device_is_valid_only_for_the_module() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         let token = own_token("devices/dev1/modules/mod1", FAR);
         assert_eq!(client.put(&format!("{HOST}/devices/dev1"), token).await, 200);
@@ -95,8 +96,8 @@ fn refuses_invalid_tokens() {
 #[test]
 fn malformed_requests_return_400() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         let body = Value::String(own_token("devices/dev1", FAR).into());
         let kind = ("type", "servicebus.windows.net:sastoken");
         let name = ("name", "x");
@@ -117,8 +118,8 @@ fn malformed_requests_return_400() {
 #[test]
 fn responses_keep_the_order_and_the_type_of_the_message_id() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         let kind = "servicebus.windows.net:sastoken";
         let ids = [
@@ -147,15 +148,15 @@ fn responses_keep_the_order_and_the_type_of_the_message_id() {
 #[test]
 fn renewing_a_token_keeps_links_and_updates_the_session() {
     run(|| async {
-        let hub = Hub::new(|options| options.token_grace = Duration::ZERO);
-        let mut client = hub.connect().await;
+        let amqp = Frontend::with_options(|options| options.token_grace = Duration::ZERO).await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         let soon = |seconds| own_token("devices/dev1", clock::now().0 / 1000 + seconds);
         let audience = format!("{HOST}/devices/dev1");
         assert_eq!(client.put(&audience, soon(2)).await, 200);
         client.attached(2, Role::Sender, EVENTS).await;
         assert_eq!(client.put(&audience, soon(3600)).await, 200);
-        hub.devices.until("dev1", |dev1| dev1.renewals == 1).await;
+        amqp.probe.until("dev1", |dev1| dev1.renewals == 1).await;
         tokio::time::sleep(Duration::from_millis(2500)).await;
         // The old token has expired, but the link stays attached.
         client.transfer(2, b"").await;
@@ -166,8 +167,8 @@ fn renewing_a_token_keeps_links_and_updates_the_session() {
 #[test]
 fn an_expired_token_detaches_only_its_own_links() {
     run(|| async {
-        let hub = Hub::new(|options| options.token_grace = Duration::ZERO);
-        let mut client = hub.connect().await;
+        let amqp = Frontend::with_options(|options| options.token_grace = Duration::ZERO).await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         let soon = own_token("devices/dev2", clock::now().0 / 1000 + 2);
         assert_eq!(client.put_own("devices/dev1").await, 200);
@@ -175,7 +176,7 @@ fn an_expired_token_detaches_only_its_own_links() {
         client.attached(2, Role::Sender, EVENTS).await;
         client.attached(3, Role::Sender, "/devices/dev2/messages/events").await;
         assert_eq!(client.fault().await, ("detach", "amqp:unauthorized-access".to_owned()));
-        hub.devices.until("dev2", |dev2| dev2.sink.is_none()).await;
+        amqp.probe.until("dev2", |dev2| !dev2.is_open()).await;
         client.transfer(2, b"").await;
         client.expect(|p| matches!(p, Performative::Disposition(_))).await;
     });
@@ -184,8 +185,8 @@ fn an_expired_token_detaches_only_its_own_links() {
 #[test]
 fn device_links_stay_for_the_grace_period() {
     run(|| async {
-        let hub = Hub::with_settings(|settings| settings.amqp_sas_grace_seconds = 2);
-        let mut client = hub.connect().await;
+        let amqp = Frontend::with_settings(|settings| settings.amqp_sas_grace_seconds = 2).await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         let expires = clock::now().0 / 1000 + 2;
         let token = own_token("devices/dev1", expires);
@@ -200,14 +201,14 @@ fn device_links_stay_for_the_grace_period() {
 #[test]
 fn a_connection_without_links_ends_with_its_last_credential() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         assert_eq!(client.put_own("devices/dev2").await, 200);
-        hub.devices.with("dev1", |dev1| dev1.revoked = true);
+        disable(&amqp.hub, "dev1").await;
         tokio::time::sleep(Duration::from_millis(2500)).await;
         // The other token is still valid.
         assert_eq!(client.put_own("devices/dev2").await, 200);
-        hub.devices.with("dev2", |dev2| dev2.revoked = true);
+        disable(&amqp.hub, "dev2").await;
         assert_eq!(client.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
     });
 }
@@ -215,8 +216,8 @@ fn a_connection_without_links_ends_with_its_last_credential() {
 #[test]
 fn a_refused_token_does_not_affect_other_links() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         client.attached(2, Role::Sender, EVENTS).await;
         assert_eq!(client.put(&format!("{HOST}/devices/dev1"), "garbage".into()).await, 401);
         assert_eq!(client.put_own("devices/dev2").await, 200);
@@ -231,15 +232,17 @@ fn a_refused_token_does_not_affect_other_links() {
 #[test]
 fn limits_the_tokens_of_a_connection() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect().await;
         client.open_cbs().await;
         client.grant(1, 0, 10_000).await;
+        // The connection keeps one token for each audience.
+        let token = own_token("devices/dev1", FAR);
         for n in 0..crate::frontends::amqp::grants::GRANTS_MAX {
-            assert_eq!(client.put_own(&format!("devices/dev{n}")).await, 200);
+            assert_eq!(client.put(&format!("{HOST}/{n}"), token.clone()).await, 200);
         }
-        assert_eq!(client.put_own("devices/dev999999").await, 403);
+        assert_eq!(client.put_own("devices/dev2").await, 403);
         // Renewing a token is possible even at the limit.
-        assert_eq!(client.put_own("devices/dev7").await, 200);
+        assert_eq!(client.put(&format!("{HOST}/7"), token).await, 200);
     });
 }

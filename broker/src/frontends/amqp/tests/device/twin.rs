@@ -8,9 +8,10 @@ use ironhub_wire::amqp::performative::{
 };
 use ironhub_wire::amqp::{DeliveryState, Message, MessageId, Properties, Role, Value};
 
-use super::{modes, paired};
+use super::{id, modes, paired};
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
-use crate::frontends::amqp::tests::hub::{Hub, run};
+use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::run;
 use crate::router::request::Push;
 
 const TWIN: &str = "/devices/dev1/twin";
@@ -60,12 +61,12 @@ fn check(
     annotations: &[(&str, Value)],
     body: &[u8],
     status: i32,
-    version: Option<i64>,
+    version: Option<u64>,
     answered: impl Fn(&[u8]) -> bool,
 ) {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, Some("twin:1")).await;
         for id in [
             Some(MessageId::String("Get1".into())),
@@ -81,8 +82,8 @@ fn check(
             assert!(answered(&body), "{annotations:?}: {}", String::from_utf8_lossy(&body));
         }
         if let Some(first) = version {
-            let versions = hub.devices.with("dev1", |dev1| dev1.patches.len() as i64);
-            assert_eq!(versions, first + 3);
+            let twin = amqp.hub.router.twin(&id("dev1")).await.unwrap().twin;
+            assert_eq!(twin.reported.version, first + 3);
         }
     });
 }
@@ -90,15 +91,15 @@ fn check(
 #[test]
 fn all_operations_return_a_response() {
     let empty = |body: &[u8]| body.is_empty();
-    let twin = |body: &[u8]| body.starts_with(br#"{"desired":{"$version":3}"#);
+    let twin = |body: &[u8]| body.starts_with(br#"{"desired":{"$version":1}"#);
     for body in [b"".as_slice(), b" "] {
         check(&[operation("GET")], body, 200, None, twin);
         check(&[operation("PUT"), DESIRED], body, 200, None, empty);
         check(&[operation("DELETE"), DESIRED], body, 200, None, empty);
     }
-    check(&[operation("PATCH"), REPORTED], b"{}", 204, Some(1), empty);
+    check(&[operation("PATCH"), REPORTED], b"{}", 204, Some(2), empty);
     let null = ("version", Value::Null);
-    check(&[operation("PATCH"), REPORTED, null], b"{}", 204, Some(1), empty);
+    check(&[operation("PATCH"), REPORTED, null], b"{}", 204, Some(2), empty);
 }
 
 #[test]
@@ -121,8 +122,8 @@ fn errors_are_json() {
 #[test]
 fn settles_requests_before_the_response() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, None).await;
         let delivery = client.transfer(2, &request(None, &[operation("GET")], b"")).await;
         let either = |p: &Performative| {
@@ -137,34 +138,36 @@ fn settles_requests_before_the_response() {
     });
 }
 
-fn notice(version: u64) -> Push {
-    let body = format!("{{\"$version\":{version}}}").into();
-    Push::Desired(DesiredNotice { version, body })
+async fn change_desired(amqp: &Frontend, times: usize) {
+    for n in 0..times {
+        amqp.hub.set_desired(&id("dev1"), &format!(r#"{{"n":{n}}}"#)).await;
+    }
 }
 
 #[test]
 fn sends_desired_properties_only_to_subscribers() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, Some("twin:1")).await;
-        assert!(!hub.devices.with("dev1", |dev1| dev1.features.desired));
+        assert!(!amqp.probe.requests("dev1").features.desired);
         client.transfer_of(2, 0, true, &request(None, &[operation("PUT"), DESIRED], b"")).await;
         client.message(3).await;
-        hub.devices.until("dev1", |dev1| dev1.features.desired).await;
-        (4..7).for_each(|version| assert!(hub.devices.push("dev1", notice(version))));
-        for version in 4..7 {
+        amqp.probe.until("dev1", |dev1| dev1.features.desired).await;
+        change_desired(&amqp, 3).await;
+        for version in 2..=4 {
             let message = client.message(3).await;
             assert_eq!(message.properties().unwrap().correlation_id, None);
             let annotations = message.message_annotations().unwrap();
             assert_eq!(annotations.text("resource"), Some("/properties/desired"));
             assert_eq!(annotations.get("version"), Some(&Value::Long(version)));
         }
-        hub.devices.until("dev1", |dev1| dev1.seen.last() == Some(&6)).await;
+        amqp.probe.until("dev1", |dev1| dev1.seen == Some(4)).await;
         client.transfer_of(2, 0, true, &request(None, &[operation("DELETE"), DESIRED], b"")).await;
         client.message(3).await;
-        hub.devices.until("dev1", |dev1| !dev1.features.desired).await;
-        hub.devices.push("dev1", notice(7));
+        amqp.probe.until("dev1", |dev1| !dev1.features.desired).await;
+        let body = Bytes::from_static(br#"{"$version":5}"#);
+        amqp.probe.push("dev1", Push::Desired(DesiredNotice { version: 5, body }));
         client.transfer_of(2, 0, true, &request(None, &[operation("GET")], b"")).await;
         assert_eq!(
             answer(&client.message(3).await).0,
@@ -177,18 +180,18 @@ fn sends_desired_properties_only_to_subscribers() {
 #[test]
 fn notifications_wait_for_credit_in_order() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, None).await;
         client.transfer_of(2, 0, true, &request(None, &[operation("PUT"), DESIRED], b"")).await;
         client.message(3).await;
-        hub.devices.until("dev1", |dev1| dev1.features.desired).await;
+        amqp.probe.until("dev1", |dev1| dev1.features.desired).await;
         client.grant(3, 1, 0).await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
-        (1..=3).for_each(|version| assert!(hub.devices.push("dev1", notice(version))));
+        change_desired(&amqp, 3).await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
         client.grant(3, 1, 10).await;
-        for version in 1..=3 {
+        for version in 2..=4 {
             let annotations = client.message(3).await.message_annotations().unwrap();
             assert_eq!(annotations.get("version"), Some(&Value::Long(version)));
         }
@@ -198,8 +201,8 @@ fn notifications_wait_for_credit_in_order() {
 #[test]
 fn each_pair_of_links_has_its_own_responses() {
     run(|| async {
-        let hub = Hub::new(|_| {});
-        let mut client = hub.connect_device().await;
+        let amqp = Frontend::new().await;
+        let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, Some("twin:a")).await;
         attach_pair(&mut client, 4, Some("twin:b")).await;
         for requests in [4, 2] {
@@ -212,7 +215,7 @@ fn each_pair_of_links_has_its_own_responses() {
             let detach = Detach { handle, closed: true, error: None };
             client.write(CHANNEL, Performative::Detach(detach), b"").await;
             client.expect(|p| matches!(p, Performative::Detach(d) if d.handle == handle)).await;
-            hub.devices.until("dev1", |dev1| dev1.features.desired == desired).await;
+            amqp.probe.until("dev1", |dev1| dev1.features.desired == desired).await;
         }
     });
 }

@@ -1,30 +1,16 @@
-//! An AMQP frontend with an event log in memory.
-
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
-use std::time::Duration;
+//! An event log in memory, with offsets and times that tests can predict.
 
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{PeerCertificate, PolicySet};
 use ironhub_domain::event::{
     AuthMethod, AuthScope, AuthType, D2cMessage, Event, Origin, StartPosition,
 };
-use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::partition::EventLog;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::task::LocalSet;
 
-use super::client::Client;
-use super::device::FakeActors;
-use crate::frontends::amqp::{AmqpContext, AmqpOptions, serve};
 use crate::leader::event_source::EventSource;
-use crate::net::Peer;
-
-pub const HOST: &str = "hub1.example.test";
-pub const KEY: &str = "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=";
 
 /// Each partition is a list of events.
 pub struct Events {
@@ -121,78 +107,4 @@ impl EventSource for Events {
         };
         Ok(events.iter().skip(from as usize).take_while(fits).cloned().collect())
     }
-}
-
-/// Most tests expect device links to end with their token.
-fn settings() -> HubSettings {
-    HubSettings { amqp_sas_grace_seconds: 0, ..HubSettings::default() }
-}
-
-pub struct Hub {
-    pub events: Arc<Events>,
-    pub devices: FakeActors,
-    pub drain: watch::Sender<bool>,
-    context: Arc<AmqpContext>,
-}
-
-impl Hub {
-    pub fn new(change: impl FnOnce(&mut AmqpOptions)) -> Self {
-        let events = Arc::new(Events::new());
-        let policies = Arc::new(PolicySet::defaults(|| KEY.to_owned()));
-        let (drain, draining) = watch::channel(false);
-        let policies = Box::new(move || policies.clone());
-        let devices = FakeActors::default();
-        let actors = Arc::new(devices.clone());
-        let mut options = AmqpOptions::new(HOST.into(), policies, events.clone(), actors, draining);
-        options.settings.replace(settings());
-        change(&mut options);
-        Self { events, devices, drain, context: AmqpContext::new(options) }
-    }
-
-    /// A hub with other settings.
-    pub fn with_settings(change: impl FnOnce(&mut HubSettings)) -> Self {
-        let mut settings = settings();
-        change(&mut settings);
-        Self::new(|options| options.settings.replace(settings))
-    }
-
-    /// Accepts a connection. `capacity` is the buffer size of the stream.
-    pub fn stream(&self, capacity: usize) -> tokio::io::DuplexStream {
-        self.stream_of(capacity, None)
-    }
-
-    /// The same for a client with a certificate.
-    pub fn stream_of(
-        &self,
-        capacity: usize,
-        certificate: Option<PeerCertificate>,
-    ) -> tokio::io::DuplexStream {
-        let (ours, theirs) = tokio::io::duplex(capacity);
-        let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        let peer = Peer { certificate: certificate.map(Arc::new), ..addr.into() };
-        tokio::task::spawn_local(serve(theirs, peer, self.context.clone()));
-        ours
-    }
-
-    /// Opens a connection and a session, without a token.
-    pub async fn connect(&self) -> Client {
-        let mut client = Client::new(self.stream(1024 * 1024));
-        client.open().await;
-        client
-    }
-
-    /// Opens a connection with a token that has all permissions.
-    pub async fn connect_owner(&self) -> Client {
-        let mut client = self.connect().await;
-        client.open_cbs().await;
-        assert_eq!(client.put_token(HOST, "iothubowner", 3600).await, 200);
-        client
-    }
-}
-
-/// Runs a test on one thread, as connections do.
-pub fn run<F: Future<Output = ()>>(test: impl FnOnce() -> F) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let limited = async { tokio::time::timeout(Duration::from_secs(60), test()).await };
-    LocalSet::new().block_on(&runtime.expect("a runtime"), limited).expect("ends in time");
 }
