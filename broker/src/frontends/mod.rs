@@ -1,11 +1,13 @@
 //! The protocols that clients speak. A frontend has one task for each connection. It translates the messages of its
-//! protocol to requests for the [router](crate::router), and does not import other frontends.
+//! protocol to requests for the [router](crate::router), and does not import other frontends. [`session`] contains
+//! the parts of a device session that are the same in all protocols.
 
 pub mod adapters;
 pub mod amqp;
 pub mod http;
 mod listeners;
 pub mod mqtt;
+mod session;
 pub mod websocket;
 
 pub(crate) use listeners::{Entry, Frontends, Listeners, https_host, tls_entrance};

@@ -19,12 +19,12 @@ use super::AdapterContext;
 use super::c2d_window::C2dWindow;
 use super::deadline::{deadline, instant};
 use super::errors::Refusal;
-use super::inbox::{FromHub, Inbox};
 use super::operation::{self, Call, DeviceRequest};
 use super::outbox::{Answer, Outbox};
 use super::replies::{Replies, answer, respond};
 use super::weight::Weight;
 use crate::clock;
+use crate::frontends::session::{Backoff, FromHub, Inbox};
 use crate::router::DeviceSession;
 use crate::router::request::{Features, Push};
 
@@ -32,9 +32,6 @@ use crate::router::request::{Features, Push};
 const PENDING_MAX: usize = 16;
 /// Size up to which waiting telemetry requests are combined to one command.
 const COMBINED_BYTES_MAX: usize = 64 * 1024;
-/// First pause before a busy actor is asked again. It doubles each time.
-const BUSY_PAUSE: Duration = Duration::from_millis(5);
-const BUSY_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Time for which a request is repeated before the adapter receives `Busy`.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(20);
 
@@ -50,9 +47,7 @@ pub(super) struct Queued {
 struct Held {
     replies: Replies,
     call: Call,
-    pause: Duration,
-    retry_at: Instant,
-    give_up: Instant,
+    backoff: Backoff,
 }
 
 type Answered = (Replies, Answer);
@@ -155,12 +150,12 @@ impl Device {
     async fn serve(&mut self) -> Ended {
         let mut finishing = None;
         loop {
-            let retry_at = self.held.as_ref().map_or(self.expires, |held| held.retry_at);
+            let retry_at = self.held.as_ref().map_or(self.expires, |held| held.backoff.retry_at());
             let lock_ends = self.c2d.next_expiry().map_or(self.expires, instant);
             let takes = self.held.is_none() && self.pending.len() < PENDING_MAX;
             tokio::select! {
                 biased;
-                next = self.inbox.next() => match next {
+                next = self.inbox.next(finishing.is_some()) => match next {
                     FromHub::Push(push) => self.push(push).await,
                     FromHub::Finish(reason) => {
                         finishing = Some(operation::detached(reason));
@@ -180,8 +175,9 @@ impl Device {
                         return Some(v1::detached::Reason::TokenExpired);
                     }
                     self.add_c2d_credit();
-                    if let Some(held) = self.held.take_if(|held| held.retry_at <= Instant::now()) {
-                        self.call(held).await;
+                    let now = Instant::now();
+                    if let Some(held) = self.held.take_if(|held| held.backoff.retry_at() <= now) {
+                        self.call(held.call, held.replies, Some(held.backoff)).await;
                     }
                 }
             }
@@ -195,10 +191,7 @@ impl Device {
                 if let Call::Telemetry(messages) = &mut call {
                     self.combine(messages, &mut replies);
                 }
-                let now = Instant::now();
-                let give_up = now + BUSY_TIME_MAX;
-                let held = Held { replies, call, pause: BUSY_PAUSE, retry_at: now, give_up };
-                return self.call(held).await;
+                return self.call(call, replies, None).await;
             }
             DeviceRequest::Subscribe(subscribe) => self.subscribe(&subscribe),
             DeviceRequest::MethodResponse { call, answer } => {
@@ -235,21 +228,17 @@ impl Device {
     }
 
     /// Sends a request to the actor, or keeps it if the actor is busy.
-    async fn call(&mut self, mut held: Held) {
-        match self.start(held.call) {
-            Ok(pending) => {
-                let replies = held.replies;
-                self.pending.push(Box::pin(async move { (replies, pending.await) }));
-            }
-            Err((Refusal::Hub(HubError::Busy), Some(call))) if Instant::now() < held.give_up => {
-                held.call = call;
-                held.retry_at = Instant::now() + held.pause;
-                held.pause = (held.pause * 2).min(BUSY_PAUSE_MAX);
-                self.held = Some(held);
-            }
-            Err((refusal, _)) => {
-                respond(&self.name, &self.outbox, held.replies, Err(refusal)).await;
-            }
+    async fn call(&mut self, call: Call, replies: Replies, backoff: Option<Backoff>) {
+        let (refusal, call) = match self.start(call) {
+            Ok(pending) => return self.pending.push(Box::pin(async { (replies, pending.await) })),
+            Err(refused) => refused,
+        };
+        if let (Refusal::Hub(HubError::Busy), Some(call)) = (&refusal, call)
+            && let Some(backoff) = Backoff::next(backoff, Instant::now(), BUSY_TIME_MAX)
+        {
+            self.held = Some(Held { replies, call, backoff });
+        } else {
+            respond(&self.name, &self.outbox, replies, Err(refusal)).await;
         }
     }
 

@@ -10,7 +10,6 @@ mod c2d_window;
 mod deadline;
 mod device;
 mod errors;
-mod inbox;
 mod listener;
 mod login;
 pub(crate) mod metrics;

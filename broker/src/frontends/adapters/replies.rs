@@ -1,6 +1,7 @@
 //! Responses to the requests of a device.
 
-use ironhub_domain::HubError;
+use std::future::poll_fn;
+
 use ironhub_gateway_proto::v1::response;
 use tokio::sync::mpsc;
 
@@ -8,6 +9,7 @@ use super::device::Queued;
 use super::errors::Refusal;
 use super::outbox::{Answer, Outbox};
 use super::weight::Weight;
+use crate::frontends::session::poll_reply;
 use crate::router::request::Pending;
 
 /// The ids of requests that get the same response. Their share of the limits ends when the response is on its way.
@@ -33,10 +35,8 @@ pub(super) async fn refuse(name: &str, outbox: &Outbox, mut requests: mpsc::Rece
 }
 
 pub(super) async fn answer<T>(
-    pending: Pending<T>,
+    mut pending: Pending<T>,
     result: impl FnOnce(T) -> Option<response::Result>,
 ) -> Answer {
-    // The channel closes without a result only when the node stops.
-    let outcome = pending.await.unwrap_or(Err(HubError::ShuttingDown));
-    Ok(result(outcome?))
+    Ok(result(poll_fn(|cx| poll_reply(&mut pending, cx)).await?))
 }

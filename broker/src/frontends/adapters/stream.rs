@@ -19,13 +19,13 @@ use super::AdapterContext;
 use super::deadline::deadline;
 use super::device::{Device, Queued};
 use super::errors::Refusal;
-use super::inbox::Inbox;
 use super::login::AdapterLogin;
 use super::metrics::{self, OpenStream, RequestCounters};
 use super::operation::{self, Call, DeviceRequest};
 use super::outbox::{Answer, Outbox};
 use super::replies;
 use super::weight::{self, DeviceLoad, StreamLoad, Weight};
+use crate::frontends::session::Inbox;
 use crate::net::{Login, turns};
 use crate::router::DeviceSession;
 use crate::router::request::{ConnectRequest, Credentials, SessionStart};
@@ -353,7 +353,7 @@ async fn open(
     shown: Option<(Credentials, bool)>,
     model_id: Option<String>,
 ) -> Result<(DeviceSession, Arc<Inbox>), HubError> {
-    let inbox = Arc::new(Inbox::default());
+    let inbox: Arc<Inbox> = Arc::new(Inbox::default());
     let has_credentials = shown.is_some();
     let request = ConnectRequest {
         identity,

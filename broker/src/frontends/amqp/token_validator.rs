@@ -16,7 +16,7 @@ use ironhub_wire::amqp::LinkId;
 use tokio::task::JoinHandle;
 
 use super::cbs::{ClaimedBearer, PresentedToken};
-use super::device::session_waker::{SessionWaker, WakeQueue};
+use super::device::inbox::{DeviceInbox, WakeQueue};
 use super::grants::Bearer;
 use super::requests::Request;
 use crate::router::Router;
@@ -76,7 +76,7 @@ struct Validation {
     source: TokenSource,
     task: JoinHandle<ValidationResult>,
     /// Woken when the device actor has answered.
-    waker: Arc<SessionWaker>,
+    inbox: Arc<DeviceInbox>,
 }
 
 impl TokenValidator {
@@ -114,15 +114,15 @@ impl TokenValidator {
     pub(super) fn start(&mut self, source: TokenSource, presented: PresentedToken) {
         let task = tokio::task::spawn_local(validate(self.router.clone(), presented));
         // No identity has this number.
-        let waker = SessionWaker::new(self.wake_queue.clone(), u32::MAX);
-        self.current = Some(Box::new(Validation { source, task, waker }));
+        let inbox = DeviceInbox::with_number(self.wake_queue.clone(), u32::MAX);
+        self.current = Some(Box::new(Validation { source, task, inbox }));
     }
 
     /// Returns the result of the validation when it is complete.
     pub(super) fn poll(&mut self) -> Option<(TokenSource, ValidationResult)> {
         let current = self.current.as_mut()?;
-        current.waker.reset();
-        let waker = current.waker.task_waker();
+        current.inbox.reset();
+        let waker = current.inbox.task_waker();
         let mut cx = Context::from_waker(&waker);
         let Poll::Ready(result) = Pin::new(&mut current.task).poll(&mut cx) else {
             return None;

@@ -24,9 +24,9 @@ use super::errors::{Cause, connack_code};
 use super::metrics;
 use super::read_buffer::ReadBuffer;
 use super::session::Session;
-use super::session_waker::SessionWaker;
 use super::write_buffer::WriteBuffer;
 use crate::clock;
+use crate::frontends::session::Inbox;
 use crate::net::{Login, Peer};
 use crate::router::DeviceSession;
 use crate::router::request::{ConnectRequest, Credentials, SessionStart};
@@ -111,7 +111,7 @@ pub(super) struct SessionParts {
     pub(super) identity: Identity,
     pub(super) will: Option<Box<ironhub_domain::event::D2cMessage>>,
     pub(super) device: DeviceSession,
-    pub(super) waker: Arc<SessionWaker>,
+    pub(super) inbox: Arc<Inbox>,
     pub(super) deadlines: Deadlines,
     pub(super) downlink: Downlink,
     pub(super) session_present: bool,
@@ -219,7 +219,7 @@ async fn log_in(
         Err(Cause::UnknownTopic | Cause::OtherIdentity) => None,
         Err(cause) => return Err(Refusal::not_authorized(format!("will: {cause}"))),
     };
-    let waker = Arc::new(SessionWaker::default());
+    let inbox: Arc<Inbox> = Arc::new(Inbox::default());
     let id = identity.id();
     let request = ConnectRequest {
         identity: id.clone(),
@@ -227,7 +227,7 @@ async fn log_in(
         start: if connect.clean_session { SessionStart::Clean } else { SessionStart::Resume },
         model_id: name.model_id.map(|model_id| model_id.into_owned()),
         protocol: "mqtt",
-        sink: waker.clone(),
+        sink: inbox.clone(),
     };
     let device = context.router.connect(request).await.map_err(|error| Refusal::hub(&error))?;
     login.complete((&id).into()).map_err(|error| Refusal::hub(&error))?;
@@ -256,7 +256,7 @@ async fn log_in(
         identity,
         will,
         device,
-        waker,
+        inbox,
         deadlines,
         downlink,
         session_present,

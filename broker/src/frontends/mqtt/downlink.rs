@@ -20,9 +20,9 @@ use tokio::time::Instant;
 use super::c2d_window::{C2dWindow, WINDOW, WriteOutcome};
 use super::d2c::Identity;
 use super::requests::{Request, Requests, SubscriptionAck, publish_at_most_once};
-use super::session_waker::SessionWaker;
 use super::subscriptions::Subscriptions;
 use super::write_buffer::WriteBuffer;
+use crate::frontends::session::Inbox;
 use crate::net::{DeliveryTracker, RawSocket};
 use crate::router::DeviceSession;
 use crate::router::request::{D2cReply, Features, Push};
@@ -226,7 +226,7 @@ impl Downlink {
         cx: &mut Context<'_>,
         device: &DeviceSession,
         identity: &Identity,
-        waker: &SessionWaker,
+        inbox: &Inbox,
         write_buffer: &mut WriteBuffer,
     ) -> Result<(), HubError> {
         let was_full = self.is_full();
@@ -239,7 +239,7 @@ impl Downlink {
         }
         while !self.finishing
             && !write_buffer.is_full()
-            && let Some(push) = waker.take()
+            && let Some(push) = inbox.take()
         {
             self.push(push, device, identity, write_buffer);
         }

@@ -21,7 +21,6 @@ mod pending_acks;
 mod read_buffer;
 mod requests;
 mod session;
-mod session_waker;
 mod subscriptions;
 mod write_buffer;
 

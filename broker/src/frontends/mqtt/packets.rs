@@ -14,8 +14,9 @@ use super::d2c::{self, Identity};
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::Cause;
-use super::pending_acks::{PendingAcks, RequestAck, footprint};
+use super::pending_acks::{PendingAcks, RequestAck};
 use super::write_buffer::WriteBuffer;
+use crate::frontends::session::footprint;
 use crate::router::DeviceSession;
 use crate::router::request::D2cReply;
 

@@ -3,25 +3,20 @@
 //! PUBACKs must have the same order as the PUBLISH packets (MQTT 3.1.1 4.6), so only the oldest entry is polled.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
 use ironhub_domain::HubError;
-use ironhub_domain::event::{AppProperty, D2cMessage};
 use ironhub_wire::mqtt::encode;
 use ironhub_wire::mqtt::packet::PacketId;
 use tokio::sync::oneshot;
 
 use super::metrics;
 use super::write_buffer::WriteBuffer;
+use crate::frontends::session::{BATCHES_MAX, poll_reply};
 use crate::router::request::D2cReply;
 
-/// Maximum number of batches in flight. Fewer than the mailbox of the device actor holds, so that one client cannot
-/// fill it.
-const BATCHES_MAX: usize = 8;
-
-/// Size of the messages in flight, by [`footprint`], at which the connection stops reading. At least one message always
+/// Size of the messages in flight, by their `footprint`, at which the connection stops reading. At least one message always
 /// fits.
 const BYTES_MAX: usize = 512 * 1024;
 
@@ -103,9 +98,8 @@ impl PendingAcks {
         write_buffer: &mut WriteBuffer,
     ) -> Result<(), HubError> {
         while let Some(batch) = self.batches.front_mut() {
-            let Poll::Ready(reply) = Pin::new(&mut batch.reply).poll(cx) else { return Ok(()) };
-            // The channel closes without a result only when the node stops.
-            if let Err(error) = reply.unwrap_or(Err(HubError::ShuttingDown)) {
+            let Poll::Ready(reply) = poll_reply(&mut batch.reply, cx) else { return Ok(()) };
+            if let Err(error) = reply {
                 *self = Self::default();
                 return Err(error);
             }
@@ -128,12 +122,6 @@ impl PendingAcks {
         }
         Ok(())
     }
-}
-
-/// Memory that a message uses until it is stored. Properties need more memory than their text.
-pub(super) fn footprint(message: &D2cMessage) -> usize {
-    let entries = message.properties.len() * 2 * size_of::<AppProperty>();
-    size_of::<D2cMessage>() + message.counted_size() + entries
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 //! memory.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -21,6 +20,7 @@ use tokio::time::Instant;
 use super::subscriptions::Subscriptions;
 use super::write_buffer::WriteBuffer;
 use crate::clock;
+use crate::frontends::session::poll_reply;
 use crate::router::DeviceSession;
 use crate::router::request::{D2cReply, DeviceTwin, Pending};
 
@@ -30,7 +30,7 @@ const PENDING_MAX: usize = 4;
 /// Number of waiting requests at which the connection stops reading.
 const WAITING_MAX: usize = 32;
 /// Pause before a request to a busy device actor is repeated.
-const BUSY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The packet that the client receives after its subscriptions are stored.
 pub(super) enum SubscriptionAck {
@@ -153,7 +153,7 @@ impl Requests {
             self.send_requests(device);
             let Some(first) = self.pending.front_mut() else { return Ok(progress) };
             let answered = match first {
-                PendingRequest::Twin { rid, reply } => settled(reply, cx).map(|twin| {
+                PendingRequest::Twin { rid, reply } => poll_reply(reply, cx).map(|twin| {
                     let version = twin.as_ref().ok().map(|twin| twin.desired_version);
                     let response = twin.map(|twin| (200, None, twin.body));
                     // The client receives no response without a subscription.
@@ -161,7 +161,7 @@ impl Requests {
                     progress.sent_desired = progress.sent_desired.max(version.filter(|_| was_sent));
                 }),
                 PendingRequest::Patch { rid, reply, acknowledge } => {
-                    settled(reply, cx).map(|version| {
+                    poll_reply(reply, cx).map(|version| {
                         let error = version.as_ref().err().cloned();
                         let response = version.map(|version| (204, Some(version), Bytes::new()));
                         let was_sent = respond(rid, response, subscriptions, write_buffer);
@@ -174,8 +174,8 @@ impl Requests {
                     Poll::Ready(())
                 }
                 // MQTT cannot report a lost lock. The message is delivered again.
-                PendingRequest::Settle { reply } => settled(reply, cx).map(drop),
-                PendingRequest::Store { reply, ack } => match settled(reply, cx) {
+                PendingRequest::Settle { reply } => poll_reply(reply, cx).map(drop),
+                PendingRequest::Store { reply, ack } => match poll_reply(reply, cx) {
                     Poll::Ready(Ok(())) => {
                         progress.subscribed = true;
                         ack.write(write_buffer);
@@ -212,7 +212,7 @@ impl Requests {
                 Ok(pending) => self.pending.push_back(pending),
                 Err(request) => {
                     self.waiting.push_front(request);
-                    self.retry_at = Some(Instant::now() + BUSY_PAUSE);
+                    self.retry_at = Some(Instant::now() + RETRY_PAUSE);
                     return;
                 }
             }
@@ -262,11 +262,6 @@ fn refused(error: HubError) -> Pending<()> {
     let (reply, answer) = oneshot::channel();
     let _ = reply.send(Err(error));
     answer
-}
-
-fn settled<T>(reply: &mut Pending<T>, cx: &mut Context<'_>) -> Poll<Result<T, HubError>> {
-    // The channel closes without a result only when the node stops.
-    Pin::new(reply).poll(cx).map(|answer| answer.unwrap_or(Err(HubError::ShuttingDown)))
 }
 
 /// Whether a patch at QoS 1 is acknowledged. After a temporary error that was not reported to the client, there is no

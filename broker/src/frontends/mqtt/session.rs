@@ -35,8 +35,8 @@ use super::metrics;
 use super::packets::{Batch, Packets};
 use super::pending_acks::PendingAcks;
 use super::read_buffer::ReadBuffer;
-use super::session_waker::SessionWaker;
 use super::write_buffer::WriteBuffer;
+use crate::frontends::session::{Backoff, Inbox};
 use crate::net::{Login, Peer, RawSocket, turns};
 use crate::router::DeviceSession;
 use crate::router::request::CloseReason;
@@ -49,9 +49,6 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(10);
 /// devices wait here while the disk is full, or nearly full and they exceed their share. The client can end the connection earlier with its
 /// own keep alive.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(300);
-/// First pause before a busy device actor is asked again. The pause doubles each time, up to [`BUSY_PAUSE_MAX`].
-const BUSY_PAUSE: Duration = Duration::from_millis(5);
-const BUSY_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// An open connection. It is boxed by its creator, and has no buffers while idle.
 pub(super) struct Session<S> {
@@ -67,7 +64,7 @@ pub(super) struct Session<S> {
     reading: bool,
     identity: Identity,
     device: DeviceSession,
-    waker: Arc<SessionWaker>,
+    inbox: Arc<Inbox>,
     will: Option<Box<D2cMessage>>,
     busy: Option<Box<Busy>>,
     closing: Option<Box<Closing>>,
@@ -76,9 +73,7 @@ pub(super) struct Session<S> {
 /// A batch that a busy device actor did not accept.
 struct Busy {
     batch: Batch,
-    pause: Duration,
-    retry_at: Instant,
-    give_up: Instant,
+    backoff: Backoff,
 }
 
 struct Closing {
@@ -114,7 +109,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             reading: true,
             identity: parts.identity,
             device: parts.device,
-            waker: parts.waker,
+            inbox: parts.inbox,
             will: parts.will,
             busy: None,
             closing: None,
@@ -139,7 +134,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     /// Processes everything that does not have to wait. An error ends the connection.
     fn turn(&mut self, cx: &mut Context<'_>, timer: Pin<&mut Sleep>) -> Result<(), Cause> {
-        if let Some(reason) = self.waker.poll(cx) {
+        if let Some(reason) = self.inbox.poll_close_reason(cx) {
             match reason {
                 CloseReason::ShuttingDown | CloseReason::TakenOver => {
                     self.start_closing(Cause::Owner(reason), true);
@@ -156,8 +151,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.downlink.confirm_desired(self.write_buffer.is_flushed(), self.socket, &self.device);
         let worked = self.work(cx);
         self.close_on_error(worked, false, cx);
-        let Self { downlink, device, identity, waker, write_buffer, .. } = self;
-        let polled = downlink.poll(cx, device, identity, waker, write_buffer);
+        let Self { downlink, device, identity, inbox, write_buffer, .. } = self;
+        let polled = downlink.poll(cx, device, identity, inbox, write_buffer);
         self.close_on_error(polled.map_err(Cause::from), false, cx);
         let full = self.write_buffer.is_full();
         let mut written = self.write_buffer.poll_write(&mut self.stream, cx);
@@ -265,9 +260,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         }
         if !batch.messages.is_empty() {
             metrics::batch(batch.messages.len(), batch.at_least_once);
-            let now = Instant::now();
-            let give_up = now + BUSY_TIME_MAX;
-            self.send_batch(Busy { batch, pause: BUSY_PAUSE, retry_at: now, give_up })?;
+            self.send_batch(batch, None)?;
         } else {
             if 0 < batch.acknowledge {
                 self.pending_acks.push_done(batch.acknowledge);
@@ -286,23 +279,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     }
 
     /// Sends a batch to the device actor, or keeps it if the actor is busy.
-    fn send_batch(&mut self, mut busy: Busy) -> Result<(), Cause> {
-        let messages = std::mem::take(&mut busy.batch.messages);
+    fn send_batch(&mut self, mut batch: Batch, backoff: Option<Backoff>) -> Result<(), Cause> {
+        let messages = std::mem::take(&mut batch.messages);
         match self.device.send_d2c(messages) {
             Ok(reply) => {
-                let Batch { acknowledge, requests, bytes, .. } = busy.batch;
+                let Batch { acknowledge, requests, bytes, .. } = batch;
                 self.pending_acks.push(reply, acknowledge, bytes);
                 self.pending_acks.push_requests(requests);
                 Ok(())
             }
             // MQTT cannot refuse a message. If a full disk ended the connection, the devices would spend their time with logins.
-            Err((HubError::Busy | HubError::StorageFull, messages))
-                if busy.retry_at < busy.give_up =>
-            {
-                busy.batch.messages = messages;
-                busy.retry_at = Instant::now() + busy.pause;
-                busy.pause = (busy.pause * 2).min(BUSY_PAUSE_MAX);
-                self.busy = Some(Box::new(busy));
+            Err((error @ (HubError::Busy | HubError::StorageFull), messages)) => {
+                let backoff = Backoff::next(backoff, Instant::now(), BUSY_TIME_MAX).ok_or(error)?;
+                batch.messages = messages;
+                self.busy = Some(Box::new(Busy { batch, backoff }));
                 Ok(())
             }
             Err((error, _)) => Err(error.into()),
@@ -311,7 +301,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     fn retry_busy(&mut self) -> Result<(), Cause> {
         match self.busy.take() {
-            Some(busy) if busy.retry_at <= Instant::now() => self.send_batch(*busy),
+            Some(busy) if busy.backoff.retry_at() <= Instant::now() => {
+                self.send_batch(busy.batch, Some(busy.backoff))
+            }
             busy => {
                 self.busy = busy;
                 Ok(())
@@ -340,7 +332,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             Some(closing) => closing.until,
             None => self.deadlines.due(self.reading, self.write_buffer.stalled_since()),
         };
-        let retry_at = self.busy.as_ref().map(|busy| busy.retry_at);
+        let retry_at = self.busy.as_ref().map(|busy| busy.backoff.retry_at());
         [retry_at, self.downlink.due()].into_iter().flatten().fold(due, Instant::min)
     }
 

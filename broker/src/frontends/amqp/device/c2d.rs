@@ -14,8 +14,8 @@ use ironhub_wire::amqp::{
 };
 
 use super::OUTPUT_BYTES_MAX;
+use super::inbox::DeviceInbox;
 use super::operation::Settle;
-use super::session_waker::SessionWaker;
 use crate::router::DeviceSession;
 use crate::router::request::Push;
 
@@ -60,11 +60,11 @@ impl C2dLink {
     pub(super) fn work(
         &mut self,
         identity: &IdentityId,
-        waker: &SessionWaker,
+        inbox: &DeviceInbox,
         session: &DeviceSession,
         connection: &mut Connection,
     ) -> bool {
-        let stuck = self.write(identity, waker, session, connection);
+        let stuck = self.write(identity, inbox, session, connection);
         let wanted = connection.credit(self.link).min(PREFETCH_MAX);
         if wanted < self.prefetched {
             session.clear_c2d_credit();
@@ -80,7 +80,7 @@ impl C2dLink {
     fn write(
         &mut self,
         identity: &IdentityId,
-        waker: &SessionWaker,
+        inbox: &DeviceInbox,
         session: &DeviceSession,
         connection: &mut Connection,
     ) -> bool {
@@ -88,7 +88,7 @@ impl C2dLink {
             if connection.output_len() >= OUTPUT_BYTES_MAX {
                 return true;
             }
-            let Some(delivery) = waker.next_c2d() else { return false };
+            let Some(delivery) = inbox.next_c2d() else { return false };
             // The delivery tag must have 16 bytes, because one SDK parses it as the lock token.
             let tag = Bytes::copy_from_slice(&delivery.lock.0);
             let message = render(&delivery, identity);
@@ -98,11 +98,11 @@ impl C2dLink {
                     self.sent(number, delivery.lock, session, connection);
                 }
                 Err(SendError::Busy) => {
-                    waker.put_back(Push::C2d(vec![delivery]));
+                    inbox.put_back(Push::C2d(vec![delivery]));
                     return true;
                 }
                 Err(SendError::NotAttached | SendError::NoCredit) => {
-                    waker.put_back(Push::C2d(vec![delivery]));
+                    inbox.put_back(Push::C2d(vec![delivery]));
                     return false;
                 }
             }

@@ -8,14 +8,13 @@ use ironhub_wire::amqp::{Error, condition};
 use tokio::time::{Instant, sleep};
 
 use super::operation::{Operation, Progress};
+use super::session::RETRY_PAUSE;
 use super::telemetry::TelemetryQueue;
 use crate::router::DeviceSession;
 use crate::router::request::CloseReason;
 
 /// Time limit for the handover to a busy device actor.
 const TIME_MAX: Duration = Duration::from_secs(10);
-/// Pause between two attempts.
-const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The session of a disconnected client.
 pub(super) struct Handover {
@@ -46,7 +45,7 @@ impl Handover {
     async fn run(mut self) {
         let until = Instant::now() + TIME_MAX;
         while Instant::now() < until {
-            sleep(BUSY_PAUSE).await;
+            sleep(RETRY_PAUSE).await;
             if self.try_finish() {
                 return;
             }

@@ -1,7 +1,7 @@
 //! Device and module links (device-protocols.md 3): telemetry, cloud-to-device messages, twins and direct methods.
 //!
-//! A connection can carry thousands of identities. [`Devices`] stores all of them and processes only those that a
-//! [`session_waker`] reports. [`session`] is the state of one identity, [`link`] defines the purposes of links,
+//! A connection can carry thousands of identities. [`Devices`] stores all of them and processes only those whose
+//! [`inbox`] was woken. [`session`] is the state of one identity, [`link`] defines the purposes of links,
 //! [`transfers`] handles their messages, and [`telemetry`] holds D2C messages until they are stored. [`handover`]
 //! passes on the remaining messages of disconnected clients. [`d2c`], [`c2d`], [`twin`] and [`methods`] encode and
 //! decode messages.
@@ -12,11 +12,11 @@ mod credentials;
 mod d2c;
 mod faults;
 mod handover;
+pub(crate) mod inbox;
 mod link;
 mod methods;
 mod operation;
 mod session;
-pub(crate) mod session_waker;
 mod telemetry;
 mod transfers;
 mod twin;
@@ -33,9 +33,9 @@ use crate::net::{DeliveryTracker, RawSocket};
 use crate::router::Router;
 use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionStart};
 use address::Node;
+use inbox::{DeviceInbox, WakeQueue};
 use link::{DeviceLink, purpose};
 use session::{Device, LINKS_MAX, RemovalReason};
-use session_waker::{SessionWaker, WakeQueue};
 use telemetry::IncomingDelivery;
 
 pub(crate) use faults::DueFault;
@@ -52,7 +52,7 @@ const DEVICE_BYTES: usize = 2 * 1024;
 pub(crate) struct Devices {
     router: Router,
     wake_queue: Arc<WakeQueue>,
-    /// The index is the number of the identity's [`SessionWaker`].
+    /// The index is the number of the identity's [`DeviceInbox`].
     devices: Vec<Option<Box<Device>>>,
     links: LinkMap<u32>,
     /// Identities to process.
@@ -197,7 +197,7 @@ impl Devices {
         });
         // The number of identities cannot exceed the number of links, which the AMQP engine limits.
         let number = at as u32;
-        let waker = SessionWaker::new(self.wake_queue.clone(), number);
+        let inbox = DeviceInbox::with_number(self.wake_queue.clone(), number);
         let model_id =
             attach.properties.as_ref().and_then(|map| map.text("com.microsoft:model-id"));
         let request = ConnectRequest {
@@ -206,11 +206,11 @@ impl Devices {
             start: SessionStart::None,
             model_id: model_id.map(str::to_owned),
             protocol: "amqp",
-            sink: waker.clone(),
+            sink: inbox.clone(),
         };
         let router = self.router.clone();
         let task = tokio::task::spawn_local(async move { router.connect(request).await });
-        let mut device = Box::new(Device::new(identity, waker, task));
+        let mut device = Box::new(Device::new(identity, inbox, task));
         device.faults = self.fault_injection.then(Box::default);
         self.devices[at] = Some(device);
         number

@@ -1,15 +1,14 @@
 //! Pending requests to the device actor.
 
-use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_wire::amqp::{DeliveryState, LinkId, MessageId};
-use tokio::sync::oneshot;
 
 use super::telemetry::IncomingDelivery;
+use crate::frontends::session::poll_reply;
 use crate::router::DeviceSession;
 use crate::router::request::{Connected, Credentials, DeviceTwin, Pending};
 
@@ -142,16 +141,8 @@ fn poll_pending<T>(
             Err(error) => return PollResult::Done(Err(error)),
         },
     };
-    ready(cx, answer).map_or(PollResult::Waiting, PollResult::Done)
-}
-
-fn ready<T>(
-    cx: &mut Context<'_>,
-    pending: &mut oneshot::Receiver<Result<T, HubError>>,
-) -> Option<Result<T, HubError>> {
-    match Pin::new(pending).poll(cx) {
-        // The channel closes without a result only when the node stops.
-        Poll::Ready(answer) => Some(answer.unwrap_or(Err(HubError::ShuttingDown))),
-        Poll::Pending => None,
+    match poll_reply(answer, cx) {
+        Poll::Ready(result) => PollResult::Done(result),
+        Poll::Pending => PollResult::Waiting,
     }
 }

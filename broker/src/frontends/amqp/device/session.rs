@@ -21,10 +21,10 @@ use tokio::time::Instant;
 
 use super::faults::Faults;
 use super::handover::Handover;
+use super::inbox::DeviceInbox;
 use super::link::{self, DeviceLink, Purpose};
 use super::methods::{self, Nonce};
 use super::operation::{Operation, Progress};
-use super::session_waker::SessionWaker;
 use super::telemetry::TelemetryQueue;
 use crate::frontends::amqp::{errors, metrics};
 use crate::router::DeviceSession;
@@ -36,12 +36,12 @@ pub(super) const LINKS_MAX: usize = 16;
 /// buffer.
 const LAST_READS_MAX: u8 = 255;
 /// Pause before a request to a busy device actor is repeated.
-const BUSY_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// A device or module.
 pub(super) struct Device {
     pub(super) identity: IdentityId,
-    pub(super) waker: Arc<SessionWaker>,
+    pub(super) inbox: Arc<DeviceInbox>,
     pub(super) links: Vec<DeviceLink>,
     pub(super) telemetry: TelemetryQueue,
     pub(super) operations: Vec<Operation>,
@@ -105,14 +105,14 @@ pub(super) struct WorkResult {
 impl Device {
     pub(super) fn new(
         identity: IdentityId,
-        waker: Arc<SessionWaker>,
+        inbox: Arc<DeviceInbox>,
         task: JoinHandle<Result<DeviceSession, HubError>>,
     ) -> Self {
         // Polls the task for the first time, so that it can wake this identity later.
-        waker.task_waker().wake();
+        inbox.task_waker().wake();
         Self {
             identity,
-            waker,
+            inbox,
             links: Vec::new(),
             telemetry: TelemetryQueue::default(),
             operations: Vec::new(),
@@ -206,7 +206,7 @@ impl Device {
             if let Some(session) = self.session() {
                 session.clear_c2d_credit();
             }
-            self.waker.discard_c2d();
+            self.inbox.discard_c2d();
             self.must_release_c2d = true;
             self.release_c2d();
         }
@@ -260,8 +260,8 @@ impl Device {
 
     /// Processes everything that does not have to wait.
     pub(super) fn work(&mut self, connection: &mut Connection, now: Instant) -> WorkResult {
-        self.waker.reset();
-        let waker = self.waker.task_waker();
+        self.inbox.reset();
+        let waker = self.inbox.task_waker();
         let mut cx = Context::from_waker(&waker);
         match self.open(&mut cx, connection) {
             Poll::Pending => return WorkResult::default(),
@@ -278,7 +278,7 @@ impl Device {
             State::Opening(_) => 0,
         };
         self.operate(&mut cx, connection, now);
-        let removal = self.waker.closed().map(RemovalReason::Closed);
+        let removal = self.inbox.close_reason().map(RemovalReason::Closed);
         let before = self.desired_sent;
         let stuck = removal.is_none() && self.send(connection);
         let sent_desired = self.desired_sent != before;
@@ -327,7 +327,7 @@ impl Device {
                 Progress::Waiting(operation) => self.operations.push(operation),
                 Progress::Busy(operation) => {
                     self.operations.push(operation);
-                    self.busy_until = Some(now + BUSY_PAUSE);
+                    self.busy_until = Some(now + RETRY_PAUSE);
                 }
             }
         }
@@ -353,11 +353,11 @@ impl Device {
             _ => None,
         });
         let Some(c2d) = c2d else { return false };
-        let stuck = c2d.work(&self.identity, &self.waker, session, connection);
+        let stuck = c2d.work(&self.identity, &self.inbox, session, connection);
         let operations = self.operations.len();
         self.operations.extend(c2d.take_to_complete().map(Operation::Settle));
         if operations < self.operations.len() {
-            self.busy_until.get_or_insert_with(|| Instant::now() + BUSY_PAUSE);
+            self.busy_until.get_or_insert_with(|| Instant::now() + RETRY_PAUSE);
         }
         stuck
     }

@@ -5,32 +5,26 @@
 //! therefore sends few large batches. The connection stops reading when it holds too much telemetry.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ironhub_domain::HubError;
 use ironhub_domain::error::ErrorClass;
-use ironhub_domain::event::{AppProperty, D2cMessage};
+use ironhub_domain::event::D2cMessage;
 use ironhub_wire::amqp::{Connection, DeliveryState, Error, LinkId, condition};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::frontends::amqp::errors;
+use crate::frontends::session::{BATCHES_MAX, Backoff, footprint, poll_reply};
 use crate::router::DeviceSession;
 use crate::router::request::D2cReply;
 
-/// Batches of one identity that are in flight. Fewer than the mailbox of the device actor holds, so that one client
-/// cannot fill it.
-const BATCHES_MAX: usize = 8;
 /// Size of a full batch, measured by [`footprint`].
 const BATCH_BYTES: usize = 256 * 1024;
 /// Time for which a batch is sent again to a busy device actor before its messages are released. It is long, because
 /// devices that exceed their share of a nearly full disk wait here.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(60);
-/// First pause before a busy device actor is asked again. The pause doubles each time, up to [`BUSY_PAUSE_MAX`].
-const BUSY_PAUSE: Duration = Duration::from_millis(5);
-const BUSY_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// A delivery from the client that is not settled yet.
 #[derive(Clone, Copy, Debug)]
@@ -64,18 +58,12 @@ struct SentBatch {
     bytes: usize,
 }
 
-struct Busy {
-    pause: Duration,
-    retry_at: Instant,
-    give_up: Instant,
-}
-
 /// Uses no memory while it is empty.
 #[derive(Default)]
 pub(super) struct TelemetryQueue {
     queued: VecDeque<Batch>,
     in_flight: VecDeque<SentBatch>,
-    busy: Option<Box<Busy>>,
+    busy: Option<Box<Backoff>>,
 }
 
 impl TelemetryQueue {
@@ -101,7 +89,7 @@ impl TelemetryQueue {
 
     /// When to send to a busy device actor again.
     pub(super) fn retry_at(&self) -> Option<Instant> {
-        self.busy.as_ref().map(|busy| busy.retry_at)
+        self.busy.as_ref().map(|busy| busy.retry_at())
     }
 
     /// Settles stored messages and sends new batches. Returns the number of bytes that were freed.
@@ -151,9 +139,8 @@ impl TelemetryQueue {
     fn settle(&mut self, cx: &mut Context<'_>, connection: &mut Connection) -> bool {
         let mut any = false;
         while let Some(batch) = self.in_flight.front_mut() {
-            let Poll::Ready(reply) = Pin::new(&mut batch.reply).poll(cx) else { break };
-            // The channel closes without a result only when the node stops.
-            let state = match reply.unwrap_or(Err(HubError::ShuttingDown)) {
+            let Poll::Ready(reply) = poll_reply(&mut batch.reply, cx) else { break };
+            let state = match reply {
                 Ok(()) => DeliveryState::Accepted,
                 Err(error) => outcome(&error),
             };
@@ -170,7 +157,7 @@ impl TelemetryQueue {
         connection: &mut Connection,
         now: Instant,
     ) -> bool {
-        if self.busy.as_ref().is_some_and(|busy| now < busy.retry_at) {
+        if self.busy.as_ref().is_some_and(|busy| now < busy.retry_at()) {
             return false;
         }
         let mut any = false;
@@ -203,12 +190,11 @@ impl TelemetryQueue {
         connection: &mut Connection,
         now: Instant,
     ) -> bool {
-        let first = Busy { pause: BUSY_PAUSE, retry_at: now, give_up: now + BUSY_TIME_MAX };
-        let mut busy = self.busy.take().unwrap_or_else(|| Box::new(first));
-        if *error == HubError::Busy && now < busy.give_up {
-            busy.retry_at = now + busy.pause;
-            busy.pause = (busy.pause * 2).min(BUSY_PAUSE_MAX);
-            self.busy = Some(busy);
+        let previous = self.busy.take().map(|backoff| *backoff);
+        if *error == HubError::Busy
+            && let Some(backoff) = Backoff::next(previous, now, BUSY_TIME_MAX)
+        {
+            self.busy = Some(Box::new(backoff));
             self.queued.push_front(batch);
             return true;
         }
@@ -233,10 +219,4 @@ fn refused_for_now(error: &HubError) -> DeliveryState {
     tracing::debug!(%error, "device messages refused for now");
     let reason = "the message was not stored; send it again";
     DeliveryState::rejected(Error::new(condition::DEVICE_THROTTLED, reason))
-}
-
-/// Memory that a message uses until it is stored. Properties need more memory than their text.
-fn footprint(message: &D2cMessage) -> usize {
-    let entries = message.properties.len() * 2 * size_of::<AppProperty>();
-    size_of::<D2cMessage>() + message.counted_size() + entries
 }

@@ -136,7 +136,7 @@ impl Device {
             return self.operations.push(operation);
         }
         let Some(session) = self.session() else { return };
-        let waker = self.waker.task_waker();
+        let waker = self.inbox.task_waker();
         match operation.poll(&mut Context::from_waker(&waker), session) {
             Progress::Done(done) => self.finish(done, connection),
             // Requests to a busy device actor are repeated when the identity is processed.
@@ -299,7 +299,7 @@ impl Device {
             matches!(link.purpose, Purpose::TwinResponses { subscribed: true })
         };
         // A change waits until all of these links have credit, so that none of them misses it.
-        while let Some(notice) = self.waker.next_desired() {
+        while let Some(notice) = self.inbox.next_desired() {
             let links = || self.links.iter().filter(subscribed).map(|link| link.id);
             let message = twin::notice(&notice);
             let blocked = match links().find(|link| !connection.can_send(*link)) {
@@ -308,7 +308,7 @@ impl Device {
                 None => None,
             };
             if let Some(why) = blocked {
-                self.waker.put_back(Push::Desired(notice));
+                self.inbox.put_back(Push::Desired(notice));
                 return why == SendResult::Stuck;
             }
             for link in links() {
@@ -326,14 +326,14 @@ impl Device {
         };
         let Some(link) = self.links.iter().rev().find(calls).map(|link| link.id) else {
             // The device actor knows that the client receives no calls, and reports this to the caller.
-            while self.waker.next_method().is_some() {}
+            while self.inbox.next_method().is_some() {}
             return false;
         };
-        while let Some(request) = self.waker.next_method() {
+        while let Some(request) = self.inbox.next_method() {
             match send(link, &methods::render(&request, &self.nonce), connection) {
                 SendResult::Done => {}
                 why @ (SendResult::NoCredit | SendResult::Stuck) => {
-                    self.waker.put_back(Push::Method(request));
+                    self.inbox.put_back(Push::Method(request));
                     return why == SendResult::Stuck;
                 }
             }
