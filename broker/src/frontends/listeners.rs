@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 
 use crate::client::atomic_file::write_with_mode;
 use crate::config::{ListenAddr, ListenAddresses};
-use crate::frontends::adapters::AdapterContext;
+use crate::frontends::adapters::{self, AdapterContext};
 use crate::frontends::amqp::{self, AmqpContext};
 use crate::frontends::http::{AdminContext, HttpContext};
-use crate::frontends::mqtt::MqttContext;
+use crate::frontends::mqtt::{self, MqttContext};
 use crate::net::Peer;
 use crate::net::accept::{self, AcceptOptions, ForwardedClient, TlsOptions};
 use crate::net::admission::{Gate, Limits};
@@ -58,10 +58,7 @@ impl Listeners {
 
     /// The names and actual addresses of all listeners.
     pub fn addresses(&self) -> anyhow::Result<BTreeMap<&'static str, SocketAddr>> {
-        let address = |(name, socket): (&&'static str, &std::net::TcpListener)| {
-            Ok((*name, socket.local_addr()?))
-        };
-        self.sockets.iter().map(address).collect()
+        self.sockets.iter().map(|(name, socket)| Ok((*name, socket.local_addr()?))).collect()
     }
 
     /// Writes `listeners.json`: `{"mqtts":"0.0.0.0:8883",…}`.
@@ -75,13 +72,13 @@ impl Listeners {
 
     /// The sockets for clients, shared with the caller.
     pub fn client_sockets(&self) -> anyhow::Result<Vec<(&'static str, std::net::TcpListener)>> {
-        let clients = self.sockets.iter().filter(|(name, _)| **name != ADMIN);
-        let share = |(name, socket): (&&'static str, &std::net::TcpListener)| {
+        let mut clients = Vec::new();
+        for (name, socket) in self.sockets.iter().filter(|(name, _)| **name != ADMIN) {
             let socket =
                 socket.try_clone().with_context(|| format!("sharing the {name} listener"))?;
-            Ok((*name, socket))
-        };
-        clients.map(share).collect()
+            clients.push((*name, socket));
+        }
+        Ok(clients)
     }
 
     /// Refuses clients from now on.
@@ -135,7 +132,7 @@ pub struct Frontends {
     /// HTTPS.
     pub http: Arc<HttpContext>,
     /// Adapters of other protocols.
-    pub gateway: Arc<AdapterContext>,
+    pub adapters: Arc<AdapterContext>,
     /// Settings of TLS connections without ALPN.
     pub plain_alpn: TlsOptions,
     /// Settings of TLS connections for HTTP.
@@ -208,9 +205,7 @@ impl Frontends {
         let accept_options = self.accept_options;
         match name {
             "mqtt" => {
-                let handle = move |stream, peer| {
-                    crate::frontends::mqtt::serve(stream, peer, self.mqtt.clone())
-                };
+                let handle = move |stream, peer| mqtt::serve(stream, peer, self.mqtt.clone());
                 match source {
                     Source::Listener(socket) => {
                         actix_rt::spawn(accept::plain(socket, accept_options, handle));
@@ -220,30 +215,22 @@ impl Frontends {
                     }
                 }
             }
-            "mqtts" => {
-                let handle = move |stream, peer| {
-                    crate::frontends::mqtt::serve(stream, peer, self.mqtt.clone())
-                };
-                serve_tls(source, accept_options, self.plain_alpn, handle);
-            }
+            "mqtts" => serve_tls(source, accept_options, self.plain_alpn, move |stream, peer| {
+                mqtt::serve(stream, peer, self.mqtt.clone())
+            }),
             "amqps" => {
-                let handle = move |stream, peer| amqp::serve(stream, peer, self.amqp.clone());
                 let deadline = self.plain_alpn.deadline * amqp::OPEN_TIME_FACTOR;
                 let tls = TlsOptions { deadline, ..self.plain_alpn };
-                serve_tls(source, accept_options, tls, handle);
+                serve_tls(source, accept_options, tls, move |stream, peer| {
+                    amqp::serve(stream, peer, self.amqp.clone())
+                });
             }
-            "https" => {
-                let handle = move |stream, peer| {
-                    crate::frontends::http::serve(stream, peer, self.http.clone())
-                };
-                serve_tls(source, accept_options, self.http_alpn, handle);
-            }
-            "gateway" => {
-                let handle = move |stream, peer| {
-                    crate::frontends::adapters::serve(stream, peer, self.gateway.clone())
-                };
-                serve_tls(source, accept_options, self.grpc_alpn, handle);
-            }
+            "https" => serve_tls(source, accept_options, self.http_alpn, move |stream, peer| {
+                http::serve(stream, peer, self.http.clone())
+            }),
+            "gateway" => serve_tls(source, accept_options, self.grpc_alpn, move |stream, peer| {
+                adapters::serve(stream, peer, self.adapters.clone())
+            }),
             // A newer node may have listeners that this one does not know.
             other => tracing::warn!(listener = other, "connection for an unknown listener closed"),
         }

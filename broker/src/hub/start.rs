@@ -128,7 +128,7 @@ pub(super) async fn run(
             draining: draining.clone(),
             login: Default::default(),
         }),
-        gateway: AdapterContext::new(router.clone(), draining),
+        adapters: AdapterContext::new(router.clone(), draining),
         plain_alpn: tls(&[])?,
         http_alpn: tls(&[b"h2", b"http/1.1"])?,
         grpc_alpn: tls(&[b"h2"])?,

@@ -158,13 +158,13 @@ impl Device {
                 next = self.inbox.next(finishing.is_some()) => match next {
                     FromHub::Push(push) => self.push(push).await,
                     FromHub::Finish(reason) => {
-                        finishing = Some(operation::detached(reason));
+                        finishing = Some(operation::detach_reason(reason));
                         self.requests.close();
                     }
-                    FromHub::Closed(reason) => return Some(operation::detached(reason)),
+                    FromHub::Closed(reason) => return Some(operation::detach_reason(reason)),
                 },
                 Some((replies, answer)) = self.pending.next(), if !self.pending.is_empty() => {
-                    self.answered(replies, answer).await;
+                    self.on_answer(replies, answer).await;
                 }
                 queued = receive(&mut self.next, &mut self.requests), if takes => match queued {
                     Some(queued) => self.take(queued).await,
@@ -209,16 +209,15 @@ impl Device {
 
     /// Adds the telemetry that waits behind `messages`. One command for many messages costs much less than many commands.
     fn combine(&mut self, messages: &mut Vec<D2cMessage>, replies: &mut Replies) {
-        let size = |messages: &[D2cMessage]| messages.iter().map(|it| it.body.len()).sum::<usize>();
-        let mut bytes = size(messages);
+        let mut bytes = body_bytes(messages);
         while self.next.is_none()
             && let Ok(Queued { id, request, weight }) = self.requests.try_recv()
         {
             match request {
                 DeviceRequest::Call(Call::Telemetry(more))
-                    if bytes + size(&more) <= COMBINED_BYTES_MAX =>
+                    if bytes + body_bytes(&more) <= COMBINED_BYTES_MAX =>
                 {
-                    bytes += size(&more);
+                    bytes += body_bytes(&more);
                     messages.extend(more);
                     replies.push((id, weight));
                 }
@@ -294,7 +293,7 @@ impl Device {
         }
     }
 
-    async fn answered(&mut self, replies: Replies, answer: Answer) {
+    async fn on_answer(&mut self, replies: Replies, answer: Answer) {
         if let Ok(Some(response::Result::Renewed(renewed))) = &answer {
             let expiry = u64::try_from(renewed.expires_ms).ok().filter(|expiry| *expiry != 0);
             self.expires = deadline(expiry.map(UnixMs), &self.context);
@@ -370,4 +369,8 @@ async fn receive(
         Some(queued) => Some(queued),
         None => requests.recv().await,
     }
+}
+
+fn body_bytes(messages: &[D2cMessage]) -> usize {
+    messages.iter().map(|message| message.body.len()).sum()
 }

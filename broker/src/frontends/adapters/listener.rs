@@ -20,7 +20,7 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 
 use super::AdapterContext;
-use super::service::{self, GatewayService};
+use super::service::{self, AdapterService};
 use crate::net::{Login, Peer};
 
 /// Maximum number of concurrent calls on a connection. Adapters need one stream, or one for each core of the hub.
@@ -46,14 +46,14 @@ where
     let name = peer.clone();
     let login = peer.login.clone();
     let peer_login = login.clone();
-    let gateway = GatewayServer::new(GatewayService::new(peer, context))
+    let adapters = GatewayServer::new(AdapterService::new(peer, context))
         .max_decoding_message_size(service::BATCH_BYTES_MAX);
     let reflection = Arc::new(Semaphore::new(1));
     let service = service_fn(move |request: Request<Incoming>| {
         login.request();
-        let gateway = gateway.clone();
+        let adapters = adapters.clone();
         let reflection = reflection.clone();
-        async move { Ok::<_, Infallible>(respond(request, gateway, reflection).await) }
+        async move { Ok::<_, Infallible>(respond(request, adapters, reflection).await) }
     });
     let connection = Builder::new(WorkerExecutor(peer_login))
         .timer(TokioTimer::new())
@@ -82,11 +82,11 @@ where
     }
 }
 
-/// Routes a call to the gateway or to reflection, which describes it. Reflection needs no login, so a connection can have
+/// Routes a call to the service for adapters or to reflection, which describes it. Reflection needs no login, so a connection can have
 /// only one such call at a time: each can buffer a flow control window of responses that the client does not read.
 async fn respond(
     request: Request<Incoming>,
-    mut gateway: GatewayServer<GatewayService>,
+    mut adapters: GatewayServer<AdapterService>,
     reflection: Arc<Semaphore>,
 ) -> hyper::Response<Body> {
     if request.uri().path().starts_with("/grpc.reflection.") {
@@ -102,7 +102,7 @@ async fn respond(
             }))
         });
     }
-    gateway.call(request).await.unwrap_or_else(|never| match never {})
+    adapters.call(request).await.unwrap_or_else(|never| match never {})
 }
 
 /// Runs the tasks of a connection on the thread that accepted it, in the time of its adapter.

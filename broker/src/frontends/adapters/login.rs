@@ -32,12 +32,8 @@ impl AdapterLogin {
         certificate: Option<Arc<PeerCertificate>>,
         router: &Router,
     ) -> Result<Self, HubError> {
-        let text = |name: &str| {
-            let value = metadata.get(name).map(|value| value.to_str()).transpose();
-            value.map_err(|_| HubError::Unauthorized(format!("{name} must be ASCII")))
-        };
-        let token = text("authorization")?;
-        match (text("ironhub-gateway")?, token) {
+        let token = ascii(metadata, "authorization")?;
+        match (ascii(metadata, "ironhub-gateway")?, token) {
             (Some(device), token) => {
                 let credentials = Credentials { token: token.map(str::to_owned), certificate };
                 let device = DeviceId::new(device)?;
@@ -52,7 +48,7 @@ impl AdapterLogin {
     }
 
     /// Verifies a new token of the adapter. It must belong to the same policy or edge device.
-    pub(super) async fn renewed(&self, token: &str, router: &Router) -> Result<Self, HubError> {
+    pub(super) async fn renew(&self, token: &str, router: &Router) -> Result<Self, HubError> {
         Ok(match self {
             Self::Policy(current) => {
                 let renewed = policy(token, router)?;
@@ -106,4 +102,9 @@ fn policy(token: &str, router: &Router) -> Result<Principal, HubError> {
         authenticate_policy(&token, router.hub_host(), &router.policies(), clock::now())?;
     principal.check(Permissions::GATEWAY_CONNECT, "", router)?;
     Ok(principal)
+}
+
+fn ascii<'a>(metadata: &'a MetadataMap, name: &str) -> Result<Option<&'a str>, HubError> {
+    let value = metadata.get(name).map(|value| value.to_str()).transpose();
+    value.map_err(|_| HubError::Unauthorized(format!("{name} must be ASCII")))
 }

@@ -1,4 +1,4 @@
-//! Metrics of the gateway frontend. Sessions of its devices are also counted as `protocol="gateway"` in
+//! Metrics of the frontend for adapters. Sessions of its devices are also counted as `protocol="gateway"` in
 //! [`crate::metrics::device`].
 
 use std::collections::HashMap;
@@ -33,11 +33,11 @@ pub(crate) fn describe() {
     start(REFUSED, "error", &["IotHubUnauthorized"]);
 }
 
-pub(super) fn closed(reason: &'static str) {
+pub(super) fn count_close(reason: &'static str) {
     counter!(CLOSED, "reason" => reason).increment(1);
 }
 
-pub(super) fn login_refused(error: &'static str) {
+pub(super) fn count_refused_login(error: &'static str) {
     counter!(LOGINS_REFUSED, "error" => error).increment(1);
 }
 
@@ -47,12 +47,12 @@ pub(super) struct RequestCounters(HashMap<&'static str, Counter>);
 
 impl RequestCounters {
     pub(super) fn count(&mut self, operation: &'static str) {
-        let find = || counter!(REQUESTS, "operation" => operation);
-        self.0.entry(operation).or_insert_with(find).increment(1);
+        let counter = self.0.entry(operation);
+        counter.or_insert_with(|| counter!(REQUESTS, "operation" => operation)).increment(1);
     }
 }
 
-pub(super) fn refused(error: &'static str) {
+pub(super) fn count_refusal(error: &'static str) {
     counter!(REFUSED, "error" => error).increment(1);
 }
 

@@ -12,7 +12,7 @@ mod device;
 mod errors;
 mod listener;
 mod login;
-pub(crate) mod metrics;
+pub(super) mod metrics;
 mod operation;
 mod outbox;
 mod replies;

@@ -111,17 +111,7 @@ const TWIN_BYTES: usize = 64 * 1024;
 /// The memory that the data of a request needs, in bytes.
 pub(super) fn size(operation: &Operation) -> usize {
     match operation {
-        Operation::Telemetry(v1::Telemetry { messages }) => {
-            let properties = |message: &v1::TelemetryMessage| {
-                message.properties.iter().map(|it| it.name.len() + it.value.len()).sum::<usize>()
-            };
-            let system =
-                |message: &v1::TelemetryMessage| message.system.as_deref().map_or(0, wire_size);
-            let sizes = messages
-                .iter()
-                .map(|message| message.body.len() + properties(message) + system(message));
-            sizes.sum::<usize>() + messages.len() * size_of::<D2cMessage>()
-        }
+        Operation::Telemetry(v1::Telemetry { messages }) => messages.iter().map(message_size).sum(),
         // The response has this size, and waits in memory until the adapter reads it.
         Operation::GetTwin(_) => TWIN_BYTES,
         Operation::UpdateReported(update) => update.json.len(),
@@ -176,19 +166,18 @@ fn telemetry(message: v1::TelemetryMessage) -> Result<D2cMessage, HubError> {
         .filter(|property| !AppProperty::is_reserved(&property.name))
         .map(|v1::Property { name, value }| AppProperty { name, value: Some(value) })
         .collect();
-    let set = |text: String| Some(text).filter(|text| !text.is_empty());
     let system = SystemProperties {
-        message_id: set(system.message_id),
-        correlation_id: set(system.correlation_id),
-        user_id: set(system.user_id),
+        message_id: non_empty(system.message_id),
+        correlation_id: non_empty(system.correlation_id),
+        user_id: non_empty(system.user_id),
         to: None,
-        content_type: set(system.content_type),
-        content_encoding: set(system.content_encoding),
-        absolute_expiry_time: set(system.expiry_time),
-        creation_time: set(system.creation_time),
-        output_name: set(system.output),
+        content_type: non_empty(system.content_type),
+        content_encoding: non_empty(system.content_encoding),
+        absolute_expiry_time: non_empty(system.expiry_time),
+        creation_time: non_empty(system.creation_time),
+        output_name: non_empty(system.output),
         interface_id: None,
-        component_name: set(system.component),
+        component_name: non_empty(system.component),
         message_schema: None,
     };
     let message = D2cMessage { system, properties, body };
@@ -230,7 +219,7 @@ pub(super) fn ms(time: UnixMs) -> i64 {
 }
 
 /// The reason for which the hub has detached a device.
-pub(super) fn detached(reason: CloseReason) -> v1::detached::Reason {
+pub(super) fn detach_reason(reason: CloseReason) -> v1::detached::Reason {
     use v1::detached::Reason;
     match reason {
         CloseReason::TakenOver => Reason::TakenOver,
@@ -240,4 +229,15 @@ pub(super) fn detached(reason: CloseReason) -> v1::detached::Reason {
         CloseReason::Slow => Reason::Slow,
         CloseReason::ShuttingDown => Reason::ShuttingDown,
     }
+}
+
+fn message_size(message: &v1::TelemetryMessage) -> usize {
+    let properties: usize =
+        message.properties.iter().map(|it| it.name.len() + it.value.len()).sum();
+    let system = message.system.as_deref().map_or(0, wire_size);
+    size_of::<D2cMessage>() + message.body.len() + properties + system
+}
+
+fn non_empty(text: String) -> Option<String> {
+    (!text.is_empty()).then_some(text)
 }

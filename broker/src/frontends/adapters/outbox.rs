@@ -97,7 +97,7 @@ impl Outbox {
         let (error, result) = match answer {
             Ok(result) => (None, result),
             Err(refusal) => {
-                metrics::refused(refusal.label());
+                metrics::count_refusal(refusal.label());
                 tracing::debug!(device, error = %refusal, "request of an adapter refused");
                 (Some((&refusal).into()), None)
             }
@@ -117,7 +117,7 @@ impl Outbox {
     }
 
     /// Resolves when events have waited for too long.
-    pub(super) async fn stalled(&self) {
+    pub(super) async fn wait_for_stall(&self) {
         self.stall.noticed.notified().await;
     }
 }
@@ -199,6 +199,6 @@ mod tests {
         for id in 1..=EVENTS_MAX as u64 {
             outbox.respond("d", id, Ok(None)).await;
         }
-        tokio::join!(outbox.respond("d", 1, Ok(None)), outbox.stalled());
+        tokio::join!(outbox.respond("d", 1, Ok(None)), outbox.wait_for_stall());
     }
 }

@@ -28,14 +28,14 @@ pub(super) const BATCH_BYTES_MAX: usize = 512 * 1024;
 const LOGINS_MAX: usize = 128;
 
 /// The service for one connection.
-pub(super) struct GatewayService {
+pub(super) struct AdapterService {
     peer: Peer,
     context: Arc<AdapterContext>,
     /// Turns of the devices that log in.
     logins: Arc<Semaphore>,
 }
 
-impl GatewayService {
+impl AdapterService {
     pub(super) fn new(peer: Peer, context: Arc<AdapterContext>) -> Self {
         Self { peer, context, logins: Arc::new(Semaphore::new(LOGINS_MAX)) }
     }
@@ -51,7 +51,7 @@ impl GatewayService {
             Ok(login)
         });
         login.map_err(|error| {
-            metrics::login_refused(error.code().name);
+            metrics::count_refused_login(error.code().name);
             tracing::debug!(peer = %self.peer, %error, "login of an adapter refused");
             status(&error)
         })
@@ -59,7 +59,7 @@ impl GatewayService {
 }
 
 #[tonic::async_trait]
-impl Gateway for GatewayService {
+impl Gateway for AdapterService {
     type ConnectStream = EventStream;
 
     async fn connect(
@@ -81,15 +81,16 @@ pub(super) async fn reflect(request: hyper::Request<Incoming>) -> hyper::Respons
     /// Requests contain a name. Clients without a login must not fill the memory.
     const REQUEST_BYTES_MAX: usize = 4096;
     let builder = Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
-    let reply = match request.uri().path().starts_with("/grpc.reflection.v1alpha.") {
-        true => match builder.build_v1alpha() {
+    let reply = if request.uri().path().starts_with("/grpc.reflection.v1alpha.") {
+        match builder.build_v1alpha() {
             Ok(service) => service.max_decoding_message_size(REQUEST_BYTES_MAX).call(request).await,
             Err(error) => Ok(Status::internal(error.to_string()).into_http()),
-        },
-        false => match builder.build_v1() {
+        }
+    } else {
+        match builder.build_v1() {
             Ok(service) => service.max_decoding_message_size(REQUEST_BYTES_MAX).call(request).await,
             Err(error) => Ok(Status::internal(error.to_string()).into_http()),
-        },
+        }
     };
     reply.unwrap_or_else(|never| match never {})
 }

@@ -119,10 +119,10 @@ impl AdapterStream {
         // Independent of `serve`, which waits for an adapter that does not read.
         let end = tokio::select! {
             end = review(&context, &login, &connection) => end,
-            () = outbox.stalled() => End::Stalled,
+            () = outbox.wait_for_stall() => End::Stalled,
             end = self.serve(batches) => end,
         };
-        metrics::closed(end.label());
+        metrics::count_close(end.label());
         tracing::debug!(reason = end.label(), devices = self.tasks.len(), "adapter stream ended");
         // Without senders, the tasks end after their last request.
         self.devices.clear();
@@ -199,7 +199,7 @@ impl AdapterStream {
             // Without the name, which could be much longer than the rest of the request.
             return self.outbox.respond("", id, Err(error.into())).await;
         }
-        let taken = match operation {
+        let accepted = match operation {
             None => Err(Refusal::UnknownOperation),
             Some(operation) => {
                 self.counters.count(operation::label(&operation));
@@ -213,7 +213,7 @@ impl AdapterStream {
                 }
             }
         };
-        if let Err(refusal) = taken {
+        if let Err(refusal) = accepted {
             self.outbox.respond(&device, id, Err(refusal)).await;
         }
     }
@@ -224,7 +224,7 @@ impl AdapterStream {
             return Err(HubError::InvalidArgument(why.into()).into());
         };
         let login = self.login.borrow().clone();
-        let login = login.renewed(&token, &self.context.router).await?;
+        let login = login.renew(&token, &self.context.router).await?;
         let expires_ms = login.expires().map_or(0, operation::ms);
         self.login.replace(login);
         Ok(Some(response::Result::Renewed(v1::Renewed { expires_ms })))
@@ -240,7 +240,7 @@ impl AdapterStream {
         }
         let identity = operation::identity(device)?;
         let hub_host = self.context.router.hub_host();
-        let shown = operation::credentials(attach.credentials, &identity, hub_host)?;
+        let presented = operation::credentials(attach.credentials, &identity, hub_host)?;
         if attach.model_id.len() > MODEL_ID_BYTES_MAX {
             let why = format!("the model id must have at most {MODEL_ID_BYTES_MAX} bytes");
             return Err(HubError::InvalidArgument(why).into());
@@ -256,10 +256,10 @@ impl AdapterStream {
         let held = self.connection.hold(DEVICE_BYTES);
         self.tasks.spawn_local(async move {
             let _held = held;
-            let expires = shown.as_ref().is_some_and(|(_, expires)| *expires);
+            let expires = presented.as_ref().is_some_and(|(_, expires)| *expires);
             // The semaphore is never closed.
             let turn = logins.acquire().await.ok();
-            let opened = open(&context, &login, identity, shown, model_id).await;
+            let opened = open(&context, &login, identity, presented, model_id).await;
             drop(turn);
             match opened {
                 Ok(opened) => {
@@ -285,8 +285,8 @@ impl AdapterStream {
 
     /// Passes a request to the task of its device.
     fn pass(&mut self, id: u64, device: &str, operation: Operation) -> Result<(), Refusal> {
-        let not_attached = || Refusal::NotAttached(device.to_owned());
-        let attached = self.devices.get(device).ok_or_else(not_attached)?;
+        let attached =
+            self.devices.get(device).ok_or_else(|| Refusal::NotAttached(device.to_owned()))?;
         let is_detach = matches!(operation, Operation::Detach(_));
         let bytes = operation::size(&operation);
         let weight = Weight::admit(bytes, &attached.load, &self.load);
@@ -297,8 +297,8 @@ impl AdapterStream {
             Operation::Renew(credentials) => {
                 let identity = operation::identity(device)?;
                 let hub_host = self.context.router.hub_host();
-                let shown = operation::credentials(Some(credentials), &identity, hub_host)?;
-                let (credentials, expires) = shown.unwrap_or_default();
+                let presented = operation::credentials(Some(credentials), &identity, hub_host)?;
+                let (credentials, expires) = presented.unwrap_or_default();
                 DeviceRequest::Call(Call::Renew { credentials, expires })
             }
             operation => DeviceRequest::read(operation)?,
@@ -308,7 +308,7 @@ impl AdapterStream {
             self.devices.remove(device);
         }
         sent.map_err(|error| match error {
-            mpsc::error::TrySendError::Closed(_) => not_attached(),
+            mpsc::error::TrySendError::Closed(_) => Refusal::NotAttached(device.to_owned()),
             mpsc::error::TrySendError::Full(_) => Refusal::WindowExceeded,
         })
     }
@@ -350,14 +350,14 @@ async fn open(
     context: &AdapterContext,
     login: &AdapterLogin,
     identity: IdentityId,
-    shown: Option<(Credentials, bool)>,
+    presented: Option<(Credentials, bool)>,
     model_id: Option<String>,
 ) -> Result<(DeviceSession, Arc<Inbox>), HubError> {
     let inbox: Arc<Inbox> = Arc::new(Inbox::default());
-    let has_credentials = shown.is_some();
+    let has_credentials = presented.is_some();
     let request = ConnectRequest {
         identity,
-        credentials: shown.map(|(credentials, _)| credentials).unwrap_or_default(),
+        credentials: presented.map(|(credentials, _)| credentials).unwrap_or_default(),
         start: SessionStart::None,
         model_id,
         protocol: "gateway",

@@ -78,10 +78,9 @@ impl Weight {
 
 impl Drop for Weight {
     fn drop(&mut self) {
-        let reduce = |total: &Cell<usize>, by| total.set(total.get() - by);
-        reduce(&self.device.requests, 1);
-        reduce(&self.device.bytes, self.bytes);
-        reduce(&self.stream.bytes, self.bytes);
+        self.device.requests.update(|requests| requests - 1);
+        self.device.bytes.update(|bytes| bytes - self.bytes);
+        self.stream.bytes.update(|bytes| bytes - self.bytes);
         self.stream.reduced.notify_one();
     }
 }

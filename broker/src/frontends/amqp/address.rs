@@ -43,14 +43,22 @@ impl Address {
             return Self::Service(node);
         }
         let segments: Vec<&str> = path.split('/').collect();
-        let is = |at: usize, word: &str| segments[at].eq_ignore_ascii_case(word);
-        match segments.len() {
-            1 if is(0, "$cbs") => Self::Cbs,
-            1 if is(0, "$management") => Self::Management { built_in: false },
-            2 if is(1, "$management") => Self::Management { built_in: false },
-            3 if is_built_in(path) && is(2, "$management") => Self::Management { built_in: true },
-            5 if is(1, "ConsumerGroups") && is(3, "Partitions") => Self::partition(&segments),
-            6 if is_built_in(path) && is(2, "ConsumerGroups") && is(4, "Partitions") => {
+        match segments[..] {
+            [node] if is(node, "$cbs") => Self::Cbs,
+            [node] | [_, node] if is(node, "$management") => Self::Management { built_in: false },
+            [_, _, node] if is_built_in(path) && is(node, "$management") => {
+                Self::Management { built_in: true }
+            }
+            [_, groups, _, partitions, _]
+                if is(groups, "ConsumerGroups") && is(partitions, "Partitions") =>
+            {
+                Self::partition(&segments)
+            }
+            [_, _, groups, _, partitions, _]
+                if is_built_in(path)
+                    && is(groups, "ConsumerGroups")
+                    && is(partitions, "Partitions") =>
+            {
                 Self::partition(&segments)
             }
             _ => Self::Unknown,
@@ -81,9 +89,10 @@ pub(super) fn is_built_in(text: &str) -> bool {
 /// Whether the audience of a token, such as `sb://host/eh/ConsumerGroups/g`, is an event hub or part of one.
 pub(super) fn is_below_event_hub(audience: &str) -> bool {
     // Without a scheme, the first segment is the host.
-    let path = match audience.contains("://") {
-        true => relative(audience),
-        false => audience.trim_matches('/').split_once('/').map_or("", |(_, path)| path),
+    let path = if audience.contains("://") {
+        relative(audience)
+    } else {
+        audience.trim_matches('/').split_once('/').map_or("", |(_, path)| path)
     };
     let first = path.split('/').next().unwrap_or_default();
     let of_hub = ["", "devices", "messages"];
@@ -98,6 +107,11 @@ pub(super) fn relative(text: &str) -> &str {
     };
     let path = path.split_once('?').map_or(path, |(path, _)| path);
     path.trim_matches('/')
+}
+
+/// Whether a part of an address is this word, in any letter case.
+pub(super) fn is(segment: &str, word: &str) -> bool {
+    segment.eq_ignore_ascii_case(word)
 }
 
 #[cfg(test)]

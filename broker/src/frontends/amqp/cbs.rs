@@ -38,6 +38,12 @@ pub(super) struct PresentedToken {
     pub(super) bearer: ClaimedBearer,
 }
 
+impl PresentedToken {
+    fn without_audience(token: String, bearer: ClaimedBearer) -> Self {
+        Self { audience: String::new(), token, bearer }
+    }
+}
+
 /// The policy or device that a token claims to belong to.
 #[derive(Clone, Debug)]
 pub(super) enum ClaimedBearer {
@@ -53,14 +59,14 @@ pub(super) fn put_token(
     context: &AmqpContext,
     now: UnixMs,
 ) -> Result<PresentedToken, Response> {
-    let bad = |text: &str| Response::failed(400, None, text);
     if request.text("operation") != Some("put-token") {
-        return Err(bad("operation must be put-token"));
+        return Err(Response::bad_request("operation must be put-token"));
     }
-    let audience = request.text("name").ok_or_else(|| bad("name is missing"))?.to_owned();
+    let audience =
+        request.text("name").ok_or_else(|| Response::bad_request("name is missing"))?.to_owned();
     let token = match request.message.body().value() {
         Ok(Value::String(text)) => text.as_str().to_owned(),
-        Ok(_) | Err(_) => return Err(bad("body must be a string")),
+        Ok(_) | Err(_) => return Err(Response::bad_request("body must be a string")),
     };
     match request.text("type") {
         Some(kind) if SAS_TOKEN_TYPES.iter().any(|known| kind.eq_ignore_ascii_case(known)) => {}
@@ -70,21 +76,20 @@ pub(super) fn put_token(
                 "token type {kind:?} is not supported; use one of: {}",
                 SAS_TOKEN_TYPES.join(", ")
             );
-            return Err(Response::failed(401, None, &text));
+            return Err(Response::error(401, None, &text));
         }
     }
-    let refused = |error: HubError| Response::failed(401, None, &error.to_string());
-    let (parsed, principal) = verify(&token, context, now).map_err(refused)?;
+    let (parsed, principal) = verify(&token, context, now).map_err(refuse_token)?;
     let host = context.options.router.hub_host();
-    let named = identities_of(&audience, host);
+    let target = identities_of(&audience, host);
     // If the audience is not a device, the resource of the token can be one.
-    let named = match (named, &principal) {
+    let target = match (target, &principal) {
         (ResourceTarget::NoIdentity, Err(_)) => identities_of(parsed.resource_raw(), host),
-        (named, _) => named,
+        (target, _) => target,
     };
-    let bearer = match (named, principal) {
+    let bearer = match (target, principal) {
         (ResourceTarget::OtherHub, _) => {
-            return Err(Response::failed(404, None, "the audience must name this hub"));
+            return Err(Response::error(404, None, "the audience must name this hub"));
         }
         (ResourceTarget::Identities(identities), Ok(principal))
             if principal.permissions.contains(Permissions::DEVICE_CONNECT) =>
@@ -98,16 +103,16 @@ pub(super) fn put_token(
             // Java sends the token of a module for its device. The resource of the token decides (device-protocols.md
             // 3.3).
             if let ResourceTarget::Identities(own) = identities_of(parsed.resource_raw(), host) {
-                let of_these = |id: &IdentityId| identities.iter().any(|of| of.device == id.device);
                 let modules: Vec<_> = own
                     .into_iter()
-                    .filter(|id| id.module.is_some() && !identities.contains(id) && of_these(id))
+                    .filter(|id| id.module.is_some() && !identities.contains(id))
+                    .filter(|id| identities.iter().any(|other| other.device == id.device))
                     .collect();
                 identities.extend(modules);
             }
             ClaimedBearer::Identities(identities, None)
         }
-        (ResourceTarget::NoIdentity, Err(error)) => return Err(refused(error)),
+        (ResourceTarget::NoIdentity, Err(error)) => return Err(refuse_token(error)),
     };
     Ok(PresentedToken { audience, token, bearer })
 }
@@ -122,11 +127,8 @@ pub(super) fn plain(
 ) -> Result<PresentedToken, HubError> {
     if !user.contains('@') {
         let (token, principal) = login_with_key(user, token, context, now)?;
-        let bearer = ClaimedBearer::Policy(principal);
-        return Ok(PresentedToken { audience: String::new(), token, bearer });
+        return Ok(PresentedToken::without_audience(token, ClaimedBearer::Policy(principal)));
     }
-    let presented =
-        |bearer| PresentedToken { audience: String::new(), token: token.to_owned(), bearer };
     if let Some((policy, _hub)) = user.split_once("@sas.root.") {
         let principal = verify(token, context, now)?.1?;
         if principal.policy != policy {
@@ -134,13 +136,15 @@ pub(super) fn plain(
                 "the token was signed with the key of another policy".to_owned(),
             ));
         }
-        return Ok(presented(ClaimedBearer::Policy(principal)));
+        return Ok(PresentedToken::without_audience(
+            token.to_owned(),
+            ClaimedBearer::Policy(principal),
+        ));
     }
-    let unknown = || {
+    let (name, hub) = user.rsplit_once("@sas.").ok_or_else(|| {
         let text = "must have the form POLICY@sas.root.HUB or DEVICE@sas.HUB";
         HubError::Unauthorized(format!("user name {user:?} {text}"))
-    };
-    let (name, hub) = user.rsplit_once("@sas.").ok_or_else(unknown)?;
+    })?;
     let host = context.options.router.hub_host();
     // Clients use the host of their connection string, or its first label. With localhost, it may also be the IP
     // address.
@@ -158,7 +162,10 @@ pub(super) fn plain(
             IdentityId::module(DeviceId::new(device)?, ModuleId::new(module)?)
         }
     };
-    Ok(presented(ClaimedBearer::Identities(vec![identity], None)))
+    Ok(PresentedToken::without_audience(
+        token.to_owned(),
+        ClaimedBearer::Identities(vec![identity], None),
+    ))
 }
 
 /// Creates a token from the key of a policy, so that all checks of tokens, including revocation, also apply to logins
@@ -169,12 +176,11 @@ fn login_with_key(
     context: &AmqpContext,
     now: UnixMs,
 ) -> Result<(String, Principal), HubError> {
-    let wrong = || HubError::Unauthorized("unknown policy or wrong key".to_owned());
     let key = percent::decode(key);
     let expiry = (now.0 + KEY_LOGIN_MS) / 1000;
     let token = token(context.options.router.hub_host(), policy, &key, KeyForm::Decoded, expiry);
-    let token = token.map_err(|_| wrong())?;
-    let principal = verify(&token, context, now)?.1.map_err(|_| wrong())?;
+    let token = token.map_err(|_| wrong_key())?;
+    let principal = verify(&token, context, now)?.1.map_err(|_| wrong_key())?;
     Ok((token, principal))
 }
 
@@ -200,4 +206,12 @@ fn verify(token: &str, context: &AmqpContext, now: UnixMs) -> Result<Verified, H
     let token = SasToken::parse(token)?;
     let principal = authenticate_policy(&token, router.hub_host(), &router.policies(), now);
     Ok((token, principal))
+}
+
+fn wrong_key() -> HubError {
+    HubError::Unauthorized("unknown policy or wrong key".to_owned())
+}
+
+fn refuse_token(error: HubError) -> Response {
+    Response::error(401, None, &error.to_string())
 }

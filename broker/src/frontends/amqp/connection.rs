@@ -24,7 +24,7 @@ use super::service::Services;
 use super::socket::{Socket, SocketEnd};
 use super::token_validator::TokenValidator;
 use super::tokens::Revocations;
-use super::{AmqpContext, OPEN_TIME_FACTOR};
+use super::{AmqpContext, OPEN_TIME_FACTOR, millis};
 use crate::clock;
 use crate::net::{Login, Peer, RawSocket, budget, turns};
 
@@ -95,7 +95,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let devices = Devices::new(router.clone(), settings.fault_injection);
         let mut connection = Connection::new(context.connection.clone(), 0);
         connection.set_budget(budget::ANONYMOUS_BYTES, 0);
-        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let device_grace_ms = settings.amqp_sas_grace_seconds.saturating_mul(1000);
         Self {
             socket: Socket::new(stream),
@@ -103,7 +102,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             certificate: peer.certificate,
             raw_socket: peer.raw_socket,
             login: peer.login,
-            grants: Grants::new(ms(context.options.token_grace), device_grace_ms),
+            grants: Grants::new(millis(context.options.token_grace), device_grace_ms),
             token_validator: TokenValidator::new(router.clone(), devices.wake_queue().clone()),
             devices,
             context,
@@ -179,8 +178,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 
     /// Closes the connection because the hub ends. A connection that only devices use may stay open for a while.
     async fn leave(&mut self) {
-        let is_receiver = |link: &Link| matches!(link, Link::Receiver(_));
-        let is_for_devices = self.services.is_none() && !self.links.values().any(is_receiver);
+        let has_receivers = self.links.values().any(|link| matches!(link, Link::Receiver(_)));
+        let is_for_devices = self.services.is_none() && !has_receivers;
         if let Some(gradual) = self.context.options.handover.get().filter(|_| is_for_devices) {
             self.devices.clear();
             gradual.wait(self.socket.stream(), self.raw_socket).await;
@@ -221,9 +220,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Closes the connection if it exceeds its memory limit.
     fn check_budget(&mut self) {
         let logged_in = self.plain || (self.connection.is_open() && self.token_due.is_none());
-        let limit = match logged_in {
-            true => budget::after_login(self.devices.len()),
-            false => budget::ANONYMOUS_BYTES,
+        let limit = if logged_in {
+            budget::after_login(self.devices.len())
+        } else {
+            budget::ANONYMOUS_BYTES
         };
         let services = self.services.as_ref().map_or(0, |services| services.bytes());
         let held = self.socket.input.len()
@@ -234,10 +234,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             + services;
         let is_within = self.connection.set_budget(limit, held);
         self.login.set_memory(self.connection.memory_bytes() + held + self.read_ahead);
-        let text = match self.login.must_close() {
-            true => "memory limit of the device or policy exceeded",
-            false if is_within => return,
-            false => "memory limit of the connection exceeded",
+        let text = if self.login.must_close() {
+            "memory limit of the device or policy exceeded"
+        } else if is_within {
+            return;
+        } else {
+            "memory limit of the connection exceeded"
         };
         if self.connection.is_open() {
             self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
@@ -365,6 +367,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 
     /// Milliseconds since the connection was accepted.
     fn now(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+        millis(self.started.elapsed())
     }
 }

@@ -56,20 +56,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Handles a `$management` request. If the tokens of the connection do not permit it, the request may contain its
     /// own token, because the Java SDK sends none to `$cbs` (service-protocols.md 4.3).
     pub(super) fn answer_management(&mut self, request: &Request) -> Response {
-        let answer = match (self.managed(request), request.text("security_token")) {
+        let answer = match (self.try_management(request), request.text("security_token")) {
             (Err(_), Some(token)) => match self.on_token_in_request(token) {
-                Ok(()) => self.managed(request),
+                Ok(()) => self.try_management(request),
                 Err(refused) => return refused,
             },
             (answer, _) => answer,
         };
         let unauthorized = Some(condition::UNAUTHORIZED_ACCESS);
-        answer.unwrap_or_else(|error| Response::failed(401, unauthorized, &error.to_string()))
+        answer.unwrap_or_else(|error| Response::error(401, unauthorized, &error.to_string()))
     }
 
     /// Handles the request with the tokens of the connection. Clients without access to any event hub do not learn
     /// which ones exist.
-    fn managed(&self, request: &Request) -> Result<Response, Error> {
+    fn try_management(&self, request: &Request) -> Result<Response, Error> {
         match eventhub::requested_log(request, &self.context.options.events) {
             Err(refusal) => {
                 // The token for a misspelled name is valid only for that name.

@@ -17,9 +17,10 @@ pub(super) fn is_python(open: &Open) -> bool {
 }
 
 /// The error with which the hub refuses a receiver of this SDK. The description stays the same.
-pub(super) fn reported(error: Error) -> Error {
-    match PERMANENT.iter().any(|name| error.condition == **name) {
-        true => Error { condition: Symbol::from_static(condition::STOLEN), ..error },
-        false => error,
+pub(super) fn to_reported_error(error: Error) -> Error {
+    if PERMANENT.iter().any(|name| error.condition == **name) {
+        Error { condition: Symbol::from_static(condition::STOLEN), ..error }
+    } else {
+        error
     }
 }

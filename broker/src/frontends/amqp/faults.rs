@@ -45,19 +45,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         }
     }
 
-    fn find_link(&self, asked_on: LinkId, wanted: AmqpLink) -> Option<LinkId> {
-        let cbs = |is_wanted: fn(&Link) -> bool| {
-            self.links.iter().find(|(_, link)| is_wanted(link)).map(|(id, _)| id)
-        };
+    fn first_link(&self, is_wanted: impl Fn(&Link) -> bool) -> Option<LinkId> {
+        self.links.iter().find(|(_, link)| is_wanted(link)).map(|(id, _)| id)
+    }
+
+    fn find_link(&self, requested_on: LinkId, wanted: AmqpLink) -> Option<LinkId> {
         match wanted {
-            AmqpLink::CbsRequests => cbs(|link| matches!(link, Link::CbsRequests)),
-            AmqpLink::CbsReplies => cbs(|link| matches!(link, Link::CbsReplies)),
+            AmqpLink::CbsRequests => self.first_link(|link| matches!(link, Link::CbsRequests)),
+            AmqpLink::CbsReplies => self.first_link(|link| matches!(link, Link::CbsReplies)),
             AmqpLink::Telemetry
             | AmqpLink::C2d
             | AmqpLink::MethodRequests
             | AmqpLink::MethodResponses
             | AmqpLink::TwinRequests
-            | AmqpLink::TwinResponses => self.devices.sibling(asked_on, wanted),
+            | AmqpLink::TwinResponses => self.devices.sibling(requested_on, wanted),
         }
     }
 }

@@ -31,16 +31,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     fn credentials(&self, identities: Vec<IdentityId>) -> Option<(IdentityId, Credentials)> {
         let now = clock::now();
         let certificate = &self.certificate;
-        let token = |identity: &IdentityId| self.grants.token_of(identity, now);
-        let at = identities.iter().position(|identity| token(identity).is_some());
+        let at = identities.iter().position(|id| self.grants.token_of(id, now).is_some());
         // The certificate does not replace an expired token: it was not verified for the open session.
-        let has_expired = || identities.iter().any(|id| self.grants.keep_links_of(id, now));
-        if at.is_none() && (certificate.is_none() || has_expired()) {
+        if at.is_none()
+            && (certificate.is_none()
+                || identities.iter().any(|id| self.grants.keep_links_of(id, now)))
+        {
             return None;
         }
         let identity = identities.into_iter().nth(at.unwrap_or(0))?;
         let credentials = Credentials {
-            token: token(&identity).map(str::to_owned),
+            token: self.grants.token_of(&identity, now).map(str::to_owned),
             certificate: certificate.clone(),
         };
         Some((identity, credentials))
@@ -61,13 +62,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         }
         let taken_over = self.devices.was_taken_over();
         let revoked = self.devices.was_revoked();
-        let cbs = |link: &Link| matches!(link, Link::CbsRequests | Link::CbsReplies);
-        if !(taken_over || revoked) || self.grants.len() > 1 || !self.links.values().all(cbs) {
+        if !(taken_over || revoked)
+            || self.grants.len() > 1
+            || !self.links.values().all(Link::is_cbs)
+        {
             return;
         }
-        let (condition, text) = match taken_over {
-            true => (condition::STOLEN, "replaced by a newer connection of this device"),
-            false => (condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked"),
+        let (condition, text) = if taken_over {
+            (condition::STOLEN, "replaced by a newer connection of this device")
+        } else {
+            (condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked")
         };
         self.close_with(Error::new(condition, text));
     }

@@ -40,6 +40,12 @@ pub(super) enum Link {
     Redirected(Box<Error>),
 }
 
+impl Link {
+    pub(super) fn is_cbs(&self) -> bool {
+        matches!(self, Self::CbsRequests | Self::CbsReplies)
+    }
+}
+
 /// Responses that wait for link credit, oldest first.
 #[derive(Default)]
 pub(super) struct Replies(VecDeque<(LinkId, Bytes)>);
@@ -55,7 +61,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         match event {
             Event::SaslPlain { user, password } => self.on_plain(&user, &password),
             Event::Opened(open) => {
-                metrics::opened();
+                metrics::count_open();
                 self.is_python_event_sdk = event_sdk::is_python(&open);
                 tracing::debug!(container = %open.container_id, hostname = ?open.hostname, "AMQP connection opened");
                 if !self.grants.any(clock::now()) {
@@ -64,10 +70,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
             Event::Attach { link, attach } => self.on_attach(link, &attach),
             Event::Transfer { link, delivery, settled, format, message, .. } => {
-                let how = (delivery, settled);
+                let incoming = (delivery, settled);
                 let connection = &mut self.connection;
-                if !self.devices.on_transfer(link, how, format, &message, connection)
-                    && !self.service_transfer(link, how, &message)
+                if !self.devices.on_transfer(link, incoming, format, &message, connection)
+                    && !self.service_transfer(link, incoming, &message)
                 {
                     self.on_transfer(link, delivery, settled, &message);
                 }
@@ -162,12 +168,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     }
 
     fn refuse(&mut self, link: LinkId, attach: &Attach, error: Error) {
-        metrics::refused(condition_label(&error));
+        metrics::count_refused_link(condition_label(&error));
         let address = address_of(attach);
         tracing::debug!(address, %error, "AMQP link refused");
         let is_receiver = matches!(Address::parse(address), Address::Partition { .. });
         let must_report = is_receiver && self.is_python_event_sdk;
-        let error = if must_report { event_sdk::reported(error) } else { error };
+        let error = if must_report { event_sdk::to_reported_error(error) } else { error };
         self.connection.refuse(link, attach, error);
     }
 
@@ -198,7 +204,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 })
             }
             (Address::Unknown | Address::Partition { .. }, _) if !self.grants.any(clock::now()) => {
-                Err(unauthorized())
+                Err(permission_error())
             }
             // Other functions attach the links of devices and services.
             (
@@ -262,7 +268,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Returns the response link in the same session as the request. If there are several, the request names one.
     fn reply_link(&self, requests: LinkId, request: &Request) -> Option<LinkId> {
         let management = matches!(self.links.get(requests), Some(Link::ManagementRequests));
-        let named = request.reply_to.as_ref().map(Text::as_str);
+        let reply_to = request.reply_to.as_ref().map(Text::as_str);
         let mut fallback = None;
         for (id, link) in self.links.iter() {
             match link {
@@ -270,7 +276,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                     return Some(id);
                 }
                 Link::ManagementReplies { target } if management => {
-                    if named.is_some() && target.as_deref() == named {
+                    if reply_to.is_some() && target.as_deref() == reply_to {
                         return Some(id);
                     }
                     if id.channel() == requests.channel() {
@@ -333,7 +339,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         if self.grants.allow(Permissions::SERVICE_CONNECT, &paths, clock::now()) {
             return Ok(());
         }
-        Err(unauthorized())
+        Err(permission_error())
     }
 }
 
@@ -346,7 +352,7 @@ fn address_of(attach: &Attach) -> &str {
     address.map_or("", Text::as_str)
 }
 
-fn unauthorized() -> Error {
+fn permission_error() -> Error {
     let text = "the permission ServiceConnect is required for this address";
     Error::new(condition::UNAUTHORIZED_ACCESS, text)
 }

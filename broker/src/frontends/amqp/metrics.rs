@@ -27,12 +27,12 @@ pub(crate) fn describe() {
     start(REFUSED, "condition", &COUNTED_CONDITIONS);
 }
 
-pub(super) fn opened() {
+pub(super) fn count_open() {
     counter!(OPENED).increment(1);
 }
 
 /// Counts a token that was verified. Logins are counted too: those of devices when they open their session.
-pub(super) fn token(verified: &Result<ValidToken, HubError>) {
+pub(super) fn count_token(verified: &Result<ValidToken, HubError>) {
     match verified {
         Ok(token) => {
             counter!(TOKENS, "outcome" => "accepted").increment(1);
@@ -40,28 +40,28 @@ pub(super) fn token(verified: &Result<ValidToken, HubError>) {
                 login_accepted("amqp");
             }
         }
-        Err(error) => token_refused(error.label()),
+        Err(error) => count_refused_token(error.label()),
     }
 }
 
 /// `error` is [`HubError::label`].
-pub(super) fn token_refused(error: &'static str) {
+pub(super) fn count_refused_token(error: &'static str) {
     counter!(TOKENS, "outcome" => "refused").increment(1);
     login_refused("amqp", error);
 }
 
-pub(super) fn refused(condition: &'static str) {
+pub(super) fn count_refused_link(condition: &'static str) {
     counter!(REFUSED, "condition" => condition).increment(1);
 }
 
-pub(super) fn receiver_attached() {
+pub(super) fn add_receiver() {
     gauge!(RECEIVERS).increment(1.0);
 }
 
-pub(super) fn receiver_gone() {
+pub(super) fn remove_receiver() {
     gauge!(RECEIVERS).decrement(1.0);
 }
 
-pub(super) fn delivered(events: u64) {
+pub(super) fn count_events(events: u64) {
     counter!(DELIVERED).increment(events);
 }

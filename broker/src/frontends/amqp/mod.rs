@@ -8,18 +8,18 @@
 mod address;
 mod cbs;
 mod connection;
-pub mod device;
+mod device;
 mod errors;
 mod event_access;
 mod event_sdk;
-pub mod eventhub;
+mod eventhub;
 mod faults;
 mod grants;
 mod identities;
 mod link_map;
 mod links;
 mod listener;
-pub(crate) mod metrics;
+pub(super) mod metrics;
 mod redirect;
 mod requests;
 mod service;
@@ -96,7 +96,7 @@ impl AmqpContext {
     /// Creates the shared data.
     pub fn new(options: AmqpOptions) -> Arc<Self> {
         let open_timeout = options.handshake_timeout * OPEN_TIME_FACTOR;
-        let handshake_ms = u64::try_from(open_timeout.as_millis()).unwrap_or(u64::MAX);
+        let handshake_ms = millis(open_timeout);
         let connection = Arc::new(ConnectionConfig { handshake_ms, ..ConnectionConfig::default() });
         Arc::new(Self { options, connection, receivers: Receivers::default() })
     }
@@ -107,4 +107,8 @@ impl AmqpContext {
         self.receivers
             .detach_deleted(|log| events.has_log(log), |group| events.has_consumer_group(group));
     }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -37,12 +37,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 
     /// Detaches the redirected receivers that have not granted credit.
     pub(super) fn redirect_all(&mut self) {
-        let redirected = |(id, link): (LinkId, &Link)| match link {
+        let redirected = self.links.iter().filter_map(|(id, link)| match link {
             Link::Redirected(error) => Some((id, (**error).clone())),
             _ => None,
-        };
-        let redirected: Vec<_> = self.links.iter().filter_map(redirected).collect();
-        for (link, error) in redirected {
+        });
+        for (link, error) in redirected.collect::<Vec<_>>() {
             self.detach(link, error);
         }
     }

@@ -84,13 +84,17 @@ impl Response {
 
     /// The response to an accepted token. The Rust SDK for Event Hubs accepts only 202, and the Node SDK for IoT hubs
     /// only 200. The audience shows which kind of client it is.
-    pub(super) fn token_taken(audience: &str) -> Self {
+    pub(super) fn accept_token(audience: &str) -> Self {
         let status = if address::is_below_event_hub(audience) { 202 } else { 200 };
         Self { status, ..Self::ok(Value::Null) }
     }
 
+    pub(super) fn bad_request(text: &str) -> Self {
+        Self::error(400, None, text)
+    }
+
     /// An error with an HTTP-like status code.
-    pub(super) fn failed(status: i32, condition: Option<&'static str>, text: &str) -> Self {
+    pub(super) fn error(status: i32, condition: Option<&'static str>, text: &str) -> Self {
         Self { status, description: text.to_owned(), condition, body: Value::Null }
     }
 }

@@ -74,7 +74,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                     }
                 },
                 Err(answer) => {
-                    metrics::token_refused("unauthorized");
+                    metrics::count_refused_token("unauthorized");
                     self.answer_put(&put, &answer);
                 }
             }
@@ -82,12 +82,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     }
 
     fn on_validated(&mut self, source: TokenSource, result: Result<ValidToken, HubError>) {
-        metrics::token(&result);
+        metrics::count_token(&result);
         let outcome = match result {
             Ok(mut token) => self.grant(&mut token),
             Err(error) => {
                 tracing::debug!(%error, "credentials refused");
-                Err(Response::failed(token_validator::status(&error), None, &error.to_string()))
+                Err(Response::error(token_validator::status(&error), None, &error.to_string()))
             }
         };
         match source {
@@ -97,8 +97,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
             TokenSource::Put(put) => {
                 let audience = put.request.text("name").unwrap_or_default();
-                let taken = || Response::token_taken(audience);
-                let answer = outcome.map_or_else(|failed| failed, |()| taken());
+                let answer =
+                    outcome.map_or_else(|failed| failed, |()| Response::accept_token(audience));
                 self.answer_put(&put, &answer);
             }
         }
@@ -108,11 +108,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     pub(super) fn on_token_in_request(&mut self, token: &str) -> Result<(), Response> {
         let result = cbs::token_in_request(token, &self.context, clock::now())
             .map(|(presented, principal)| ValidToken::of_policy(presented, principal));
-        metrics::token(&result);
+        metrics::count_token(&result);
         let mut token = result.map_err(|error| {
             tracing::debug!(%error, "credentials refused");
             let unauthorized = Some(condition::UNAUTHORIZED_ACCESS);
-            Response::failed(token_validator::status(&error), unauthorized, &error.to_string())
+            Response::error(token_validator::status(&error), unauthorized, &error.to_string())
         })?;
         self.grant(&mut token)
     }
@@ -125,7 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             // They may have changed during the validation.
             principal.permissions = policies.permissions_of(principal.key);
             if principal.permissions == Permissions::NONE {
-                return Err(Response::failed(401, None, "the key of the policy was removed"));
+                return Err(Response::error(401, None, "the key of the policy was removed"));
             }
         }
         let now = clock::now();
@@ -135,11 +135,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         };
         let login = self.login.complete(identity);
         login.map_err(|error| {
-            Response::failed(token_validator::status(&error), None, &error.to_string())
+            Response::error(token_validator::status(&error), None, &error.to_string())
         })?;
         self.grants
             .put(token, now)
-            .map_err(|error| Response::failed(403, None, &error.to_string()))?;
+            .map_err(|error| Response::error(403, None, &error.to_string()))?;
         self.token_due = None;
         self.tokens_end = self.grants.next_end(now);
         let credentials =
@@ -150,9 +150,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 
     /// Settles a request, then sends the response (service-protocols.md 3.1 E12).
     fn answer_put(&mut self, put: &PutToken, answer: &Response) {
-        match put.settled {
-            true => self.connection.return_credit(put.link),
-            false => self.connection.settle(put.link, put.delivery, DeliveryState::Accepted),
+        if put.settled {
+            self.connection.return_credit(put.link);
+        } else {
+            self.connection.settle(put.link, put.delivery, DeliveryState::Accepted);
         }
         self.reply(put.link, &put.request, answer);
     }
@@ -239,16 +240,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         true
     }
 
-    fn detach_expired(&mut self) {
-        let allowed = |link: &Link| match link {
+    fn may_keep(&self, link: &Link) -> bool {
+        match link {
             Link::CbsRequests | Link::CbsReplies | Link::Redirected(_) => true,
             Link::ManagementRequests | Link::ManagementReplies { .. } => {
                 self.authorize_management().is_ok()
             }
             Link::Receiver(receiver) => self.authorize(&receiver.paths()).is_ok(),
-        };
+        }
+    }
+
+    fn detach_expired(&mut self) {
         let expired: Vec<LinkId> =
-            self.links.iter().filter(|(_, link)| !allowed(link)).map(|(id, _)| id).collect();
+            self.links.iter().filter(|(_, link)| !self.may_keep(link)).map(|(id, _)| id).collect();
         for link in expired {
             let text = "the token has expired or was revoked";
             self.detach(link, Error::new(condition::UNAUTHORIZED_ACCESS, text));
@@ -256,7 +260,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         self.expire_services();
         let grants = &self.grants;
         let now = clock::now();
-        let may_stay = |identity: &_| grants.keep_links_of(identity, now);
-        self.devices.expire(may_stay, &mut self.connection);
+        self.devices.expire(|identity| grants.keep_links_of(identity, now), &mut self.connection);
     }
 }

@@ -3,7 +3,7 @@
 
 use ironhub_domain::HubError;
 use ironhub_domain::time::UnixMs;
-use ironhub_wire::amqp::Value;
+use ironhub_wire::amqp::{MessageId, Value};
 use uuid::Uuid;
 
 /// The reason for which a value cannot be converted.
@@ -57,6 +57,11 @@ pub(super) fn text_of(value: &Value) -> Result<Option<String>, NotText> {
 /// Times before 1970 are shown as 1970-01-01.
 pub(super) fn iso8601(ms: i64) -> String {
     UnixMs(u64::try_from(ms).unwrap_or(0)).iso8601()
+}
+
+/// Converts a message id or correlation id.
+pub(super) fn id_text(id: Option<MessageId>) -> Result<Option<String>, NotText> {
+    id.map_or(Ok(None), |id| text_of(&id.to_value()))
 }
 
 #[cfg(test)]

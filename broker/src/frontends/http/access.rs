@@ -105,7 +105,7 @@ pub(super) struct Identified {
 }
 
 impl Sender {
-    fn identified(identity: IdentityId, connected: Connected) -> Self {
+    fn of_identity(identity: IdentityId, connected: Connected) -> Self {
         let Connected { auth, credential, .. } = connected;
         Self::Identity(Identified { identity, auth, credential })
     }
@@ -164,7 +164,7 @@ pub(super) async fn admit(
         Access::Identity => {
             let identity = matched.identity()?;
             let connected = authenticate(&identity, head, context).await?;
-            Ok(Sender::identified(identity, connected))
+            Ok(Sender::of_identity(identity, connected))
         }
         Access::EdgeHub => {
             let identity = matched.identity()?;
@@ -173,7 +173,7 @@ pub(super) async fn admit(
                 return Err(HubError::Unauthorized(why).into());
             }
             let connected = authenticate(&identity, head, context).await?;
-            Ok(Sender::identified(identity, connected))
+            Ok(Sender::of_identity(identity, connected))
         }
     }
 }
@@ -189,7 +189,7 @@ async fn admit_device(
     match authenticate(&device, head, context).await {
         // The permission DeviceConnect of a policy is not sufficient: it does not give access to the registry.
         Ok(connected) if connected.auth.scope == AuthScope::Device => {
-            Ok(Sender::identified(device, connected))
+            Ok(Sender::of_identity(device, connected))
         }
         // Only senders with valid credentials learn that the device is disabled.
         Err(error @ HttpError::Hub(HubError::DeviceDisabled(_))) => Err(error),

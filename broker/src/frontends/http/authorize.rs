@@ -46,7 +46,7 @@ pub fn policy(headers: &HeaderMap, router: &Router, now: UnixMs) -> Option<Strin
 /// Returns when the policy of the token has lost the key or a permission. `before` are the policies at the time
 /// `began`. Requests that take less than [`REVIEW_EVERY`] are not affected, because a request may delete the key of its
 /// own token.
-pub async fn revoked(
+pub async fn wait_for_revocation(
     headers: &HeaderMap,
     router: &Router,
     mut before: Arc<PolicySet>,

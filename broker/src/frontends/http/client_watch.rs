@@ -80,7 +80,7 @@ type PollEnd = dyn Fn(&mut Context<'_>) -> Poll<()> + Send + Sync;
 
 impl Client {
     /// Returns a short time after the client has closed its side of the connection, or the connection has failed.
-    pub async fn disconnected(&self) {
+    pub async fn wait_for_disconnect(&self) {
         std::future::poll_fn(|cx| (self.0)(cx)).await;
         tokio::time::sleep(HALF_CLOSED_MAX).await;
     }
@@ -148,7 +148,7 @@ mod tests {
             let client = watched.client();
             let long_time = Duration::from_secs(3600);
             assert!(
-                timeout(long_time, client.disconnected()).await.is_err(),
+                timeout(long_time, client.wait_for_disconnect()).await.is_err(),
                 "the client is connected"
             );
             if closes {
@@ -156,12 +156,12 @@ mod tests {
             } else {
                 drop(peer);
             }
-            assert!(timeout(2 * HALF_CLOSED_MAX, client.disconnected()).await.is_ok());
+            assert!(timeout(2 * HALF_CLOSED_MAX, client.wait_for_disconnect()).await.is_ok());
             let mut rest = Vec::new();
             watched.read_to_end(&mut rest).await.unwrap();
             assert_eq!(rest, b"");
             assert!(watched.into_inner().is_some());
-            assert!(timeout(2 * HALF_CLOSED_MAX, client.disconnected()).await.is_ok());
+            assert!(timeout(2 * HALF_CLOSED_MAX, client.wait_for_disconnect()).await.is_ok());
         }
     }
 
@@ -172,7 +172,7 @@ mod tests {
         let client = watched.client();
         peer.write_all(b"next").await.unwrap();
         drop(peer);
-        assert!(timeout(Duration::from_secs(3600), client.disconnected()).await.is_err());
+        assert!(timeout(Duration::from_secs(3600), client.wait_for_disconnect()).await.is_err());
         let mut rest = Vec::new();
         watched.read_to_end(&mut rest).await.unwrap();
         assert_eq!(rest, b"next");

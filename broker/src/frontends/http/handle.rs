@@ -47,7 +47,7 @@ where
     let mut is_revoked = false;
     let outcome = match matched {
         Ok(matched) => {
-            let revoked = revoked(&matched, &head, context);
+            let revoked = wait_for_revocation(&matched, &head, context);
             tokio::select! {
                 biased;
                 outcome = act(&matched, &head, body.as_mut(), context) => {
@@ -67,8 +67,8 @@ where
     drop(head);
     // Do not read the remaining body if the client waits for `100-continue` or was too slow. GET requests can have one,
     // too.
-    let gone = matches!(outcome, Err(HttpError::Body(BodyError::TooSlow | BodyError::Broken)));
-    if !waits && !gone && !is_revoked {
+    let is_gone = matches!(outcome, Err(HttpError::Body(BodyError::TooSlow | BodyError::Broken)));
+    if !waits && !is_gone && !is_revoked {
         body::discard(body).await;
     }
     let reply = outcome.unwrap_or_else(|error| refuse(&error));
@@ -91,20 +91,21 @@ fn count_login(outcome: &Result<Reply, HttpError>) {
 }
 
 /// Returns when the credentials of the request are revoked.
-fn revoked<'a>(
+fn wait_for_revocation<'a>(
     matched: &Matched,
     head: &'a Parts,
     context: &'a HttpContext,
 ) -> impl Future<Output = ()> + use<'a> {
     let policies = context.router.policies();
     let began = clock::now();
-    let is_of_policy = || authorize::is_of_policy(&head.headers, &context.router, began);
-    let sender = device::sender(matched, is_of_policy);
+    let sender =
+        device::sender(matched, || authorize::is_of_policy(&head.headers, &context.router, began));
     async move {
         match sender {
-            Some(identity) => device::revoked(&identity, head, context).await,
+            Some(identity) => device::wait_for_revocation(&identity, head, context).await,
             None => {
-                authorize::revoked(&head.headers, &context.router, policies, began).await;
+                authorize::wait_for_revocation(&head.headers, &context.router, policies, began)
+                    .await;
             }
         }
     }
@@ -127,12 +128,12 @@ async fn act(
 /// Creates an error response with a tracking id, which is also in the log.
 fn refuse(error: &HttpError) -> Reply {
     let tracking_id: u128 = rand::random();
-    let shown = format_args!("{tracking_id:032x}");
+    let hex = format_args!("{tracking_id:032x}");
     if let HttpError::Hub(HubError::Internal(_)) | HttpError::Method(HubError::Internal(_)) = error
     {
-        error!(tracking_id = %shown, %error, "HTTP request failed");
+        error!(tracking_id = %hex, %error, "HTTP request failed");
     } else {
-        debug!(tracking_id = %shown, %error, "HTTP request refused");
+        debug!(tracking_id = %hex, %error, "HTTP request refused");
     }
     error.reply(tracking_id, SystemTime::now().into())
 }
@@ -140,10 +141,10 @@ fn refuse(error: &HttpError) -> Reply {
 /// Returns the intended method. The HTTP client of Java cannot send PATCH, so the SDK sends POST with a header.
 fn method(head: &Parts) -> &Method {
     const OVERRIDE: &str = "x-http-method-override";
-    let meant = head.headers.get(OVERRIDE).is_some_and(|name| {
+    let is_patch = head.headers.get(OVERRIDE).is_some_and(|name| {
         name.as_bytes().eq_ignore_ascii_case(Method::PATCH.as_str().as_bytes())
     });
-    if meant && head.method == Method::POST { &Method::PATCH } else { &head.method }
+    if is_patch && head.method == Method::POST { &Method::PATCH } else { &head.method }
 }
 
 /// Whether the client requests an upgrade to WebSocket. Other upgrades (`h2c`) may be ignored (RFC 9110 7.8).

@@ -23,7 +23,7 @@ use tracing::debug;
 use crate::net::Peer;
 
 use super::errors::{JSON, Reply};
-use super::listener::{HEAD_TIME_MAX, builder, drained, remove_content};
+use super::listener::{HEAD_TIME_MAX, builder, remove_content, wait_for_drain};
 use super::timeout_stream::TimeoutStream;
 
 /// Version 0.0.4 of the text format, which all Prometheus-compatible scrapers support.
@@ -72,12 +72,13 @@ where
         let context = context.clone();
         async move {
             let is_live = request.uri().path() != LIVE || is_readable(&context.ca_file).await;
-            let mut reply = match is_live {
-                true => answer(&request, &context),
-                false => json_reply(
+            let mut reply = if is_live {
+                answer(&request, &context)
+            } else {
+                json_reply(
                     StatusCode::SERVICE_UNAVAILABLE,
                     &json!({"status": "not live", "reasons": ["the data directory cannot be read"]}),
-                ),
+                )
             };
             if request.method() == Method::HEAD {
                 remove_content(&mut reply, Full::default());
@@ -90,7 +91,7 @@ where
     let mut connection = std::pin::pin!(builder.serve_connection(io, service));
     let outcome = tokio::select! {
         outcome = connection.as_mut() => outcome,
-        () = drained(&mut draining) => {
+        () = wait_for_drain(&mut draining) => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
@@ -162,9 +163,10 @@ fn ready(reasons: Vec<String>, cluster: &Value) -> Reply {
         let partitions = cluster["partitions"].as_array().into_iter().flatten();
         let leaderless: Vec<_> =
             partitions.filter(|one| one["leader"].is_null()).map(|one| &one["id"]).collect();
-        let body = match leaderless.is_empty() {
-            true => json!({"status": "ready"}),
-            false => json!({"status": "ready", "partitions_without_leader": leaderless}),
+        let body = if leaderless.is_empty() {
+            json!({"status": "ready"})
+        } else {
+            json!({"status": "ready", "partitions_without_leader": leaderless})
         };
         json_reply(StatusCode::OK, &body)
     } else {

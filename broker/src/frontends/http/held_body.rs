@@ -96,11 +96,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Sent<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(cx);
-        let hold = |bytes: Bytes| match bytes.len() {
-            0..=SMALL_BYTES => bytes,
-            length => Bytes::from_owner(HeldBytes { bytes, _held: self.login.hold(length) }),
-        };
-        let frame = frame.map(|frame| frame.map(|frame| frame.map(|frame| frame.map_data(hold))));
+        let frame = frame.map_ok(|frame| frame.map_data(|bytes| hold(bytes, &self.login)));
         if frame.is_ready() {
             self.waiting = None;
         }
@@ -113,5 +109,13 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Sent<B> {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+/// Counts large data as memory of the connection until it is dropped.
+fn hold(bytes: Bytes, login: &Login) -> Bytes {
+    match bytes.len() {
+        0..=SMALL_BYTES => bytes,
+        length => Bytes::from_owner(HeldBytes { bytes, _held: login.hold(length) }),
     }
 }

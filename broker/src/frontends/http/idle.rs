@@ -54,7 +54,7 @@ impl Activity {
 
     /// Returns if the client accepts no responses for [`SEND_STALL_MAX`]. An HTTP/2 client can delay them by flow control, so that no write
     /// is pending. `sent` is the number of bytes that the connection has sent.
-    pub(super) async fn stalled(&self, sent: &AtomicUsize) {
+    pub(super) async fn wait_for_stall(&self, sent: &AtomicUsize) {
         loop {
             let before = sent.load(Ordering::Relaxed);
             sleep(SEND_STALL_MAX).await;

@@ -95,7 +95,7 @@ where
     let requests = activity.clone();
     let header_case = HeaderCase::default();
     let stream = TimeoutStream::new(stream, HEAD_TIME_MAX);
-    let sent = stream.sent();
+    let sent = stream.sent_bytes();
     let stream = HeaderCaseStream::new(stream, header_case.clone());
     let stream = WatchedStream::new(stream);
     let client = stream.client();
@@ -143,13 +143,13 @@ where
     let ended = async {
         tokio::select! {
             outcome = connection.as_mut() => return outcome,
-            () = drained(&mut draining) => {}
+            () = wait_for_drain(&mut draining) => {}
             () = activity.idle(HEAD_TIME_MAX) => {}
         }
         connection.as_mut().graceful_shutdown();
         tokio::select! {
             outcome = connection.as_mut() => outcome,
-            () = activity.stalled(&sent) => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
+            () = activity.wait_for_stall(&sent) => Err(io::Error::from(io::ErrorKind::TimedOut).into()),
         }
     };
     let outcome = tokio::select! {
@@ -206,7 +206,7 @@ pub(super) struct UpgradedConnection {
 }
 
 /// Resolves when the node drains. Never resolves if the sender was dropped.
-pub(super) async fn drained(draining: &mut watch::Receiver<bool>) {
+pub(super) async fn wait_for_drain(draining: &mut watch::Receiver<bool>) {
     if draining.wait_for(|draining| *draining).await.is_err() {
         std::future::pending::<()>().await;
     }
@@ -279,11 +279,10 @@ async fn answer(
 /// requests of disconnected HTTP/2 clients, but a change that was received must not depend on the connection. Requests
 /// that only return data can be dropped, and a direct method must not run without its caller.
 fn outlives_client(request: &Request<Incoming>) -> bool {
-    let only_answers = || match route(request.method(), request.uri().path()) {
-        Ok(matched) => matched.operation.ends_with_client,
-        Err(_) => true,
-    };
-    request.version() == Version::HTTP_2 && request.method() != Method::GET && !only_answers()
+    request.version() == Version::HTTP_2
+        && request.method() != Method::GET
+        && route(request.method(), request.uri().path())
+            .is_ok_and(|matched| !matched.operation.ends_with_client)
 }
 
 /// Settings for both HTTP versions, with limits for memory and time.

@@ -2,7 +2,7 @@
 //!
 //! Fixed segments are case-insensitive and ids are case-sensitive. A trailing slash is ignored. Ids are percent-decoded
 //! exactly once (service-protocols.md 0 and 2.1). The query is ignored, so `api-version` can have any value. Azure IoT
-//! Explorer encodes the whole path, including slashes: see `opened`. Read next: `handle.rs`, `service/devices.rs`.
+//! Explorer encodes the whole path, including slashes: see `decode_whole`. Read next: `handle.rs`, `service/devices.rs`.
 
 #[cfg(test)]
 mod tests;
@@ -128,15 +128,17 @@ pub(super) fn rows() -> impl Iterator<Item = (&'static str, &'static Operation)>
 pub fn route(method: &Method, path: &str) -> Result<Matched, RouteError> {
     let path = path.strip_prefix('/').unwrap_or(path);
     let path = path.strip_suffix('/').unwrap_or(path);
-    let opened = opened(path)?;
-    let path = opened.as_deref().unwrap_or(path);
+    let decoded = decode_whole(path)?;
+    let path = decoded.as_deref().unwrap_or(path);
     let mut allowed = Vec::new();
     for (pattern, operation) in rows() {
         let Some(raw_ids) = matches(pattern, path) else { continue };
         if operation.method == method.as_str() {
-            let decode = opened.is_none() || encoded_twice(operation);
-            let id = |raw: &str| if decode { percent_decode(raw) } else { Ok(raw.to_owned()) };
-            let ids = raw_ids.into_iter().map(id).collect::<Result<_, _>>()?;
+            let decode = decoded.is_none() || is_encoded_twice(operation);
+            let ids = raw_ids
+                .into_iter()
+                .map(|raw| if decode { percent_decode(raw) } else { Ok(raw.to_owned()) })
+                .collect::<Result<_, _>>()?;
             return Ok(Matched { operation, pattern, ids });
         }
         if !allowed.contains(&operation.method) {
@@ -151,17 +153,16 @@ pub fn route(method: &Method, path: &str) -> Result<Matched, RouteError> {
 
 /// Decodes a path that was encoded as a whole, such as `twins%2Fd1%2Fmethods`, as all versions of Azure IoT Explorer
 /// send it. Returns `None` for other paths. Ids cannot contain slashes, so this is unambiguous.
-fn opened(path: &str) -> Result<Option<String>, RouteError> {
-    let encoded_slash =
-        || path.as_bytes().windows(3).any(|found| found.eq_ignore_ascii_case(b"%2F"));
-    if path.contains('/') || !encoded_slash() {
+fn decode_whole(path: &str) -> Result<Option<String>, RouteError> {
+    let mut triples = path.as_bytes().windows(3);
+    if path.contains('/') || !triples.any(|triple| triple.eq_ignore_ascii_case(b"%2F")) {
         return Ok(None);
     }
     percent_decode(path).map(Some)
 }
 
 /// Whether Azure IoT Explorer also encodes the id before it encodes the path. It does so only when it sends messages.
-fn encoded_twice(operation: &Operation) -> bool {
+fn is_encoded_twice(operation: &Operation) -> bool {
     operation.name == messages::SEND
 }
 

@@ -35,7 +35,7 @@ impl<S> TimeoutStream<S> {
     }
 
     /// The number of bytes that were sent. It can overflow.
-    pub(super) fn sent(&self) -> Arc<AtomicUsize> {
+    pub(super) fn sent_bytes(&self) -> Arc<AtomicUsize> {
         self.sent.clone()
     }
 

@@ -250,7 +250,7 @@ async fn log_in(
     let resumed = device.info().resumed.as_ref();
     let session_present = resumed.is_some();
     let mut downlink = Downlink::new(!connect.clean_session, resumed, &identity, Instant::now());
-    downlink.tell_owner(&device);
+    downlink.report_features(&device);
     let fault_injection = settings.fault_injection;
     Ok(SessionParts {
         identity,
@@ -265,12 +265,12 @@ async fn log_in(
 }
 
 /// Accepts the full host name of the hub or its first label (device-protocols.md 2.1).
-fn check_host(given: &str, hub_host: &str) -> Result<(), Refusal> {
+fn check_host(host: &str, hub_host: &str) -> Result<(), Refusal> {
     let short = hub_host.split('.').next().unwrap_or(hub_host);
-    if is_same_host(given, hub_host) || given.eq_ignore_ascii_case(short) {
+    if is_same_host(host, hub_host) || host.eq_ignore_ascii_case(short) {
         return Ok(());
     }
-    Err(Refusal::not_authorized(format!("the user name names another hub: {given:?}")))
+    Err(Refusal::not_authorized(format!("the user name names another hub: {host:?}")))
 }
 
 async fn send_refusal<S>(mut stream: S, refusal: &Refusal)

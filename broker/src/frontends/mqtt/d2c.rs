@@ -27,7 +27,7 @@ impl Identity {
 
 /// Converts a PUBLISH and checks the limits.
 pub(super) fn message(publish: Publish<'_>, identity: &Identity) -> Result<D2cMessage, Cause> {
-    let mut message = addressed(publish.topic, identity)?;
+    let mut message = parse_topic(publish.topic, identity)?;
     if publish.retain {
         add(&mut message, "mqtt-retain", "true");
     }
@@ -42,7 +42,7 @@ pub(super) fn message(publish: Publish<'_>, identity: &Identity) -> Result<D2cMe
 /// Converts a will. Copies the data, because the will is kept until the connection ends and would otherwise keep the
 /// CONNECT in memory.
 pub(super) fn will(will: &Will<'_>, identity: &Identity) -> Result<D2cMessage, Cause> {
-    let mut message = addressed(will.topic, identity)?;
+    let mut message = parse_topic(will.topic, identity)?;
     add(&mut message, "iothub-MessageType", "Will");
     if will.retain {
         add(&mut message, "mqtt-retain", "true");
@@ -52,7 +52,7 @@ pub(super) fn will(will: &Will<'_>, identity: &Identity) -> Result<D2cMessage, C
     Ok(message)
 }
 
-fn addressed(topic: &str, identity: &Identity) -> Result<D2cMessage, Cause> {
+fn parse_topic(topic: &str, identity: &Identity) -> Result<D2cMessage, Cause> {
     let topic = parse_telemetry_topic(topic).ok_or(Cause::UnknownTopic)?;
     if topic.device != identity.device.as_str() || topic.module != identity.module() {
         return Err(Cause::OtherIdentity);

@@ -82,7 +82,7 @@ impl Deadlines {
     }
 
     /// Returns the reason to close the connection, if a deadline has passed.
-    pub(super) fn expired(
+    pub(super) fn check(
         &self,
         now: Instant,
         reading: bool,
@@ -158,8 +158,8 @@ mod tests {
         assert!(!inject("KillAmqpSession", "1"), "MQTT has no AMQP sessions");
         assert!(inject("ShutDownMqtt", "9") && inject("KillTcp", "5") && inject("KillTcp", "7"));
         assert_eq!(deadlines.due(true, None), at(5));
-        assert!(deadlines.expired(at(4), true, None).is_none());
-        let cause = deadlines.expired(at(5), true, None);
+        assert!(deadlines.check(at(4), true, None).is_none());
+        let cause = deadlines.check(at(5), true, None);
         assert!(matches!(cause, Some(Cause::Fault(MqttFault::DropTcp))));
     }
 
@@ -176,12 +176,12 @@ mod tests {
             at(100),
             "no keep alive timeout while the hub does not read"
         );
-        assert!(deadlines.expired(at(89), true, None).is_none());
-        assert!(matches!(deadlines.expired(at(90), true, None), Some(Cause::KeepAlive)));
-        assert!(deadlines.expired(at(90), false, None).is_none());
-        assert!(matches!(deadlines.expired(at(35), true, Some(at(5))), Some(Cause::WriteStalled)));
+        assert!(deadlines.check(at(89), true, None).is_none());
+        assert!(matches!(deadlines.check(at(90), true, None), Some(Cause::KeepAlive)));
+        assert!(deadlines.check(at(90), false, None).is_none());
+        assert!(matches!(deadlines.check(at(35), true, Some(at(5))), Some(Cause::WriteStalled)));
         deadlines.packet(at(80));
         assert_eq!(deadlines.due(true, None), at(100));
-        assert!(matches!(deadlines.expired(at(100), true, None), Some(Cause::TokenExpired)));
+        assert!(matches!(deadlines.check(at(100), true, None), Some(Cause::TokenExpired)));
     }
 }

@@ -117,7 +117,7 @@ impl Downlink {
             self.hold_until = None;
         }
         let ack = SubscriptionAck::Suback { id, codes };
-        self.changed(&before, ack, identity, device, write_buffer);
+        self.apply_subscriptions(&before, ack, identity, device, write_buffer);
     }
 
     /// Handles UNSUBSCRIBE.
@@ -133,10 +133,16 @@ impl Downlink {
         let name = identity.device.as_str();
         let module = identity.module();
         filters.for_each(|(filter, _)| self.subscriptions.remove(filter, name, module));
-        self.changed(&before, SubscriptionAck::Unsuback { id }, identity, device, write_buffer);
+        self.apply_subscriptions(
+            &before,
+            SubscriptionAck::Unsuback { id },
+            identity,
+            device,
+            write_buffer,
+        );
     }
 
-    fn changed(
+    fn apply_subscriptions(
         &mut self,
         before: &Subscriptions,
         ack: SubscriptionAck,
@@ -145,7 +151,7 @@ impl Downlink {
         write_buffer: &mut WriteBuffer,
     ) {
         if self.persistent && *before != self.subscriptions {
-            let session = self.subscriptions.stored(identity);
+            let session = self.subscriptions.to_stored(identity);
             return self.enqueue(Request::Store { session, ack });
         }
         // Keeps the order of the replies while earlier subscriptions are being stored.
@@ -153,7 +159,7 @@ impl Downlink {
             Some(requests) if requests.is_storing() => requests.enqueue(Request::Ack { ack }),
             _ => {
                 ack.write(write_buffer);
-                self.tell_owner(device);
+                self.report_features(device);
             }
         }
     }
@@ -235,7 +241,7 @@ impl Downlink {
         }
         if self.hold_until.is_some_and(|until| until <= Instant::now()) {
             (self.hold_until, self.held) = (None, Features::default());
-            self.tell_owner(device);
+            self.report_features(device);
         }
         while !self.finishing
             && !write_buffer.is_full()
@@ -252,7 +258,7 @@ impl Downlink {
                 self.desired.send(version, Instant::now());
             }
             if progress.subscribed {
-                self.tell_owner(device);
+                self.report_features(device);
             }
         }
         if was_full && !self.is_full() {
@@ -312,7 +318,7 @@ impl Downlink {
     }
 
     /// Reports to the device actor which kinds of messages the client receives, if this has changed.
-    pub(super) fn tell_owner(&mut self, device: &DeviceSession) {
+    pub(super) fn report_features(&mut self, device: &DeviceSession) {
         let mut features = self.subscriptions.features();
         features.c2d &= !self.held.c2d;
         features.methods &= !self.held.methods;

@@ -29,7 +29,7 @@ where
         let mut session = match opening.await {
             Ok(session) => session,
             Err(refusal) => {
-                metrics::refused(refusal.label());
+                metrics::count_refusal(refusal.label());
                 tracing::debug!(%peer, reason = %refusal, "MQTT connection refused");
                 return;
             }
@@ -49,7 +49,7 @@ where
         if matches!(cause, Cause::WriteStalled | Cause::Memory) {
             peer.raw_socket.discard_unsent();
         }
-        metrics::closed(cause.label());
+        metrics::count_close(cause.label());
         tracing::debug!(%peer, device = session.device(), reason = %cause, "MQTT connection closed");
         Box::pin(session.close(&cause, &context.handover)).await;
     }

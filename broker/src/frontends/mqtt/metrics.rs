@@ -30,11 +30,11 @@ pub(crate) fn describe() {
     describe_histogram!(ACK_SECONDS, Unit::Seconds, "time from receiving a batch to its PUBACKs");
 }
 
-pub(super) fn closed(reason: &'static str) {
+pub(super) fn count_close(reason: &'static str) {
     counter!(CLOSED, "reason" => reason).increment(1);
 }
 
-pub(super) fn refused(reason: &'static str) {
+pub(super) fn count_refusal(reason: &'static str) {
     counter!(REFUSED, "reason" => reason).increment(1);
 }
 
@@ -54,7 +54,7 @@ struct Published {
     batches: Counter,
 }
 
-pub(super) fn batch(messages: usize, to_acknowledge: usize) {
+pub(super) fn record_batch(messages: usize, to_acknowledge: usize) {
     static HANDLES: OnceLock<Published> = OnceLock::new();
     let handles = HANDLES.get_or_init(|| Published {
         qos0: counter!(PUBLISHES, "qos" => "0"),
@@ -66,7 +66,7 @@ pub(super) fn batch(messages: usize, to_acknowledge: usize) {
     handles.batches.increment(1);
 }
 
-pub(super) fn acknowledged(after: Duration) {
+pub(super) fn record_ack_time(after: Duration) {
     static HANDLE: OnceLock<Histogram> = OnceLock::new();
     HANDLE.get_or_init(|| histogram!(ACK_SECONDS)).record(after.as_secs_f64());
 }

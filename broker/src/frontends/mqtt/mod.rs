@@ -15,7 +15,7 @@ mod deadlines;
 mod downlink;
 mod errors;
 mod listener;
-pub(crate) mod metrics;
+pub(super) mod metrics;
 mod packets;
 mod pending_acks;
 mod read_buffer;

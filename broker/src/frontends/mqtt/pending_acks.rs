@@ -103,7 +103,7 @@ impl PendingAcks {
                 *self = Self::default();
                 return Err(error);
             }
-            metrics::acknowledged(batch.since.elapsed());
+            metrics::record_ack_time(batch.since.elapsed());
             let acknowledge = batch.acknowledge;
             self.bytes -= batch.bytes;
             self.batches.pop_front();

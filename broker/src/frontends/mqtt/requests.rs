@@ -119,12 +119,11 @@ impl Requests {
 
     /// Whether subscriptions are being stored.
     pub(super) fn is_storing(&self) -> bool {
-        let waiting =
-            |request: &Request| matches!(request, Request::Store { .. } | Request::Ack { .. });
-        let pending = |pending: &PendingRequest| {
-            matches!(pending, PendingRequest::Store { .. } | PendingRequest::Ack { .. })
-        };
-        self.waiting.iter().any(waiting) || self.pending.iter().any(pending)
+        let mut waiting = self.waiting.iter();
+        let mut pending = self.pending.iter();
+        waiting.any(|it| matches!(it, Request::Store { .. } | Request::Ack { .. }))
+            || pending
+                .any(|it| matches!(it, PendingRequest::Store { .. } | PendingRequest::Ack { .. }))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -246,19 +245,19 @@ fn send_request(request: Request, device: &DeviceSession) -> Result<PendingReque
         Request::Settle { lock, how } => match device.settle_c2d(lock, how) {
             Ok(reply) => Ok(PendingRequest::Settle { reply }),
             Err(HubError::Busy) => Err(Request::Settle { lock, how }),
-            Err(error) => Ok(PendingRequest::Settle { reply: refused(error) }),
+            Err(error) => Ok(PendingRequest::Settle { reply: error_reply(error) }),
         },
         Request::Store { session, ack } => match device.store(session.clone()) {
             Ok(reply) => Ok(PendingRequest::Store { reply, ack }),
             Err(HubError::Busy) => Err(Request::Store { session, ack }),
-            Err(error) => Ok(PendingRequest::Store { reply: refused(error), ack }),
+            Err(error) => Ok(PendingRequest::Store { reply: error_reply(error), ack }),
         },
         Request::Ack { ack } => Ok(PendingRequest::Ack { ack }),
     }
 }
 
 /// A completed reply with an error.
-fn refused(error: HubError) -> Pending<()> {
+fn error_reply(error: HubError) -> Pending<()> {
     let (reply, answer) = oneshot::channel();
     let _ = reply.send(Err(error));
     answer
@@ -267,8 +266,7 @@ fn refused(error: HubError) -> Pending<()> {
 /// Whether a patch at QoS 1 is acknowledged. After a temporary error that was not reported to the client, there is no
 /// PUBACK, so that the client sends the patch again.
 fn acknowledgement(refused: Option<HubError>, was_sent: bool) -> D2cReply {
-    let is_temporary = |error: &HubError| matches!(error.code().status(), 409 | 429 | 500..);
-    match refused.filter(is_temporary) {
+    match refused.filter(|error| matches!(error.code().status(), 409 | 429 | 500..)) {
         Some(error) if !was_sent => Err(error),
         Some(_) | None => Ok(()),
     }

@@ -259,7 +259,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             self.deadlines.packet(Instant::now());
         }
         if !batch.messages.is_empty() {
-            metrics::batch(batch.messages.len(), batch.at_least_once);
+            metrics::record_batch(batch.messages.len(), batch.at_least_once);
             self.send_batch(batch, None)?;
         } else {
             if 0 < batch.acknowledge {
@@ -353,7 +353,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             let now = Instant::now();
             let stalled_since = self.write_buffer.stalled_since();
             if self.closing.is_none()
-                && let Some(cause) = self.deadlines.expired(now, self.reading, stalled_since)
+                && let Some(cause) = self.deadlines.check(now, self.reading, stalled_since)
             {
                 return Err(cause);
             }

@@ -18,36 +18,36 @@ pub(super) struct Subscriptions(Vec<(Subscription, QoS)>);
 impl Subscriptions {
     /// Restores stored subscriptions. Filters that this version does not support are omitted.
     pub(super) fn resume(stored: &StoredSession, identity: &Identity) -> Self {
-        let known = |stored: &Stored| {
+        let known = stored.subscriptions.iter().filter_map(|stored| {
             let qos = if stored.qos == 0 { QoS::AtMostOnce } else { QoS::AtLeastOnce };
             let subscription =
                 parse_filter(&stored.filter, identity.device.as_str(), identity.module());
             subscription.map(|subscription| (subscription, qos))
-        };
-        Self(stored.subscriptions.iter().filter_map(known).collect())
+        });
+        Self(known.collect())
     }
 
     /// The subscriptions in the form in which they are stored.
-    pub(super) fn stored(&self, identity: &Identity) -> StoredSession {
-        let store = |(subscription, qos): &(Subscription, QoS)| Stored {
+    pub(super) fn to_stored(&self, identity: &Identity) -> StoredSession {
+        let subscriptions = self.0.iter().map(|(subscription, qos)| Stored {
             kind: kind(subscription),
             filter: subscription.filter(identity.device.as_str(), identity.module()),
             qos: qos.bits(),
-        };
-        StoredSession { subscriptions: self.0.iter().map(store).collect() }
+        });
+        StoredSession { subscriptions: subscriptions.collect() }
     }
 
     /// Adds or replaces a subscription. Returns the granted QoS, at most 1, or `None` if it is refused.
     pub(super) fn add(
         &mut self,
         filter: &str,
-        asked: QoS,
+        requested: QoS,
         device: &str,
         module: Option<&str>,
     ) -> Option<QoS> {
         let fits = filter.len() <= FILTER_BYTES_MAX;
         let subscription = parse_filter(filter, device, module).filter(|_| fits)?;
-        let granted = asked.min(QoS::AtLeastOnce);
+        let granted = requested.min(QoS::AtLeastOnce);
         if let Some((_, qos)) = self.0.iter_mut().find(|(known, _)| *known == subscription) {
             *qos = granted;
         } else if self.0.len() < SUBSCRIPTIONS_MAX {
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn grants_at_most_qos_1_and_refuses_unknown_filters() {
         let mut subscriptions = Subscriptions::default();
-        let mut add = |filter, asked| subscriptions.add(filter, asked, "d", None);
+        let mut add = |filter, asked| subscriptions.add(filter, requested, "d", None);
         assert_eq!(add("$iothub/twin/res/#", QoS::AtMostOnce), Some(QoS::AtMostOnce));
         assert_eq!(add("$iothub/twin/res/#", QoS::ExactlyOnce), Some(QoS::AtLeastOnce));
         assert_eq!(
@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(shown.join(" "), expected, "{filters:?}");
         let module = module.map(|module| ModuleId::new(module).unwrap());
         let identity = Identity { device: DeviceId::new("d").unwrap(), module };
-        let resumed = Subscriptions::resume(&subscriptions.stored(&identity), &identity);
+        let resumed = Subscriptions::resume(&subscriptions.to_stored(&identity), &identity);
         assert_eq!(resumed, subscriptions, "restored subscriptions are equal");
     }
 

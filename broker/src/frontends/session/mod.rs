@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 
 use ironhub_domain::HubError;
 use ironhub_domain::event::{AppProperty, D2cMessage};
+use ironhub_domain::ids::IdentityId;
 
 use crate::router::request::Pending;
 
@@ -24,6 +25,11 @@ pub(super) const BATCHES_MAX: usize = 8;
 pub(super) fn footprint(message: &D2cMessage) -> usize {
     let entries = message.properties.len() * 2 * size_of::<AppProperty>();
     size_of::<D2cMessage>() + message.counted_size() + entries
+}
+
+/// The property `to` of a C2D message whose sender has set none. It is not stored with the message.
+pub(super) fn default_c2d_address(identity: &IdentityId) -> String {
+    format!("/{}/messages/devicebound", identity.path())
 }
 
 /// Polls the reply of a device actor.

@@ -36,7 +36,7 @@ pub enum Subprotocol {
 }
 
 impl Subprotocol {
-    fn named(name: &str) -> Option<Self> {
+    fn parse(name: &str) -> Option<Self> {
         [(Self::Mqtt, "mqtt"), (Self::Amqp, "amqp"), (Self::Amqp, "AMQPWSB10")]
             .into_iter()
             .find_map(|(subprotocol, known)| {
@@ -111,7 +111,7 @@ fn negotiate<B>(request: &Request<B>) -> Result<(Reply, Subprotocol), Refusal> {
     let accept = accept(headers)
         .ok_or(Refusal::Malformed("Sec-WebSocket-Key must be 16 bytes in base64"))?;
     let (subprotocol, spelled) = lists(headers, SEC_WEBSOCKET_PROTOCOL)
-        .find_map(|name| Some((Subprotocol::named(name)?, HeaderValue::from_str(name).ok()?)))
+        .find_map(|name| Some((Subprotocol::parse(name)?, HeaderValue::from_str(name).ok()?)))
         .ok_or(Refusal::Malformed("Sec-WebSocket-Protocol must contain mqtt, amqp or AMQPWSB10"))?;
     let mut reply = Reply::new(Full::default());
     *reply.status_mut() = StatusCode::SWITCHING_PROTOCOLS;

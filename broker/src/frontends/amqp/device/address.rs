@@ -6,6 +6,8 @@ use ironhub_domain::auth::{Resource, id_readings};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_wire::mqtt::percent;
 
+use crate::frontends::amqp::address::is;
+
 /// The part of an identity that a link is attached to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Node {
@@ -66,20 +68,23 @@ pub(crate) fn identities_of(resource: &str, hub_host: &str) -> ResourceTarget {
     let identities: Vec<IdentityId> = match resource.segments() {
         [word, device, modules, module, ..] if is(word, "devices") && is(modules, "modules") => {
             let modules: Vec<_> = id_readings(module).collect();
-            let of_device = |device: Cow<'_, str>| -> Vec<IdentityId> {
-                modules.iter().filter_map(|module| identity(&device, Some(module))).collect()
-            };
-            id_readings(device).flat_map(of_device).collect()
+            let mut identities = Vec::new();
+            for device in id_readings(device) {
+                identities.extend(modules.iter().filter_map(|it| identity(&device, Some(it))));
+            }
+            identities
         }
         [word, device, ..] if is(word, "devices") => {
             id_readings(device).filter_map(|device| identity(&device, None)).collect()
         }
         _ => Vec::new(),
     };
-    match identities.is_empty() {
-        true => ResourceTarget::NoIdentity,
-        false if !resource.is_on(hub_host) => ResourceTarget::OtherHub,
-        false => ResourceTarget::Identities(identities),
+    if identities.is_empty() {
+        ResourceTarget::NoIdentity
+    } else if resource.is_on(hub_host) {
+        ResourceTarget::Identities(identities)
+    } else {
+        ResourceTarget::OtherHub
     }
 }
 
@@ -98,10 +103,6 @@ fn identity(device: &str, module: Option<&str>) -> Option<IdentityId> {
     let device = DeviceId::new(device).ok()?;
     let module = module.map(ModuleId::new).transpose().ok()?;
     Some(IdentityId { device, module })
-}
-
-fn is(segment: &str, word: &str) -> bool {
-    segment.eq_ignore_ascii_case(word)
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use ironhub_wire::amqp::{
 use super::OUTPUT_BYTES_MAX;
 use super::inbox::DeviceInbox;
 use super::operation::Settle;
+use crate::frontends::session::default_c2d_address;
 use crate::router::DeviceSession;
 use crate::router::request::Push;
 
@@ -95,7 +96,7 @@ impl C2dLink {
             match connection.send(self.link, tag, self.settled, message) {
                 Ok(number) => {
                     self.prefetched = self.prefetched.saturating_sub(1);
-                    self.sent(number, delivery.lock, session, connection);
+                    self.on_sent(number, delivery.lock, session, connection);
                 }
                 Err(SendError::Busy) => {
                     inbox.put_back(Push::C2d(vec![delivery]));
@@ -110,7 +111,7 @@ impl C2dLink {
         false
     }
 
-    fn sent(
+    fn on_sent(
         &mut self,
         number: u32,
         lock: LockToken,
@@ -190,17 +191,14 @@ fn render(delivery: &Delivery, identity: &IdentityId) -> Bytes {
 
 fn standard(message: &C2dMessage, identity: &IdentityId) -> Properties {
     let system = &message.system;
-    let id = |id: &Option<String>| id.as_deref().map(|id| MessageId::String(Text::from(id)));
-    let symbol = |text: &Option<String>| text.as_deref().map(Symbol::lossy);
-    let usual = || format!("/{}/messages/devicebound", identity.path());
-    let to = system.to.clone().unwrap_or_else(usual);
+    let to = system.to.clone().unwrap_or_else(|| default_c2d_address(identity));
     Properties {
-        message_id: id(&system.message_id),
+        message_id: system.message_id.as_deref().map(Text::from).map(MessageId::String),
         user_id: system.user_id.as_deref().map(|id| Bytes::copy_from_slice(id.as_bytes())),
         to: Some(Text::from(to)),
-        correlation_id: id(&system.correlation_id),
-        content_type: symbol(&system.content_type),
-        content_encoding: symbol(&system.content_encoding),
+        correlation_id: system.correlation_id.as_deref().map(Text::from).map(MessageId::String),
+        content_type: system.content_type.as_deref().map(Symbol::lossy),
+        content_encoding: system.content_encoding.as_deref().map(Symbol::lossy),
         absolute_expiry_time: system.absolute_expiry.map(|time| long(time.0)),
         creation_time: system.creation_time.map(|time| long(time.0)),
         ..Properties::default()

@@ -17,8 +17,7 @@ impl Devices {
         for (number, device) in self.devices.iter_mut().enumerate() {
             let Some(device) = device else { continue };
             if device.session().is_some() && is_renewed(&device.identity) {
-                let old = |operation: &Operation| matches!(operation, Operation::Renew { .. });
-                device.operations.retain(|operation| !old(operation));
+                device.operations.retain(|operation| !matches!(operation, Operation::Renew { .. }));
                 let credentials = credentials.clone();
                 device.operations.push(Operation::Renew { credentials, pending: None });
                 self.touched.push(number as u32);
@@ -35,7 +34,7 @@ impl Devices {
         let error = Error::new(condition::UNAUTHORIZED_ACCESS, "the token has expired");
         for number in 0..self.devices.len() {
             let device = self.devices[number].as_ref();
-            if device.is_some_and(|device| device.by_token() && !may_stay(&device.identity)) {
+            if device.is_some_and(|device| device.has_token() && !may_stay(&device.identity)) {
                 self.remove(number as u32, Some(&error), connection);
             }
         }

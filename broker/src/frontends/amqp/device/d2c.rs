@@ -4,10 +4,10 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::{AppProperty, D2cMessage};
 use ironhub_domain::limits::D2C_MESSAGE_BYTES_MAX;
 use ironhub_wire::amqp::message::{BATCH_FORMAT, Body};
-use ironhub_wire::amqp::{DecodeError, Message, MessageId, Properties, Symbol, Text, Value};
+use ironhub_wire::amqp::{DecodeError, Message, Properties, Value};
 
 use crate::frontends::amqp::errors;
-use crate::frontends::amqp::value_text::{NotText, iso8601, text_of};
+use crate::frontends::amqp::value_text::{NotText, id_text, iso8601, text_of};
 
 /// Maximum number of application properties of a message. Each one needs far more memory than its encoded size.
 const PROPERTIES_MAX: usize = 1024;
@@ -60,17 +60,17 @@ pub(super) fn messages(format: u32, outer: &Message) -> Result<Vec<D2cMessage>, 
 }
 
 fn message(message: &Message) -> Result<D2cMessage, BadMessage> {
-    let mut taken = D2cMessage { body: message.body().bytes()?, ..D2cMessage::default() };
-    standard(&mut taken, message.properties()?)?;
+    let mut d2c = D2cMessage { body: message.body().bytes()?, ..D2cMessage::default() };
+    standard(&mut d2c, message.properties()?)?;
     for (key, value) in message.message_annotations()?.0 {
         let Some(key) = key.as_text() else { continue };
         let slot = match key {
-            "iothub-interface-id" => &mut taken.system.interface_id,
-            "dt-subject" => &mut taken.system.component_name,
+            "iothub-interface-id" => &mut d2c.system.interface_id,
+            "dt-subject" => &mut d2c.system.component_name,
             "Diagnostic-Id" | "Correlation-Context" | "tracestate" => {
                 let name = key.to_owned();
                 let value = text_of(&value)?;
-                taken.properties.push(AppProperty { name, value });
+                d2c.properties.push(AppProperty { name, value });
                 continue;
             }
             _ => continue,
@@ -87,39 +87,33 @@ fn message(message: &Message) -> Result<D2cMessage, BadMessage> {
         }
         let value = text_of(&value)?;
         match key {
-            "iothub-creation-time-utc" => taken.system.creation_time = value,
-            "iothub-outputname" => taken.system.output_name = value,
-            "iothub-message-schema" => taken.system.message_schema = value,
-            name => taken.properties.push(AppProperty { name: name.to_owned(), value }),
+            "iothub-creation-time-utc" => d2c.system.creation_time = value,
+            "iothub-outputname" => d2c.system.output_name = value,
+            "iothub-message-schema" => d2c.system.message_schema = value,
+            name => d2c.properties.push(AppProperty { name: name.to_owned(), value }),
         }
-        if taken.properties.len() > PROPERTIES_MAX {
+        if d2c.properties.len() > PROPERTIES_MAX {
             let text = format!(
                 "too many application properties in a message, the maximum is {PROPERTIES_MAX}"
             );
             return Err(HubError::InvalidArgument(text).into());
         }
     }
-    taken.validate()?;
-    Ok(taken)
+    d2c.validate()?;
+    Ok(d2c)
 }
 
-fn standard(taken: &mut D2cMessage, properties: Properties) -> Result<(), BadMessage> {
-    let text = |text: Option<Text>| text.map(|text| text.as_str().to_owned());
-    let symbol = |symbol: Option<Symbol>| symbol.map(|symbol| symbol.as_str().to_owned());
-    let id = |id: Option<MessageId>| match id {
-        None => Ok(None),
-        Some(id) => text_of(&id.to_value()),
-    };
-    let system = &mut taken.system;
-    system.message_id = id(properties.message_id)?;
-    system.correlation_id = id(properties.correlation_id)?;
+fn standard(d2c: &mut D2cMessage, properties: Properties) -> Result<(), BadMessage> {
+    let system = &mut d2c.system;
+    system.message_id = id_text(properties.message_id)?;
+    system.correlation_id = id_text(properties.correlation_id)?;
     system.user_id = match properties.user_id {
         None => None,
         Some(user) => text_of(&Value::Binary(user))?,
     };
-    system.to = text(properties.to);
-    system.content_type = symbol(properties.content_type);
-    system.content_encoding = symbol(properties.content_encoding);
+    system.to = properties.to.map(|text| text.as_str().to_owned());
+    system.content_type = properties.content_type.map(|text| text.as_str().to_owned());
+    system.content_encoding = properties.content_encoding.map(|text| text.as_str().to_owned());
     system.absolute_expiry_time = properties.absolute_expiry_time.map(iso8601);
     system.creation_time = properties.creation_time.map(iso8601);
     Ok(())
@@ -134,6 +128,8 @@ mod tests {
     use bytes::Bytes;
     use ironhub_wire::amqp::message::MessageBuilder;
     use ironhub_wire::amqp::{Map, condition};
+
+    use ironhub_wire::amqp::{MessageId, Symbol};
 
     use super::*;
 

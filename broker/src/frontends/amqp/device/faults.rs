@@ -92,7 +92,7 @@ impl Devices {
     /// Returns the newest link of this kind that belongs to the same device as `link`.
     pub(crate) fn sibling(&self, link: LinkId, wanted: AmqpLink) -> Option<LinkId> {
         let device = self.devices.get(*self.links.get(link)? as usize)?.as_ref()?;
-        let is_wanted = |purpose: &Purpose| match purpose {
+        let found = device.links.iter().rev().find(|link| match link.purpose {
             // A device can have several telemetry links. The fault applies to the one that requested it.
             Purpose::Telemetry | Purpose::Inputs => false,
             Purpose::C2d(_) => wanted == AmqpLink::C2d,
@@ -100,8 +100,8 @@ impl Devices {
             Purpose::MethodResponses => wanted == AmqpLink::MethodResponses,
             Purpose::TwinRequests => wanted == AmqpLink::TwinRequests,
             Purpose::TwinResponses { .. } => wanted == AmqpLink::TwinResponses,
-        };
-        device.links.iter().rev().find(|link| is_wanted(&link.purpose)).map(|link| link.id)
+        });
+        found.map(|link| link.id)
     }
 
     /// Refuses telemetry of the device that `link` belongs to.
@@ -116,10 +116,10 @@ impl Devices {
 
 fn properties(message: &Message) -> Vec<AppProperty> {
     let map = message.application_properties().unwrap_or_default();
-    let property = |(name, value): &(Value, Value)| {
+    let properties = map.0.iter().filter_map(|(name, value)| {
         Some(AppProperty { name: name.as_text()?.to_owned(), value: text_of(value).ok()? })
-    };
-    map.0.iter().filter_map(property).collect()
+    });
+    properties.collect()
 }
 
 fn error(refusal: Refusal) -> Error {

@@ -73,30 +73,18 @@ fn not_allowed(text: &'static str) -> Error {
 /// The reply to the attach of the client.
 pub(super) fn reply(purpose: &Purpose, attach: &Attach) -> AttachReply {
     let largest = D2C_MESSAGE_BYTES_MAX as u64;
-    let receives = |credit, announced: u64| AttachReply {
-        rcv_settle_mode: Some(ReceiverSettleMode::First),
-        max_message_size: announced,
-        message_bytes_max: Some(announced + ENCODING_BYTES_MAX),
-        credit,
-        ..AttachReply::default()
-    };
-    let sends = |settle| AttachReply {
-        snd_settle_mode: Some(settle),
-        max_message_size: largest,
-        ..AttachReply::default()
-    };
     match purpose {
-        Purpose::Telemetry => receives(TELEMETRY_CREDIT, largest),
-        Purpose::TwinRequests => receives(TWIN_CREDIT, TWIN_JSON_BYTES_MAX as u64),
-        Purpose::MethodResponses => receives(METHODS_CREDIT, largest),
-        Purpose::C2d(_) => sends(match attach.snd_settle_mode {
+        Purpose::Telemetry => receiver_reply(TELEMETRY_CREDIT, largest),
+        Purpose::TwinRequests => receiver_reply(TWIN_CREDIT, TWIN_JSON_BYTES_MAX as u64),
+        Purpose::MethodResponses => receiver_reply(METHODS_CREDIT, largest),
+        Purpose::C2d(_) => sender_reply(match attach.snd_settle_mode {
             Some(SenderSettleMode::Settled) => SenderSettleMode::Settled,
             Some(SenderSettleMode::Unsettled | SenderSettleMode::Mixed) | None => {
                 SenderSettleMode::Unsettled
             }
         }),
         Purpose::Inputs | Purpose::MethodRequests | Purpose::TwinResponses { .. } => {
-            sends(SenderSettleMode::Settled)
+            sender_reply(SenderSettleMode::Settled)
         }
     }
 }
@@ -116,5 +104,24 @@ impl DeviceLink {
             (None, None) => self.id.channel() == other.id.channel(),
             (Some(_), None) | (None, Some(_)) => false,
         }
+    }
+}
+
+/// The reply for a link on which the hub receives messages of this size.
+fn receiver_reply(credit: u32, max_message_size: u64) -> AttachReply {
+    AttachReply {
+        rcv_settle_mode: Some(ReceiverSettleMode::First),
+        max_message_size,
+        message_bytes_max: Some(max_message_size + ENCODING_BYTES_MAX),
+        credit,
+        ..AttachReply::default()
+    }
+}
+
+fn sender_reply(settle: SenderSettleMode) -> AttachReply {
+    AttachReply {
+        snd_settle_mode: Some(settle),
+        max_message_size: D2C_MESSAGE_BYTES_MAX as u64,
+        ..AttachReply::default()
     }
 }

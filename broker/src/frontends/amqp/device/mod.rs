@@ -6,13 +6,13 @@
 //! passes on the remaining messages of disconnected clients. [`d2c`], [`c2d`], [`twin`] and [`methods`] encode and
 //! decode messages.
 
-pub(crate) mod address;
+pub(super) mod address;
 mod c2d;
 mod credentials;
 mod d2c;
 mod faults;
 mod handover;
-pub(crate) mod inbox;
+pub(super) mod inbox;
 mod link;
 mod methods;
 mod operation;
@@ -38,7 +38,7 @@ use link::{DeviceLink, purpose};
 use session::{Device, LINKS_MAX, RemovalReason};
 use telemetry::IncomingDelivery;
 
-pub(crate) use faults::DueFault;
+pub(super) use faults::DueFault;
 
 /// Output buffer size above which devices wait until the client has read data.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
@@ -49,7 +49,7 @@ const HELD_BYTES_MAX: usize = 1024 * 1024;
 const DEVICE_BYTES: usize = 2 * 1024;
 
 /// The devices and modules of a connection.
-pub(crate) struct Devices {
+pub(super) struct Devices {
     router: Router,
     wake_queue: Arc<WakeQueue>,
     /// The index is the number of the identity's [`DeviceInbox`].
@@ -66,7 +66,7 @@ pub(crate) struct Devices {
     desired: DeliveryTracker,
     taken_over: bool,
     /// The last read returned data, so there may be more.
-    pub(crate) reading: bool,
+    pub(super) reading: bool,
     revoked: bool,
     fault_injection: bool,
     /// Faults to inject now.
@@ -75,7 +75,7 @@ pub(crate) struct Devices {
 
 impl Devices {
     /// `fault_injection` allows devices to request faults.
-    pub(crate) fn new(router: Router, fault_injection: bool) -> Self {
+    pub(super) fn new(router: Router, fault_injection: bool) -> Self {
         Self {
             router,
             wake_queue: Arc::default(),
@@ -94,66 +94,66 @@ impl Devices {
         }
     }
 
-    pub(crate) fn wake_queue(&self) -> &Arc<WakeQueue> {
+    pub(super) fn wake_queue(&self) -> &Arc<WakeQueue> {
         &self.wake_queue
     }
 
     /// Whether the connection must stop reading until telemetry is stored.
-    pub(crate) fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.held >= HELD_BYTES_MAX
     }
 
     /// Number of identities that have links.
-    pub(crate) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.devices.iter().flatten().count()
     }
 
     /// Whether no identity has a link, or waits for one.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.devices.iter().all(Option::is_none)
     }
 
     /// Memory of the identities and of telemetry that is not stored yet.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.devices.len() * DEVICE_BYTES + self.held
     }
 
     /// Whether any identity is logged in.
-    pub(crate) fn any_open(&self) -> bool {
+    pub(super) fn any_open(&self) -> bool {
         self.devices.iter().flatten().any(|device| device.session().is_some())
     }
 
     /// Returns an identity that is logged in.
-    pub(crate) fn first_open(&self) -> Option<&IdentityId> {
+    pub(super) fn first_open(&self) -> Option<&IdentityId> {
         let open = self.devices.iter().flatten().find(|device| device.session().is_some());
         open.map(|device| &device.identity)
     }
 
     /// Whether the last identity was removed because another connection replaced it. Returns true only once.
-    pub(crate) fn was_taken_over(&mut self) -> bool {
+    pub(super) fn was_taken_over(&mut self) -> bool {
         std::mem::take(&mut self.taken_over) && self.devices.iter().all(Option::is_none)
     }
 
     /// Whether the last identity was removed because its credentials were revoked. Returns true only once.
-    pub(crate) fn was_revoked(&mut self) -> bool {
+    pub(super) fn was_revoked(&mut self) -> bool {
         std::mem::take(&mut self.revoked) && self.devices.iter().all(Option::is_none)
     }
 
     /// The time of the next timer.
-    pub(crate) fn deadline(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         self.timers.iter().map(|(at, _)| *at).chain(self.desired.due()).min()
     }
 
     /// Reports to the device actors which desired properties have reached the client. Pre-settled messages are not
     /// acknowledged, so this depends on the state of the socket.
-    pub(crate) fn confirm_desired(&mut self, flushed: bool, socket: RawSocket) {
+    pub(super) fn confirm_desired(&mut self, flushed: bool, socket: RawSocket) {
         if self.desired.take_delivered(flushed, socket, Instant::now()).is_some() {
-            self.devices.iter_mut().flatten().for_each(|device| device.desired_arrived());
+            self.devices.iter_mut().flatten().for_each(|device| device.confirm_desired());
         }
     }
 
     /// Attaches a link of an identity. The credentials are verified asynchronously; `Err` refuses the link immediately.
-    pub(crate) fn attach(
+    pub(super) fn attach(
         &mut self,
         id: LinkId,
         attach: &Attach,
@@ -217,10 +217,9 @@ impl Devices {
     }
 
     fn find(&self, identity: &IdentityId) -> Option<u32> {
-        let is = |device: &Option<Box<Device>>| {
-            device.as_ref().is_some_and(|device| device.identity == *identity)
-        };
-        self.devices.iter().position(is).map(|at| at as u32)
+        let mut slots = self.devices.iter();
+        let at = slots.position(|slot| slot.as_ref().is_some_and(|it| it.identity == *identity))?;
+        Some(at as u32)
     }
 
     /// Returns the identity of a link and marks it for processing.
@@ -233,7 +232,7 @@ impl Devices {
     }
 
     /// Handles a message. Returns false if it is not on a device link.
-    pub(crate) fn on_transfer(
+    pub(super) fn on_transfer(
         &mut self,
         link: LinkId,
         (delivery, settled): (u32, bool),
@@ -248,7 +247,7 @@ impl Devices {
     }
 
     /// Handles new credit. Returns false if the link is not a device link.
-    pub(crate) fn on_sendable(
+    pub(super) fn on_sendable(
         &mut self,
         link: LinkId,
         drain: bool,
@@ -265,7 +264,7 @@ impl Devices {
     }
 
     /// Handles the delivery state that the client sent.
-    pub(crate) fn on_disposition(
+    pub(super) fn on_disposition(
         &mut self,
         link: LinkId,
         delivery: u32,
@@ -279,9 +278,9 @@ impl Devices {
     }
 
     /// Removes a link, and the identity if this was its last link.
-    pub(crate) fn on_detached(&mut self, link: LinkId) {
+    pub(super) fn on_detached(&mut self, link: LinkId) {
         let Some(device) = self.touch(link) else { return };
-        device.detached(link);
+        device.on_detached(link);
         if let Some(number) = self.links.remove(link) {
             self.remove_if_unused(number);
         }
@@ -301,7 +300,7 @@ impl Devices {
     }
 
     /// Processes all identities that were woken, or that have a timer or output to write.
-    pub(crate) fn work(&mut self, connection: &mut Connection) {
+    pub(super) fn work(&mut self, connection: &mut Connection) {
         let now = Instant::now();
         let mut numbers = self.wake_queue.take();
         numbers.append(&mut self.touched);
@@ -337,15 +336,12 @@ impl Devices {
         match result.removal {
             None => {}
             Some(RemovalReason::Refused) => self.remove(number, None, connection),
-            Some(RemovalReason::Closed(reason)) if self.reading && device.finishes(reason) => {
+            Some(RemovalReason::Closed(reason)) if self.reading && device.must_read_on(reason) => {
                 self.timers.push((now, number));
             }
             Some(RemovalReason::Closed(reason)) => {
                 self.taken_over |= reason == CloseReason::TakenOver;
-                self.revoked |= matches!(
-                    reason,
-                    CloseReason::Disabled | CloseReason::Deleted | CloseReason::Rekeyed
-                );
+                self.revoked |= reason.revokes();
                 self.remove(number, Some(&handover::close_error(reason)), connection);
             }
         }
@@ -368,7 +364,7 @@ impl Devices {
     }
 
     /// Ends all sessions, because the connection has ended.
-    pub(crate) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.devices.drain(..).flatten().for_each(|device| device.leave());
         self.links.clear();
         self.held = 0;

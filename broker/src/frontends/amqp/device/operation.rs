@@ -73,6 +73,10 @@ impl Operation {
         }
     }
 
+    pub(super) fn is_waiting_settlement(&self) -> bool {
+        matches!(self, Self::Settle(_)) && self.is_waiting()
+    }
+
     /// Whether the operation must complete even if the client disconnects.
     pub(super) fn outlives_client(&self) -> bool {
         match self {
@@ -91,8 +95,9 @@ impl Operation {
                 }
             }
             Self::Patch { context, if_version, patch, mut pending } => {
-                let start = || session.patch_reported(patch.clone(), if_version);
-                match poll_pending(cx, &mut pending, start) {
+                match poll_pending(cx, &mut pending, || {
+                    session.patch_reported(patch.clone(), if_version)
+                }) {
                     PollResult::Done(result) => Progress::Done(Done::Patched(context, result)),
                     PollResult::Waiting => {
                         Progress::Waiting(Self::Patch { context, if_version, patch, pending })

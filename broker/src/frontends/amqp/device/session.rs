@@ -137,7 +137,7 @@ impl Device {
     }
 
     /// Whether the identity logged in with a token. It is then removed when the token expires.
-    pub(super) fn by_token(&self) -> bool {
+    pub(super) fn has_token(&self) -> bool {
         self.session().is_some_and(|session| session.info().token_expires.is_some())
     }
 
@@ -190,19 +190,19 @@ impl Device {
         if let Some(old) = old.map(|link| link.id) {
             let error = Error::new(condition::STOLEN, "replaced by a newer link of this identity");
             connection.detach(old, Some(error));
-            self.detached(old);
+            self.on_detached(old);
         }
     }
 
     /// Removes a link.
-    pub(super) fn detached(&mut self, id: LinkId) {
+    pub(super) fn on_detached(&mut self, id: LinkId) {
         if let State::Opening(opening) = &mut self.state {
             opening.waiting.retain(|(link, _)| link.id != id);
         }
         let Some(at) = self.links.iter().position(|link| link.id == id) else { return };
-        let gone = self.links.remove(at);
+        let link = self.links.remove(at);
         self.answers.retain(|answer| answer.link != id);
-        if matches!(gone.purpose, Purpose::C2d(_)) {
+        if matches!(link.purpose, Purpose::C2d(_)) {
             if let Some(session) = self.session() {
                 session.clear_c2d_credit();
             }
@@ -214,11 +214,8 @@ impl Device {
 
     /// Releases the messages of a detached link, after the settlements that the client sent before.
     fn release_c2d(&mut self) {
-        let is_outcome = |operation: &Operation| {
-            matches!(operation, Operation::Settle(_)) && operation.is_waiting()
-        };
         if self.must_release_c2d
-            && !self.operations.iter().any(is_outcome)
+            && !self.operations.iter().any(Operation::is_waiting_settlement)
             && let Some(session) = self.session()
         {
             session.release_c2d();
@@ -231,7 +228,7 @@ impl Device {
     }
 
     /// Reports the desired properties that have reached the client.
-    pub(super) fn desired_arrived(&mut self) {
+    pub(super) fn confirm_desired(&mut self) {
         let version = std::mem::take(&mut self.desired_sent);
         if version > 0
             && let Some(session) = self.session()
@@ -241,7 +238,7 @@ impl Device {
     }
 
     /// Whether the connection must read the remaining input before the identity is removed.
-    pub(super) fn finishes(&mut self, reason: CloseReason) -> bool {
+    pub(super) fn must_read_on(&mut self, reason: CloseReason) -> bool {
         let may = matches!(reason, CloseReason::TakenOver | CloseReason::ShuttingDown);
         self.last_reads = self.last_reads.saturating_sub(1);
         may && self.last_reads > 0
@@ -305,7 +302,7 @@ impl Device {
             Err(error) => {
                 tracing::debug!(identity = %self.identity, %error, "device login refused");
                 for (link, attach) in waiting {
-                    metrics::refused(errors::condition(&error));
+                    metrics::count_refused_link(errors::condition(&error));
                     connection.refuse(link.id, &attach, errors::error(&error));
                 }
                 Poll::Ready(false)
@@ -369,7 +366,7 @@ impl Device {
             match &link.purpose {
                 Purpose::C2d(_) => wanted.c2d = true,
                 Purpose::TwinResponses { subscribed } => wanted.desired |= subscribed,
-                Purpose::MethodRequests => wanted.methods |= self.is_answered(link),
+                Purpose::MethodRequests => wanted.methods |= self.has_response_link(link),
                 Purpose::Telemetry
                 | Purpose::Inputs
                 | Purpose::MethodResponses
@@ -386,8 +383,10 @@ impl Device {
 
     /// Whether the response link of this pair is attached. A device can be called only if both links are
     /// (device-protocols.md 3.11).
-    pub(super) fn is_answered(&self, requests: &DeviceLink) -> bool {
-        let is_half = |link: &&DeviceLink| matches!(link.purpose, Purpose::MethodResponses);
-        self.links.iter().filter(is_half).any(|link| link.pairs_with(requests))
+    pub(super) fn has_response_link(&self, requests: &DeviceLink) -> bool {
+        let mut links = self.links.iter();
+        links.any(|link| {
+            matches!(link.purpose, Purpose::MethodResponses) && link.pairs_with(requests)
+        })
     }
 }

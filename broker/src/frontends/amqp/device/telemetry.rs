@@ -38,9 +38,10 @@ pub(super) struct IncomingDelivery {
 impl IncomingDelivery {
     /// Settles the delivery, or only returns the credit if it was pre-settled.
     pub(super) fn settle(self, state: &DeliveryState, connection: &mut Connection) {
-        match self.settled {
-            true => connection.return_credit(self.link),
-            false => connection.settle(self.link, self.delivery, state.clone()),
+        if self.settled {
+            connection.return_credit(self.link);
+        } else {
+            connection.settle(self.link, self.delivery, state.clone());
         }
     }
 }

@@ -159,10 +159,10 @@ impl Device {
     /// The newest link for responses to requests on this link.
     fn answers_of(&self, requests: LinkId) -> Option<LinkId> {
         let requests = self.links.iter().find(|link| link.id == requests)?;
-        let is_half = |link: &&super::link::DeviceLink| {
+        let responses = self.links.iter().rev().find(|link| {
             matches!(link.purpose, Purpose::TwinResponses { .. }) && link.pairs_with(requests)
-        };
-        self.links.iter().rev().find(is_half).map(|link| link.id)
+        });
+        responses.map(|link| link.id)
     }
 
     /// Settles a request, then sends the response (service-protocols.md 3.1 E12). `desired` is the version of the
@@ -232,10 +232,10 @@ impl Device {
     pub(super) fn finish(&mut self, done: Done, connection: &mut Connection) {
         match done {
             Done::Twin(context, Ok(twin)) => {
-                let shown = Some(twin.desired_version);
+                let desired = Some(twin.desired_version);
                 self.answer(
                     context,
-                    shown,
+                    desired,
                     |id| twin::answer(id, 200, None, &twin.body),
                     connection,
                 );
@@ -277,32 +277,35 @@ impl Device {
 
     pub(super) fn send_answers(&mut self, connection: &mut Connection) -> bool {
         let mut stuck = false;
-        let mut shown = 0;
+        let mut desired = 0;
         self.answers.retain(|answer| {
             let sent = send(answer.link, &answer.message, connection);
             stuck |= sent == SendResult::Stuck;
             if sent == SendResult::Done {
-                shown = shown.max(answer.desired.unwrap_or(0));
+                desired = desired.max(answer.desired.unwrap_or(0));
             }
             sent != SendResult::Done
         });
-        self.desired_sent = self.desired_sent.max(shown);
+        self.desired_sent = self.desired_sent.max(desired);
         if self.answers.is_empty() {
             self.answers = Default::default();
         }
         stuck
     }
 
+    fn subscribers(&self) -> impl Iterator<Item = LinkId> {
+        self.links
+            .iter()
+            .filter(|link| matches!(link.purpose, Purpose::TwinResponses { subscribed: true }))
+            .map(|link| link.id)
+    }
+
     /// Sends changes of the desired properties to all links that subscribed.
     pub(super) fn send_notices(&mut self, connection: &mut Connection) -> bool {
-        let subscribed = |link: &&super::link::DeviceLink| {
-            matches!(link.purpose, Purpose::TwinResponses { subscribed: true })
-        };
         // A change waits until all of these links have credit, so that none of them misses it.
         while let Some(notice) = self.inbox.next_desired() {
-            let links = || self.links.iter().filter(subscribed).map(|link| link.id);
             let message = twin::notice(&notice);
-            let blocked = match links().find(|link| !connection.can_send(*link)) {
+            let blocked = match self.subscribers().find(|link| !connection.can_send(*link)) {
                 Some(_) => Some(SendResult::NoCredit),
                 None if connection.output_len() >= OUTPUT_BYTES_MAX => Some(SendResult::Stuck),
                 None => None,
@@ -311,7 +314,7 @@ impl Device {
                 self.inbox.put_back(Push::Desired(notice));
                 return why == SendResult::Stuck;
             }
-            for link in links() {
+            for link in self.subscribers() {
                 send(link, &message, connection);
             }
             self.desired_sent = self.desired_sent.max(notice.version);
@@ -321,10 +324,10 @@ impl Device {
 
     /// Sends direct method calls to the newest pair of links.
     pub(super) fn send_calls(&self, connection: &mut Connection) -> bool {
-        let calls = |link: &&super::link::DeviceLink| {
-            matches!(link.purpose, Purpose::MethodRequests) && self.is_answered(link)
-        };
-        let Some(link) = self.links.iter().rev().find(calls).map(|link| link.id) else {
+        let newest = self.links.iter().rev().find(|link| {
+            matches!(link.purpose, Purpose::MethodRequests) && self.has_response_link(link)
+        });
+        let Some(link) = newest.map(|link| link.id) else {
             // The device actor knows that the client receives no calls, and reports this to the caller.
             while self.inbox.next_method().is_some() {}
             return false;

@@ -24,19 +24,17 @@ const DESIRED: &str = "/notifications/twin/properties/desired";
 
 /// Parses a request. The error is sent in the response.
 pub(super) fn request(message: &Message) -> Result<TwinRequest, HubError> {
-    let malformed = |error: DecodeError| HubError::InvalidArgument(error.to_string());
-    let annotations = message.message_annotations().map_err(malformed)?;
+    let annotations = message.message_annotations().map_err(decode_error)?;
     let resource = annotations.text("resource").unwrap_or_default().trim_end_matches('/');
-    let is = |word: &str| resource.eq_ignore_ascii_case(word);
     let operation = annotations.text("operation").unwrap_or_default().to_ascii_uppercase();
     match operation.as_str() {
         "GET" => Ok(TwinRequest::Get),
-        "PATCH" if is(REPORTED) => Ok(TwinRequest::Patch {
+        "PATCH" if resource.eq_ignore_ascii_case(REPORTED) => Ok(TwinRequest::Patch {
             if_version: version(&annotations)?,
-            patch: message.body().bytes().map_err(malformed)?,
+            patch: message.body().bytes().map_err(decode_error)?,
         }),
-        "PUT" if is(DESIRED) => Ok(TwinRequest::Subscribe),
-        "DELETE" if is(DESIRED) => Ok(TwinRequest::Unsubscribe),
+        "PUT" if resource.eq_ignore_ascii_case(DESIRED) => Ok(TwinRequest::Subscribe),
+        "DELETE" if resource.eq_ignore_ascii_case(DESIRED) => Ok(TwinRequest::Unsubscribe),
         _ => {
             let text = format!("operation {operation:?} is not supported on resource {resource:?}");
             Err(HubError::InvalidArgument(text))
@@ -45,15 +43,16 @@ pub(super) fn request(message: &Message) -> Result<TwinRequest, HubError> {
 }
 
 fn version(annotations: &Map) -> Result<Option<u64>, HubError> {
-    let invalid = || HubError::InvalidArgument("version must be an integer".to_owned());
-    match annotations.get("version") {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::String(text)) => text.as_str().parse().map(Some).map_err(|_| invalid()),
-        Some(value) => {
-            let version = value.as_integer().and_then(|version| u64::try_from(version).ok());
-            version.map(Some).ok_or_else(invalid)
-        }
-    }
+    let version = match annotations.get("version") {
+        None | Some(Value::Null) => return Ok(None),
+        Some(Value::String(text)) => text.as_str().parse().ok(),
+        Some(value) => value.as_integer().and_then(|version| u64::try_from(version).ok()),
+    };
+    version.map(Some).ok_or_else(|| HubError::InvalidArgument("version must be an integer".into()))
+}
+
+fn decode_error(error: DecodeError) -> HubError {
+    HubError::InvalidArgument(error.to_string())
 }
 
 /// Encodes the response to a request. The correlation id is returned unchanged.

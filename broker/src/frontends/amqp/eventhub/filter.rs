@@ -29,17 +29,18 @@ pub(super) fn start_position(source: Option<&Source>) -> Result<StartPosition, E
 
 /// Finds the filter by its name or, if it has another name, by its descriptor. Null means no filter.
 fn selector(filters: &Map) -> Option<&Value> {
-    let by_name = filters.get(SELECTOR);
-    let described = |value: &&Value| match value {
-        Value::Described(described) => match &described.descriptor {
-            Value::Symbol(name) => *name == SELECTOR,
-            Value::Ulong(code) => SELECTOR_CODES.contains(code),
-            _ => false,
-        },
-        _ => false,
-    };
-    let found = by_name.or_else(|| filters.0.iter().map(|(_, value)| value).find(described));
+    let mut values = filters.0.iter().map(|(_, value)| value);
+    let found = filters.get(SELECTOR).or_else(|| values.find(|value| is_selector(value)));
     found.filter(|value| **value != Value::Null)
+}
+
+fn is_selector(value: &Value) -> bool {
+    let Value::Described(described) = value else { return false };
+    match &described.descriptor {
+        Value::Symbol(name) => *name == SELECTOR,
+        Value::Ulong(code) => SELECTOR_CODES.contains(code),
+        _ => false,
+    }
 }
 
 fn invalid(text: &'static str) -> Error {

@@ -21,7 +21,7 @@ pub(crate) fn answer(request: &Request, source: &dyn EventSource) -> Response {
         Some("READ") => {}
         other => {
             let text = format!("operation {:?} is not supported, only READ", other.unwrap_or(""));
-            return Response::failed(400, Some(condition::NOT_ALLOWED), &text);
+            return Response::error(400, Some(condition::NOT_ALLOWED), &text);
         }
     }
     match request.text("type") {
@@ -29,7 +29,7 @@ pub(crate) fn answer(request: &Request, source: &dyn EventSource) -> Response {
         Some(PARTITION) => partition(request, source),
         other => {
             let text = format!("type {:?} is not supported", other.unwrap_or(""));
-            Response::failed(400, Some(condition::ARGUMENT_ERROR), &text)
+            Response::error(400, Some(condition::ARGUMENT_ERROR), &text)
         }
     }
 }
@@ -49,7 +49,7 @@ pub(crate) fn requested_log(
 ) -> Result<Arc<dyn EventSource>, Response> {
     let Some(name) = request.text("name") else { return Ok(built_in.clone()) };
     find(built_in, name).ok_or_else(|| {
-        Response::failed(404, Some(condition::NOT_FOUND), &missing("event hub", name))
+        Response::error(404, Some(condition::NOT_FOUND), &missing("event hub", name))
     })
 }
 
@@ -78,7 +78,7 @@ fn partition(request: &Request, source: &dyn EventSource) -> Response {
     let number = parse_partition(id).filter(|number| *number < source.partition_count());
     let Some(watch) = number.and_then(|number| source.watch(number)) else {
         let text = no_partition(source, id);
-        return Response::failed(404, Some(condition::ARGUMENT_OUT_OF_RANGE), &text);
+        return Response::error(404, Some(condition::ARGUMENT_OUT_OF_RANGE), &text);
     };
     let log: EventLog = *watch.borrow();
     let map = Map::default()

@@ -26,7 +26,7 @@ use ironhub_wire::amqp::{
     Attach, AttachReply, Connection, Error, LinkId, SendError, Symbol, condition,
 };
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::filter::start_position;
 use super::render::render;
@@ -116,14 +116,14 @@ pub(crate) fn attach(
         }
         StartPosition::Offset { .. } | StartPosition::EnqueuedTime { .. } => {
             let source = source.clone();
-            let search = move || source.resolve(partition, position);
-            (State::Starting(tokio::task::spawn_blocking(search), register), 0, None)
+            let search = spawn_blocking(move || source.resolve(partition, position));
+            (State::Starting(search, register), 0, None)
         }
     };
     let runtime_metrics =
         attach.desired_capabilities.iter().any(|wanted| *wanted == RUNTIME_METRIC);
     let granted = runtime_metrics.then_some(Symbol::from_static(RUNTIME_METRIC));
-    metrics::receiver_attached();
+    metrics::add_receiver();
     let reply = AttachReply {
         snd_settle_mode: Some(SenderSettleMode::Settled),
         max_message_size: MESSAGE_BYTES_MAX,
@@ -241,14 +241,14 @@ impl Receiver {
             State::Ready => Ok(false),
             State::Starting(search, register) => {
                 let Poll::Ready(found) = Pin::new(search).poll(cx) else { return Ok(false) };
-                self.next = finished(found).map_err(position_error)?;
+                self.next = flatten_join(found).map_err(position_error)?;
                 self.registered = Some(register()?);
                 self.state = State::Ready;
                 Ok(true)
             }
             State::Reading(read) => {
                 let Poll::Ready(events) = Pin::new(read).poll(cx) else { return Ok(false) };
-                let events = finished(events).map_err(|error| errors::error(&error))?;
+                let events = flatten_join(events).map_err(|error| errors::error(&error))?;
                 self.take(events);
                 Ok(true)
             }
@@ -293,7 +293,7 @@ impl Receiver {
             }
         }
         if sent > 0 {
-            metrics::delivered(sent);
+            metrics::count_events(sent);
         }
         let empty = self.pending.as_slice().is_empty();
         if empty {
@@ -341,8 +341,8 @@ impl Receiver {
         let next = self.next;
         if end - next > RECENT_EVENTS {
             let source = self.source.clone();
-            let read = move || source.read(partition, next, READ_BYTES);
-            self.state = State::Reading(tokio::task::spawn_blocking(read));
+            let read = spawn_blocking(move || source.read(partition, next, READ_BYTES));
+            self.state = State::Reading(read);
             return Ok(());
         }
         let events = self.source.read(partition, next, READ_BYTES);
@@ -363,15 +363,15 @@ impl Receiver {
                 self.state = State::Tail(Box::pin(async move { watch.changed().await.is_ok() }));
             }
         }
-        let bytes = |event: &Event| size_of::<Event>() + event.message.counted_size();
-        self.buffered_bytes = events.iter().map(bytes).sum();
+        self.buffered_bytes =
+            events.iter().map(|event| size_of::<Event>() + event.message.counted_size()).sum();
         self.pending = events.into_iter();
     }
 }
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        metrics::receiver_gone();
+        metrics::remove_receiver();
     }
 }
 
@@ -385,6 +385,8 @@ pub(crate) fn paths(source: &dyn EventSource, group: &str, partition: &str) -> V
     paths
 }
 
-fn finished<T>(result: Result<Result<T, HubError>, tokio::task::JoinError>) -> Result<T, HubError> {
+fn flatten_join<T>(
+    result: Result<Result<T, HubError>, tokio::task::JoinError>,
+) -> Result<T, HubError> {
     result.unwrap_or_else(|error| Err(HubError::Internal(error.to_string())))
 }

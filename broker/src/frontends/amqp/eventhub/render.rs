@@ -97,15 +97,13 @@ fn annotations(map: &mut Compound<'_>, event: &Event) {
 
 fn standard(event: &Event) -> Properties {
     let system = &event.message.system;
-    let text = |text: &Option<String>| text.as_deref().map(Text::from);
-    let symbol = |text: &Option<String>| text.as_deref().map(Symbol::lossy);
     Properties {
-        message_id: text(&system.message_id).map(MessageId::String),
+        message_id: system.message_id.as_deref().map(Text::from).map(MessageId::String),
         user_id: system.user_id.as_deref().map(|id| Bytes::copy_from_slice(id.as_bytes())),
-        to: text(&system.to),
-        correlation_id: text(&system.correlation_id).map(MessageId::String),
-        content_type: symbol(&system.content_type),
-        content_encoding: symbol(&system.content_encoding),
+        to: system.to.as_deref().map(Text::from),
+        correlation_id: system.correlation_id.as_deref().map(Text::from).map(MessageId::String),
+        content_type: system.content_type.as_deref().map(Symbol::lossy),
+        content_encoding: system.content_encoding.as_deref().map(Symbol::lossy),
         absolute_expiry_time: system.absolute_expiry_time.as_deref().and_then(milliseconds),
         ..Properties::default()
     }

@@ -30,11 +30,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     pub(crate) fn service_transfer(
         &mut self,
         link: LinkId,
-        how: (u32, bool),
+        incoming: (u32, bool),
         message: &Bytes,
     ) -> bool {
         let Some(services) = &mut self.services else { return false };
-        services.on_transfer(link, how, message, &mut self.connection, &self.context.options.router)
+        services.on_transfer(
+            link,
+            incoming,
+            message,
+            &mut self.connection,
+            &self.context.options.router,
+        )
     }
 
     /// Handles new credit. Returns false if the link is not a service link.

@@ -8,8 +8,10 @@ use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::amqp::{Error, Message, MessageId, Text};
 
+use crate::frontends::amqp::address::{is, relative};
 use crate::frontends::amqp::errors;
-use crate::frontends::amqp::value_text::text_of;
+use crate::frontends::amqp::value_text::{id_text, text_of};
+use crate::frontends::session::default_c2d_address;
 
 /// Maximum number of application properties of a message. Each one needs far more memory than its encoded size.
 const PROPERTIES_MAX: usize = 1024;
@@ -18,23 +20,27 @@ const PROPERTIES_MAX: usize = 1024;
 pub(super) fn read(bytes: &Bytes) -> Result<(IdentityId, C2dMessage), Error> {
     let message = Message::split(bytes)?;
     let properties = message.properties()?;
-    let refuse = |text: String| errors::error(&HubError::InvalidArgument(text));
     let to = properties.to.as_ref().map(Text::as_str).unwrap_or_default();
     let identity = address(to).ok_or_else(|| {
-        refuse(format!("property to must be /devices/ID/messages/devicebound; found {to:?}"))
+        argument_error(format!(
+            "property to must be /devices/ID/messages/devicebound; found {to:?}"
+        ))
     })?;
     let mut ack = AckMode::default();
     let mut own = Vec::new();
     for (key, value) in message.application_properties()?.0 {
         let name = key
             .as_text()
-            .ok_or_else(|| refuse("the names of application properties must be strings".into()))?
+            .ok_or_else(|| {
+                argument_error("the names of application properties must be strings".into())
+            })?
             .to_owned();
-        let value = text_of(&value).map_err(|why| refuse(format!("property {name:?}: {why}")))?;
+        let value =
+            text_of(&value).map_err(|why| argument_error(format!("property {name:?}: {why}")))?;
         if name == "iothub-ack" {
             let word = value.unwrap_or_default();
             ack = AckMode::parse(&word).ok_or_else(|| {
-                refuse(format!(
+                argument_error(format!(
                     "iothub-ack must be one of: none, positive, negative, full; found {word:?}"
                 ))
             })?;
@@ -42,37 +48,28 @@ pub(super) fn read(bytes: &Bytes) -> Result<(IdentityId, C2dMessage), Error> {
         }
         own.push(AppProperty { name, value });
         if own.len() > PROPERTIES_MAX {
-            return Err(refuse(format!(
+            return Err(argument_error(format!(
                 "too many application properties, the maximum is {PROPERTIES_MAX}"
             )));
         }
     }
-    let id = |id: Option<MessageId>| match id.map(|id| text_of(&id.to_value())) {
-        None => Ok(None),
-        Some(Ok(text)) => Ok(text),
-        Some(Err(why)) => Err(refuse(format!("message-id or correlation-id: {why}"))),
-    };
     let user_id = match &properties.user_id {
         None => None,
         Some(user) => Some(
             std::str::from_utf8(user)
-                .map_err(|_| refuse("user-id must be UTF-8".into()))?
+                .map_err(|_| argument_error("user-id must be UTF-8".into()))?
                 .to_owned(),
         ),
     };
-    // The Go SDK sends a time before 1970 if the program sets none.
-    let time = |ms: i64| u64::try_from(ms).ok().map(UnixMs);
-    // The default address is not stored with the message.
-    let usual = format!("/{}/messages/devicebound", identity.path());
     let system = C2dProperties {
-        to: (to != usual).then(|| to.to_owned()),
-        message_id: id(properties.message_id)?,
-        correlation_id: id(properties.correlation_id)?,
+        to: (to != default_c2d_address(&identity)).then(|| to.to_owned()),
+        message_id: read_id(properties.message_id)?,
+        correlation_id: read_id(properties.correlation_id)?,
         user_id,
         content_type: properties.content_type.map(|symbol| symbol.as_str().to_owned()),
         content_encoding: properties.content_encoding.map(|symbol| symbol.as_str().to_owned()),
-        creation_time: properties.creation_time.and_then(time),
-        absolute_expiry: properties.absolute_expiry_time.and_then(time),
+        creation_time: properties.creation_time.and_then(read_time),
+        absolute_expiry: properties.absolute_expiry_time.and_then(read_time),
     };
     let body = message.body().bytes()?;
     Ok((identity, C2dMessage { system, ack, properties: own, body }))
@@ -81,9 +78,8 @@ pub(super) fn read(bytes: &Bytes) -> Result<(IdentityId, C2dMessage), Error> {
 /// Parses `/devices/{id}/messages/devicebound` or the address of a module: absolute or relative, in any letter case.
 /// Ids may be percent-encoded once.
 fn address(to: &str) -> Option<IdentityId> {
-    let path = crate::frontends::amqp::address::relative(to);
+    let path = relative(to);
     let segments: Vec<&str> = path.split('/').collect();
-    let is = |segment: &str, word: &str| segment.eq_ignore_ascii_case(word);
     let id = ironhub_wire::mqtt::percent::decode;
     let (device, module, rest) = match segments[..] {
         [devices, device, modules, module, ref rest @ ..]
@@ -105,6 +101,19 @@ fn address(to: &str) -> Option<IdentityId> {
             None => None,
         },
     })
+}
+
+fn read_id(id: Option<MessageId>) -> Result<Option<String>, Error> {
+    id_text(id).map_err(|why| argument_error(format!("message-id or correlation-id: {why}")))
+}
+
+/// The Go SDK sends a time before 1970 if the program sets none.
+fn read_time(ms: i64) -> Option<UnixMs> {
+    u64::try_from(ms).ok().map(UnixMs)
+}
+
+fn argument_error(text: String) -> Error {
+    errors::error(&HubError::InvalidArgument(text))
 }
 
 #[cfg(test)]

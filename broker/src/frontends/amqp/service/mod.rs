@@ -41,12 +41,11 @@ pub(super) enum ServiceNode {
 impl ServiceNode {
     /// Parses an address without scheme, host, and slashes at both ends.
     pub(super) fn parse(path: &str) -> Option<Self> {
-        let is = |word: &str| path.eq_ignore_ascii_case(word);
-        if is("messages/devicebound") {
+        if path.eq_ignore_ascii_case("messages/devicebound") {
             Some(Self::DeviceBound)
-        } else if is("messages/servicebound/feedback") {
+        } else if path.eq_ignore_ascii_case("messages/servicebound/feedback") {
             Some(Self::Notices(NoticeKind::Feedback))
-        } else if is("messages/servicebound/filenotifications") {
+        } else if path.eq_ignore_ascii_case("messages/servicebound/filenotifications") {
             Some(Self::Notices(NoticeKind::FileUpload))
         } else {
             None

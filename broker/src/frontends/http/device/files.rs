@@ -102,17 +102,24 @@ async fn finish(call: Call<'_>) -> Result<Reply, HttpError> {
     let hub = &context.router;
     let get = GetUpload { device: device.clone(), correlation_id: correlation_id.clone() };
     let ticket = hub.call(get).await?;
-    let result = if is_success { stored(&ticket, context).await? } else { UploadResult::Failed };
+    let result =
+        if is_success { find_upload(&ticket, context).await? } else { UploadResult::Failed };
     let notify = context.settings.load().upload_notifications;
     hub.call(CloseUpload { device, correlation_id, result, notify }).await?;
     Ok(no_content())
 }
 
 /// Checks that the uploaded blob exists.
-async fn stored(ticket: &UploadTicket, context: &HttpContext) -> Result<UploadResult, HttpError> {
-    let missing = || HubError::UploadBlobMissing(format!("{:?}", ticket.blob_name));
-    let name = BlobName::new(ticket.blob_name.clone()).map_err(|_| missing())?;
-    let facts = storage(context)?.stat(&name).await.map_err(hub_error)?.ok_or_else(missing)?;
+async fn find_upload(
+    ticket: &UploadTicket,
+    context: &HttpContext,
+) -> Result<UploadResult, HttpError> {
+    let name = BlobName::new(ticket.blob_name.clone()).map_err(|_| missing_blob(ticket))?;
+    let facts = storage(context)?
+        .stat(&name)
+        .await
+        .map_err(hub_error)?
+        .ok_or_else(|| missing_blob(ticket))?;
     Ok(UploadResult::Stored {
         blob_uri: facts.uri,
         bytes: facts.bytes,
@@ -126,8 +133,11 @@ fn storage(context: &HttpContext) -> Result<&Storage, HttpError> {
 
 /// For the hub's own storage, returns the port to which the device connected, because it may be forwarded.
 fn host_with_port(host_name: String, hub_host: &str, head: &Parts) -> String {
-    let named = || head.headers.get(HOST)?.to_str().ok()?.parse().ok();
-    let authority: Option<Authority> = head.uri.authority().cloned().or_else(named);
+    let authority: Option<Authority> = head
+        .uri
+        .authority()
+        .cloned()
+        .or_else(|| head.headers.get(HOST)?.to_str().ok()?.parse().ok());
     match authority.and_then(|authority| authority.port_u16()) {
         Some(port) if port != 443 && host_name == hub_host => format!("{host_name}:{port}"),
         Some(_) | None => host_name,
@@ -140,6 +150,10 @@ fn hub_error(error: BlobError) -> HubError {
         return HubError::InvalidArgument(format!("blobName: {error}"));
     }
     HubError::Internal(format!("upload storage: {error}"))
+}
+
+fn missing_blob(ticket: &UploadTicket) -> HubError {
+    HubError::UploadBlobMissing(format!("{:?}", ticket.blob_name))
 }
 
 #[cfg(test)]

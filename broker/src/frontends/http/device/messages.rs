@@ -13,6 +13,7 @@ use ironhub_wire::mqtt::percent;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Access, Any, Call, DONE, Nothing, Operation};
 use crate::frontends::http::service::request::no_content;
+use crate::frontends::session::default_c2d_address;
 use crate::net::header_case::AnswerNames;
 
 const QUEUE: &[&str] =
@@ -43,16 +44,17 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 async fn receive(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.sender.identity()?.identity;
     Ok(match call.context.router.call(ReceiveC2d { identity: identity.clone() }).await? {
-        Some(delivery) => shown(&identity, delivery),
+        Some(delivery) => delivery_reply(&identity, delivery),
         None => no_content(),
     })
 }
 
 /// `DELETE …/devicebound/{lock}`: completes the message, or rejects it with the parameter `reject`.
 async fn complete_or_reject(call: Call<'_>) -> Result<Reply, HttpError> {
-    let how = match wants_reject(call.head.uri.query().unwrap_or_default()) {
-        true => Settlement::Reject,
-        false => Settlement::Complete,
+    let how = if wants_reject(call.head.uri.query().unwrap_or_default()) {
+        Settlement::Reject
+    } else {
+        Settlement::Complete
     };
     settle(how, call).await
 }
@@ -76,7 +78,7 @@ pub(super) fn wants_reject(query: &str) -> bool {
     })
 }
 
-pub(super) fn shown(identity: &IdentityId, delivery: Delivery) -> Reply {
+pub(super) fn delivery_reply(identity: &IdentityId, delivery: Delivery) -> Reply {
     let Delivery { message, .. } = &delivery;
     let system = &message.system;
     let mut reply = Reply::new(Full::new(message.body.clone()));
@@ -85,8 +87,7 @@ pub(super) fn shown(identity: &IdentityId, delivery: Delivery) -> Reply {
     let mut names = ["ETag", "ContentType", "ContentEncoding"].map(str::to_owned).to_vec();
     let headers = reply.headers_mut();
     put(headers, ETAG.as_str(), Some(&format!("\"{}\"", delivery.lock)));
-    let usual = || format!("/{}/messages/devicebound", identity.path());
-    let to = system.to.clone().unwrap_or_else(usual);
+    let to = system.to.clone().unwrap_or_else(|| default_c2d_address(identity));
     let expiry = system.absolute_expiry.map(|_| delivery.expires.iso8601());
     let created = system.creation_time.map(|at| at.iso8601());
     for (name, value) in [

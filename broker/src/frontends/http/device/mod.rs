@@ -40,7 +40,7 @@ pub fn sender(matched: &Matched, is_of_policy: impl Fn() -> bool) -> Option<Iden
 
 /// Returns when the credentials of a request are no longer valid for `identity`. It aborts slow requests of devices
 /// that were disabled or whose key was deleted.
-pub async fn revoked(identity: &IdentityId, head: &Parts, context: &HttpContext) {
+pub async fn wait_for_revocation(identity: &IdentityId, head: &Parts, context: &HttpContext) {
     loop {
         tokio::time::sleep(REVIEW_EVERY).await;
         let proved = authenticate(identity, head, context).await;

@@ -107,14 +107,12 @@ struct Item {
 pub(super) fn batch(text: &[u8]) -> Result<Vec<D2cMessage>, HttpError> {
     let items: Vec<Object<Item>> = json::read(text, |text| serde_json::from_slice(text))
         .map_err(|error| HttpError::Json(format!("body is not a valid message batch: {error}")))?;
-    let refuse = |why: String| Err(HubError::InvalidArgument(why).into());
     if items.is_empty() {
-        return refuse("the batch has no messages".into());
+        return Err(HubError::InvalidArgument("the batch has no messages".into()).into());
     }
     if items.len() > BATCH_MESSAGES_MAX {
-        return refuse(format!(
-            "too many messages in the batch, the maximum is {BATCH_MESSAGES_MAX}"
-        ));
+        let why = format!("too many messages in the batch, the maximum is {BATCH_MESSAGES_MAX}");
+        return Err(HubError::InvalidArgument(why).into());
     }
     let mut size = 0;
     let mut messages = Vec::with_capacity(items.len());

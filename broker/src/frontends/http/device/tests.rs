@@ -7,7 +7,7 @@ use ironhub_domain::event::{AppProperty, D2cMessage};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::time::UnixMs;
 
-use super::messages::{shown, wants_reject};
+use super::messages::{delivery_reply, wants_reject};
 use super::sender;
 use super::telemetry::{batch, single};
 use crate::frontends::http::route::route;
@@ -155,7 +155,7 @@ fn deliveries_have_headers_and_a_quoted_lock_token() {
             body: "hi".into(),
         },
     };
-    let reply = shown(&IdentityId::device(DeviceId::new("d").unwrap()), delivery);
+    let reply = delivery_reply(&IdentityId::device(DeviceId::new("d").unwrap()), delivery);
     let header = |name: &str| reply.headers().get(name).map_or("-", |v| v.to_str().unwrap());
     assert_eq!(header("etag"), "\"abababab-abab-abab-abab-abababababab\"");
     assert_eq!(header("iothub-messageid"), "m");

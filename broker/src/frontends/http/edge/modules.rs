@@ -49,14 +49,14 @@ pub(super) struct DeleteBody {
 pub(super) async fn put(
     gateway: &DeviceIdentity,
     head: &Parts,
-    asked: PutBody,
+    request: PutBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let device = below(gateway, &asked.auth_chain, context).await?;
-    let id = asked.module["moduleId"].as_str().unwrap_or_default();
+    let device = below(gateway, &request.auth_chain, context).await?;
+    let id = request.module["moduleId"].as_str().unwrap_or_default();
     let module = ModuleId::new(id).map_err(HubError::from)?;
     let mode = if_match(&head.headers)?.map_or(PutMode::Create, PutMode::Update);
-    let wanted = module_json::read(device, module, asked.module.to_string().as_bytes())?;
+    let wanted = module_json::read(device, module, request.module.to_string().as_bytes())?;
     let hub = &context.router;
     hub.call(CountOwnChange { device: wanted.device.clone() }).await?;
     let module = hub.call(PutModule { mode, request: wanted }).await?;
@@ -66,11 +66,11 @@ pub(super) async fn put(
 /// `POST …/getModuleOnBehalfOf`.
 pub(super) async fn get(
     gateway: &DeviceIdentity,
-    asked: &GetBody,
+    request: &GetBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let device = below(gateway, &asked.auth_chain, context).await?;
-    let module = ModuleId::new(&asked.target_module_id).map_err(HubError::from)?;
+    let device = below(gateway, &request.auth_chain, context).await?;
+    let module = ModuleId::new(&request.target_module_id).map_err(HubError::from)?;
     let module = context.router.call(GetModule { device, module }).await?;
     Ok(json_reply(&module_json::write(&module)))
 }
@@ -78,10 +78,10 @@ pub(super) async fn get(
 /// `POST …/getModulesOnTargetDevice`.
 pub(super) async fn list(
     gateway: &DeviceIdentity,
-    asked: &ListBody,
+    request: &ListBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let device = below(gateway, &asked.auth_chain, context).await?;
+    let device = below(gateway, &request.auth_chain, context).await?;
     let modules = context.router.call(ListModules { device }).await?;
     Ok(json_reply(&Value::Array(modules.iter().map(module_json::write).collect())))
 }
@@ -90,11 +90,11 @@ pub(super) async fn list(
 pub(super) async fn delete(
     gateway: &DeviceIdentity,
     head: &Parts,
-    asked: &DeleteBody,
+    request: &DeleteBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let device = below(gateway, &asked.auth_chain, context).await?;
-    let module = ModuleId::new(&asked.module_id).map_err(HubError::from)?;
+    let device = below(gateway, &request.auth_chain, context).await?;
+    let module = ModuleId::new(&request.module_id).map_err(HubError::from)?;
     let hub = &context.router;
     let condition = if_match(&head.headers)?;
     hub.call(CountOwnChange { device: device.clone() }).await?;

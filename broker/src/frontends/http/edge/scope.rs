@@ -32,12 +32,12 @@ pub(super) struct PageBody {
 /// `POST …/devicesAndModulesInTargetDeviceScope`.
 pub(super) async fn page(
     gateway: &DeviceIdentity,
-    asked: &PageBody,
+    request: &PageBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let edge = target(&asked.auth_chain)?;
-    let from = asked.continuation_link.as_deref();
-    let page = read_page(gateway, &edge, from, asked.page_size, context).await?;
+    let edge = target(&request.auth_chain)?;
+    let from = request.continuation_link.as_deref();
+    let page = read_page(gateway, &edge, from, request.page_size, context).await?;
     Ok(page_reply(&page, page.next.as_ref().map(ToString::to_string)))
 }
 
@@ -49,8 +49,10 @@ pub(super) async fn own_page(
 ) -> Result<Reply, HttpError> {
     let from = parameter(head, "continuationToken");
     let count = parameter(head, "deviceCount");
-    let wrong = |_| HubError::InvalidArgument("deviceCount must be an integer".into());
-    let count = count.map(|count| count.parse()).transpose().map_err(wrong)?;
+    let count = count
+        .map(|count| count.parse())
+        .transpose()
+        .map_err(|_| HubError::InvalidArgument("deviceCount must be an integer".into()))?;
     let page = read_page(gateway, &gateway.id, from.as_deref(), count, context).await?;
     let link = page.next.as_ref().map(|next| {
         let mut device = String::new();
@@ -95,11 +97,11 @@ pub(super) struct EntryBody {
 /// `POST …/getDeviceAndModuleOnBehalfOf`. The chain begins with the edge device to which the identity connected.
 pub(super) async fn entry(
     gateway: &DeviceIdentity,
-    asked: EntryBody,
+    request: EntryBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let edge = target(&asked.auth_chain)?;
-    read_entry(gateway, &edge, &asked.target_device_id, asked.target_module_id, context).await
+    let edge = target(&request.auth_chain)?;
+    read_entry(gateway, &edge, &request.target_device_id, request.target_module_id, context).await
 }
 
 /// `GET …/deviceAndModuleInDeviceScope`.

@@ -118,7 +118,7 @@ fn described(id: &str, names: &[&str], operation: &Operation) -> Value {
     let Operation { summary, access, body, query, if_match, replies, errors, .. } = *operation;
     let mut parameters: Vec<Value> = names.iter().map(|name| path_parameter(name)).collect();
     parameters.extend(query.iter().map(|(name, schema)| {
-        json!({"name": name, "in": "query", "required": false, "schema": schemas::named(schema)})
+        json!({"name": name, "in": "query", "required": false, "schema": schemas::reference(schema)})
     }));
     if if_match {
         parameters.push(json!({
@@ -158,7 +158,7 @@ fn path_parameter(name: &str) -> Value {
         "deviceId" | "moduleId" => "Id",
         _ => "Name",
     };
-    json!({"name": name, "in": "path", "required": true, "schema": schemas::named(schema)})
+    json!({"name": name, "in": "path", "required": true, "schema": schemas::reference(schema)})
 }
 
 fn response(body: Content) -> Value {

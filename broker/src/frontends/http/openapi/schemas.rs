@@ -10,31 +10,45 @@ pub(super) fn reference(name: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
-/// The schema of a parameter.
-pub(super) fn named(name: &str) -> Value {
-    reference(name)
+fn text() -> Value {
+    json!({"type": "string", "nullable": true})
 }
 
-/// All schemas.
+fn object(properties: Value) -> Value {
+    json!({"type": "object", "properties": properties})
+}
+
+/// An object with any members.
+fn section() -> Value {
+    json!({"type": "object", "additionalProperties": true})
+}
+
+/// An object with no other members than these.
+fn strict_object(properties: Map<String, Value>) -> Value {
+    json!({"type": "object", "properties": properties, "additionalProperties": false})
+}
+
+fn list(of: &str) -> Value {
+    json!({"type": "array", "items": reference(of), "minItems": 1, "maxItems": 100})
+}
+
+fn keys() -> Value {
+    object(json!({
+        "symmetricKey": {"type": "object", "nullable": true, "properties": {"primaryKey": text(), "secondaryKey": text()}},
+        "x509Thumbprint": {"type": "object", "nullable": true, "properties": {"primaryThumbprint": text(), "secondaryThumbprint": text()}},
+        "type": {"type": "string", "enum": ["sas", "selfSigned", "certificateAuthority", "none"]},
+    }))
+}
+
+/// An object with the members of a device and these others.
+fn device(mut others: Value) -> Value {
+    if let (Value::Object(all), Value::Object(members)) = (&mut others, device_json::schema()) {
+        all.extend(members);
+    }
+    object(others)
+}
+
 pub(super) fn schemas() -> Map<String, Value> {
-    let text = || json!({"type": "string", "nullable": true});
-    let object = |properties: Value| json!({"type": "object", "properties": properties});
-    let list =
-        |of: &str| json!({"type": "array", "items": reference(of), "minItems": 1, "maxItems": 100});
-    let keys = || {
-        object(json!({
-            "symmetricKey": {"type": "object", "nullable": true, "properties": {"primaryKey": text(), "secondaryKey": text()}},
-            "x509Thumbprint": {"type": "object", "nullable": true, "properties": {"primaryThumbprint": text(), "secondaryThumbprint": text()}},
-            "type": {"type": "string", "enum": ["sas", "selfSigned", "certificateAuthority", "none"]},
-        }))
-    };
-    let device = |mut others: Value| {
-        if let (Value::Object(all), Value::Object(members)) = (&mut others, device_json::schema()) {
-            all.extend(members);
-        }
-        object(others)
-    };
-    let section = || json!({"type": "object", "additionalProperties": true});
     let schemas = [
         (
             "Id",
@@ -279,24 +293,24 @@ pub(super) fn schemas() -> Map<String, Value> {
 
 /// The settings of the hub, with their valid values. Null restores the default value.
 fn settings() -> Value {
-    let closed = |properties: Map<String, Value>| json!({"type": "object", "properties": properties, "additionalProperties": false});
-    let (mut members, mut tables) = (Map::new(), Map::<String, Value>::new());
+    let mut members = Map::new();
+    let mut tables = Map::new();
     for setting in SETTINGS {
         match setting.key.split_once('.') {
-            None => drop(members.insert(setting.key.into(), described(setting))),
+            None => drop(members.insert(setting.key.into(), setting_schema(setting))),
             Some((table, name)) => {
-                tables.entry(table).or_insert_with(|| json!({}))[name] = described(setting);
+                tables.entry(table).or_insert_with(|| json!({}))[name] = setting_schema(setting);
             }
         }
     }
     for (name, table) in tables {
         let Value::Object(properties) = table else { continue };
-        members.insert(name, closed(properties));
+        members.insert(name, strict_object(properties));
     }
-    closed(members)
+    strict_object(members)
 }
 
-fn described(setting: &Setting) -> Value {
+fn setting_schema(setting: &Setting) -> Value {
     let mut schema = match &setting.rule {
         Rule::Number(allowed) => {
             json!({"type": "integer", "minimum": allowed.start(), "maximum": allowed.end()})

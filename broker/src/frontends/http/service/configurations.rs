@@ -95,8 +95,8 @@ async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let counts = all.iter().cloned();
     let counts = counts.map(|configuration| hub.call(CountConfiguration { configuration }));
     let results = futures_util::future::try_join_all(counts).await?;
-    let shown = all.iter().zip(&results).map(|(one, results)| one.json(results));
-    Ok(json_reply(&shown.collect()))
+    let list = all.iter().zip(&results).map(|(one, results)| one.json(results));
+    Ok(json_reply(&list.collect()))
 }
 
 /// `GET /configurations/{id}`.

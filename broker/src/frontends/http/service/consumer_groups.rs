@@ -64,8 +64,8 @@ fn path<'a>(call: &Call<'a>) -> &'a str {
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let groups = call.context.router.call(ListConsumerGroups {}).await?;
     let path = path(&call);
-    let shown = |group: &ConsumerGroup| write(&format!("{path}/{}", group.name), group);
-    let value: Vec<Value> = groups.iter().map(shown).collect();
+    let value: Vec<Value> =
+        groups.iter().map(|group| write(&format!("{path}/{}", group.name), group)).collect();
     Ok(json_reply(&json!({ "value": value })))
 }
 

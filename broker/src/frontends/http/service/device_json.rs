@@ -109,11 +109,10 @@ pub(super) fn authentication(body: AuthenticationBody) -> Result<AuthenticationR
         primary: keys.primary_key.unwrap_or_default(),
         secondary: keys.secondary_key.unwrap_or_default(),
     };
-    let given = |text: Option<String>| text.filter(|text| !text.is_empty());
     let thumbprints = body.x509_thumbprint.unwrap_or_default().0;
     let thumbprints = Thumbprints {
-        primary: given(thumbprints.primary_thumbprint),
-        secondary: given(thumbprints.secondary_thumbprint),
+        primary: thumbprints.primary_thumbprint.filter(|text| !text.is_empty()),
+        secondary: thumbprints.secondary_thumbprint.filter(|text| !text.is_empty()),
     };
     let Some(kind) = body.r#type else {
         // Clients with the oldest API versions omit the type, so it is derived from the other members.

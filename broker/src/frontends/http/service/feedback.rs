@@ -44,7 +44,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// `GET …/feedback`: locks and returns the next batch, with the lock token as `ETag`, or 204 if there is no feedback.
 async fn receive(context: &HttpContext) -> Result<Reply, HttpError> {
     let batch = context.router.call(TakeNotices { kind: NoticeKind::Feedback }).await?;
-    Ok(batch.map_or_else(no_content, |batch| shown(&batch)))
+    Ok(batch.map_or_else(no_content, |batch| batch_reply(&batch)))
 }
 
 /// `DELETE …/feedback/{lock}`: completes or rejects a batch, which deletes it in both cases.
@@ -65,7 +65,7 @@ async fn settle(lock: &str, how: Settlement, context: &HttpContext) -> Result<Re
     Ok(no_content())
 }
 
-fn shown(batch: &NoticeBatch) -> Reply {
+fn batch_reply(batch: &NoticeBatch) -> Reply {
     let mut reply = json_reply(&Value::Array(batch.notices.iter().map(Notice::json).collect()));
     let headers = reply.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(FEEDBACK_TYPE));

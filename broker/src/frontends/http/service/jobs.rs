@@ -117,15 +117,15 @@ impl Filter {
     fn read(query: &str) -> Result<Self, HubError> {
         let mut filter = Self::default();
         for (name, value) in query_string::pairs(query) {
-            let wrong =
-                || HubError::InvalidArgument(format!("{name} has an unknown value: {value:?}"));
             if value.is_empty() {
                 continue;
             }
             if name.eq_ignore_ascii_case("jobType") {
-                filter.job_type = Some(JobType::parse(value).ok_or_else(wrong)?);
+                filter.job_type =
+                    Some(JobType::parse(value).ok_or_else(|| unknown_value(name, value))?);
             } else if name.eq_ignore_ascii_case("jobStatus") {
-                filter.status = Some(JobStatus::parse(value).ok_or_else(wrong)?);
+                filter.status =
+                    Some(JobStatus::parse(value).ok_or_else(|| unknown_value(name, value))?);
             }
         }
         Ok(filter)
@@ -136,14 +136,19 @@ fn continuation(headers: &HeaderMap) -> Result<Option<(u64, JobId)>, HubError> {
     let Some(value) = headers.get(CONTINUATION).filter(|value| !value.is_empty()) else {
         return Ok(None);
     };
-    let read = || {
-        let (created, id) = value.to_str().ok()?.split_once('/')?;
-        let created: u64 = created.parse().ok()?;
-        Some((u64::MAX - created, JobId::new(id).ok()?))
-    };
-    let wrong =
-        || HubError::InvalidArgument(format!("{CONTINUATION} is not a valid continuation token"));
-    read().map(Some).ok_or_else(wrong)
+    parse_continuation(value).map(Some).ok_or_else(|| {
+        HubError::InvalidArgument(format!("{CONTINUATION} is not a valid continuation token"))
+    })
+}
+
+fn parse_continuation(value: &HeaderValue) -> Option<(u64, JobId)> {
+    let (created, id) = value.to_str().ok()?.split_once('/')?;
+    let created: u64 = created.parse().ok()?;
+    Some((u64::MAX - created, JobId::new(id).ok()?))
+}
+
+fn unknown_value(name: &str, value: &str) -> HubError {
+    HubError::InvalidArgument(format!("{name} has an unknown value: {value:?}"))
 }
 
 #[cfg(test)]

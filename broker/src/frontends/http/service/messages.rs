@@ -66,24 +66,7 @@ async fn purge(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 fn message(headers: &HeaderMap, written: Option<&RequestHead>) -> Result<C2dMessage, HubError> {
-    let text = |name: &str| -> Result<Option<String>, HubError> {
-        let Some(value) = headers.get(name) else { return Ok(None) };
-        match value.to_str() {
-            Ok("") => Ok(None),
-            Ok(text) => Ok(Some(text.to_owned())),
-            Err(_) => Err(HubError::InvalidArgument(format!("header {name} must be ASCII"))),
-        }
-    };
-    let time = |name: &str| -> Result<Option<UnixMs>, HubError> {
-        let Some(given) = text(name)? else { return Ok(None) };
-        let parsed = UnixMs::parse_iso8601(&given);
-        parsed.map(Some).ok_or_else(|| {
-            HubError::InvalidArgument(format!(
-                "header {name} is not a valid ISO 8601 time: {given:?}"
-            ))
-        })
-    };
-    let ack = match text("iothub-ack")? {
+    let ack = match header_text(headers, "iothub-ack")? {
         None => AckMode::default(),
         Some(word) => AckMode::parse(&word).ok_or_else(|| {
             HubError::InvalidArgument(format!(
@@ -92,18 +75,18 @@ fn message(headers: &HeaderMap, written: Option<&RequestHead>) -> Result<C2dMess
         })?,
     };
     // The content type of the message. The HTTP header is the default.
-    let content_type = match text("iothub-contenttype")? {
-        None => text(CONTENT_TYPE.as_str())?,
+    let content_type = match header_text(headers, "iothub-contenttype")? {
+        None => header_text(headers, CONTENT_TYPE.as_str())?,
         own => own,
     };
-    let content_encoding = match text("iothub-contentencoding")? {
-        None => text(CONTENT_ENCODING.as_str())?,
+    let content_encoding = match header_text(headers, "iothub-contentencoding")? {
+        None => header_text(headers, CONTENT_ENCODING.as_str())?,
         own => own,
     };
     let mut properties = Vec::new();
     for name in headers.keys() {
         if name.as_str().starts_with(APP) {
-            let value = Some(text(name.as_str())?.unwrap_or_default());
+            let value = Some(header_text(headers, name.as_str())?.unwrap_or_default());
             let name = written.map_or(name.as_str(), |written| written.name(name));
             properties.push(AppProperty { name: name[APP.len()..].to_owned(), value });
         }
@@ -111,16 +94,33 @@ fn message(headers: &HeaderMap, written: Option<&RequestHead>) -> Result<C2dMess
     Ok(C2dMessage {
         system: C2dProperties {
             to: None,
-            message_id: text("iothub-messageid")?,
-            correlation_id: text("iothub-correlationid")?,
-            user_id: text("iothub-userid")?,
+            message_id: header_text(headers, "iothub-messageid")?,
+            correlation_id: header_text(headers, "iothub-correlationid")?,
+            user_id: header_text(headers, "iothub-userid")?,
             content_type,
             content_encoding,
-            creation_time: time("iothub-creation-time-utc")?,
-            absolute_expiry: time("iothub-expiry")?,
+            creation_time: header_time(headers, "iothub-creation-time-utc")?,
+            absolute_expiry: header_time(headers, "iothub-expiry")?,
         },
         ack,
         properties,
         body: Bytes::new(),
+    })
+}
+
+/// Returns `None` also for an empty header.
+fn header_text(headers: &HeaderMap, name: &str) -> Result<Option<String>, HubError> {
+    let Some(value) = headers.get(name) else { return Ok(None) };
+    match value.to_str() {
+        Ok("") => Ok(None),
+        Ok(text) => Ok(Some(text.to_owned())),
+        Err(_) => Err(HubError::InvalidArgument(format!("header {name} must be ASCII"))),
+    }
+}
+
+fn header_time(headers: &HeaderMap, name: &str) -> Result<Option<UnixMs>, HubError> {
+    let Some(text) = header_text(headers, name)? else { return Ok(None) };
+    UnixMs::parse_iso8601(&text).map(Some).ok_or_else(|| {
+        HubError::InvalidArgument(format!("header {name} is not a valid ISO 8601 time: {text:?}"))
     })
 }

@@ -72,7 +72,7 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
     // Scans can take long, so they end if the client disconnects.
     tokio::select! {
         page = page => Ok(reply(page?)),
-        () = client.disconnected() => Err(BodyError::Broken.into()),
+        () = client.wait_for_disconnect() => Err(BodyError::Broken.into()),
     }
 }
 
@@ -118,14 +118,12 @@ pub(super) fn continuation(headers: &HeaderMap) -> Result<Option<&str>, HubError
 }
 
 fn text(body: &[u8]) -> Result<String, HttpError> {
-    let wrong =
-        |why: String| HttpError::Json(format!("the body must be {{\"query\":\"...\"}}: {why}"));
     let json: Value = json::read(body, |body| serde_json::from_slice(body))
-        .map_err(|error| wrong(error.to_string()))?;
+        .map_err(|error| body_error(&error.to_string()))?;
     match json.as_object().and_then(|members| member(members.iter(), "query")) {
         Some(Value::String(text)) => Ok(text.clone()),
-        Some(_) => Err(wrong("query must be a string".into())),
-        None => Err(wrong("member query is missing".into())),
+        Some(_) => Err(body_error("query must be a string")),
+        None => Err(body_error("member query is missing")),
     }
 }
 
@@ -153,13 +151,17 @@ pub(super) fn reply(page: QueryPage) -> Reply {
     reply
 }
 
+fn body_error(why: &str) -> HttpError {
+    HttpError::Json(format!("the body must be {{\"query\":\"...\"}}: {why}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_page_size_has_a_default_and_a_maximum() {
-        for (asked, expected) in [
+        for (header, expected) in [
             (None, Some(100)),
             (Some("1"), Some(1)),
             (Some(" 20 "), Some(20)),
@@ -171,8 +173,8 @@ mod tests {
             (Some("ten"), None),
         ] {
             let mut headers = HeaderMap::new();
-            headers.extend(asked.map(|text| (PAGE_SIZE, HeaderValue::from_static(text))));
-            assert_eq!(page_rows(&headers).ok(), expected, "{asked:?}");
+            headers.extend(header.map(|text| (PAGE_SIZE, HeaderValue::from_static(text))));
+            assert_eq!(page_rows(&headers).ok(), expected, "{header:?}");
         }
     }
 

@@ -109,7 +109,7 @@ impl PartKind {
         HttpError::not_found(kind, name)
     }
 
-    fn named(self, name: &str) -> Part<'_> {
+    fn part(self, name: &str) -> Part<'_> {
         match self {
             Self::Route => Part::Route(name),
             Self::Endpoint => Part::Endpoint(name),
@@ -121,7 +121,7 @@ impl PartKind {
 /// `GET /routing`: returns the document without its secrets.
 async fn get(context: &HttpContext) -> Result<Reply, HttpError> {
     let (routing, etag) = context.router.call(GetRouting {}).await?;
-    Ok(tagged(json_reply(&routing.to_json_masked()), &etag))
+    Ok(with_etag(json_reply(&routing.to_json_masked()), &etag))
 }
 
 /// `PUT /routing`: replaces the document. Masked secrets stay unchanged.
@@ -136,14 +136,14 @@ async fn put(
     let etag =
         hub.call(PutRouting { routing: Routing::parse(&text)?, if_match: condition }).await?;
     let (routing, _) = hub.call(GetRouting {}).await?;
-    Ok(tagged(json_reply(&routing.to_json_masked()), &etag))
+    Ok(with_etag(json_reply(&routing.to_json_masked()), &etag))
 }
 
 /// `GET /routing/routes/{name}`, `/routing/endpoints/{name}`, `/routing/enrichments/{key}`.
 async fn get_part(kind: PartKind, name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let (routing, etag) = context.router.call(GetRouting {}).await?;
-    let found = routing.part_json(kind.named(name)).ok_or_else(|| kind.not_found(name))?;
-    Ok(tagged(json_reply(&found), &etag))
+    let found = routing.part_json(kind.part(name)).ok_or_else(|| kind.not_found(name))?;
+    Ok(with_etag(json_reply(&found), &etag))
 }
 
 /// `PUT` of one part: returns 201 for a new one, and 200 for an updated one. The ETag is that of the whole document.
@@ -156,11 +156,12 @@ async fn put_part(
 ) -> Result<Reply, HttpError> {
     let condition = if_match(&head.headers)?;
     let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
-    let change = |routing: &mut Routing| Ok(routing.put_part(kind.named(name), &text)?);
-    let (is_new, etag) = change_routing(context, condition, change).await?;
+    let (is_new, etag) =
+        change_routing(context, condition, |routing| Ok(routing.put_part(kind.part(name), &text)?))
+            .await?;
     let (routing, _) = context.router.call(GetRouting {}).await?;
-    let value = routing.part_json(kind.named(name)).unwrap_or_default();
-    let mut reply = tagged(json_reply(&value), &etag);
+    let value = routing.part_json(kind.part(name)).unwrap_or_default();
+    let mut reply = with_etag(json_reply(&value), &etag);
     if is_new {
         *reply.status_mut() = StatusCode::CREATED;
     }
@@ -175,11 +176,10 @@ async fn delete_part(
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
     let condition = if_match(&head.headers)?;
-    let remove = |routing: &mut Routing| match routing.remove_part(kind.named(name)) {
-        true => Ok(()),
-        false => Err(kind.not_found(name)),
-    };
-    change_routing(context, condition, remove).await?;
+    change_routing(context, condition, |routing| {
+        if routing.remove_part(kind.part(name)) { Ok(()) } else { Err(kind.not_found(name)) }
+    })
+    .await?;
     Ok(no_content())
 }
 
@@ -231,7 +231,7 @@ async fn change_routing<T>(
 }
 
 /// Adds the ETag of the document. The initial document has none.
-pub(super) fn tagged(mut reply: Reply, etag: &str) -> Reply {
+pub(super) fn with_etag(mut reply: Reply, etag: &str) -> Reply {
     if let (false, Ok(value)) = (etag.is_empty(), HeaderValue::from_str(&format!("\"{etag}\""))) {
         reply.headers_mut().insert(ETAG, value);
     }
@@ -244,8 +244,8 @@ mod tests {
 
     #[test]
     fn the_initial_document_has_no_etag() {
-        assert!(tagged(no_content(), "").headers().get(ETAG).is_none());
-        assert_eq!(tagged(no_content(), "7").headers()[ETAG], "\"7\"");
+        assert!(with_etag(no_content(), "").headers().get(ETAG).is_none());
+        assert_eq!(with_etag(no_content(), "7").headers()[ETAG], "\"7\"");
     }
 
     #[test]

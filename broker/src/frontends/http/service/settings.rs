@@ -6,7 +6,7 @@ use ironhub_api::requests::hub::{ChangeSettings, GetSettings};
 use ironhub_domain::hub_settings::HubSettings;
 
 use super::request::{if_match, json_reply};
-use super::routing::tagged;
+use super::routing::with_etag;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -49,5 +49,5 @@ async fn patch(
 }
 
 fn reply((settings, etag): (HubSettings, String)) -> Reply {
-    tagged(json_reply(&settings.to_json()), &etag)
+    with_etag(json_reply(&settings.to_json()), &etag)
 }

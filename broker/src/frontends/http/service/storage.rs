@@ -26,8 +26,8 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
     let (Some(storage), Some(cluster)) = (&context.blob, &context.cluster) else {
         return Err(missing);
     };
-    let failed = |error| HubError::Internal(format!("renewing the storage key: {error}"));
-    storage.endpoint().renew_key(false).await.map_err(failed)?;
+    let renewal = storage.endpoint().renew_key(false).await;
+    renewal.map_err(|error| HubError::Internal(format!("renewing the storage key: {error}")))?;
     // The connection strings in hub.env depend on the key.
     context.router.leader().credentials_changed();
     cluster.carry_out(ClusterCommand::ShareFiles).await?;

@@ -22,8 +22,6 @@ pub fn write(view: &TwinView) -> Value {
     };
     let mut document = members::write(device);
     // Absent scopes are omitted, unlike in identities. The twins of modules never contain scopes.
-    let is_set =
-        |value: &Value| !value.is_null() && value.as_array().is_none_or(|all| !all.is_empty());
     document.retain(|name, value| match name.as_str() {
         "deviceScope" | "parentScopes" => view.module.is_none() && is_set(value),
         _ => true,
@@ -52,4 +50,8 @@ pub fn write(view: &TwinView) -> Value {
     }
     document.extend(view.twin.service_view());
     document.into()
+}
+
+fn is_set(value: &Value) -> bool {
+    !value.is_null() && value.as_array().is_none_or(|all| !all.is_empty())
 }
