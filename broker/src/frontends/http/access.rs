@@ -14,10 +14,9 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::JobId;
 
 use super::HttpContext;
-use super::authorize::authorize;
-use super::device::authenticate;
+use super::authorize::{authenticate_identity, authorize};
 use super::errors::HttpError;
-use super::route::Matched;
+use super::operation::Matched;
 
 /// The credentials that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,7 +162,7 @@ pub(super) async fn admit(
         }
         Access::Identity => {
             let identity = matched.identity()?;
-            let connected = authenticate(&identity, head, context).await?;
+            let connected = authenticate_identity(&identity, head, context).await?;
             Ok(Sender::of_identity(identity, connected))
         }
         Access::EdgeHub => {
@@ -172,7 +171,7 @@ pub(super) async fn admit(
                 let why = format!("only $edgeHub may request other identities, not {identity}");
                 return Err(HubError::Unauthorized(why).into());
             }
-            let connected = authenticate(&identity, head, context).await?;
+            let connected = authenticate_identity(&identity, head, context).await?;
             Ok(Sender::of_identity(identity, connected))
         }
     }
@@ -186,7 +185,7 @@ async fn admit_device(
     context: &HttpContext,
 ) -> Result<Sender, HttpError> {
     let device = IdentityId::device(matched.identity()?.device);
-    match authenticate(&device, head, context).await {
+    match authenticate_identity(&device, head, context).await {
         // The permission DeviceConnect of a policy is not sufficient: it does not give access to the registry.
         Ok(connected) if connected.auth.scope == AuthScope::Device => {
             Ok(Sender::of_identity(device, connected))

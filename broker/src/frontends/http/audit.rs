@@ -10,8 +10,7 @@ use tracing::{Level, debug, info};
 
 use super::HttpContext;
 use super::authorize;
-use super::operation::Subject;
-use super::route::Matched;
+use super::operation::{Matched, Subject};
 use crate::clock;
 
 /// A request that is logged when its result is known.

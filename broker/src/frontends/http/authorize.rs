@@ -3,16 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::request::Parts;
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
+use ironhub_api::requests::device::Authenticate;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{Permissions, PolicySet, Principal, SasToken, authenticate_policy};
+use ironhub_domain::auth::{
+    PeerCertificate, Permissions, PolicySet, Principal, SasToken, authenticate_policy,
+};
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
 
 use super::HttpContext;
+use super::errors::HttpError;
 use crate::clock;
 use crate::net::Identity;
 use crate::router::Router;
+use crate::router::request::{Connected, Credentials};
 
 /// Interval for checking the credentials of a running request again.
 pub const REVIEW_EVERY: Duration = Duration::from_secs(1);
@@ -30,6 +37,38 @@ pub fn authorize(
     principal.check(permission, path, router)?;
     context.login.complete(Identity::Policy(&principal.policy))?;
     Ok(principal)
+}
+
+/// Authenticates the sender of a request as `identity`.
+pub(super) async fn authenticate_identity(
+    identity: &IdentityId,
+    head: &Parts,
+    context: &HttpContext,
+) -> Result<Connected, HttpError> {
+    let mut values = head.headers.get_all(AUTHORIZATION).iter();
+    let token = match (values.next(), values.next()) {
+        (Some(value), None) => Some(value.to_str().map_err(|_| {
+            HubError::Unauthorized("the Authorization header must be ASCII".into())
+        })?),
+        (None, _) => None,
+        (Some(_), Some(_)) => {
+            let why = "duplicate Authorization header".into();
+            return Err(HubError::Unauthorized(why).into());
+        }
+    };
+    let certificate = head.extensions.get::<Arc<PeerCertificate>>().cloned();
+    if token.is_none() && certificate.is_none() {
+        let why =
+            "the request has no Authorization header, and the connection no client certificate";
+        return Err(HubError::Unauthorized(why.into()).into());
+    }
+    let credentials = Credentials { token: token.map(str::to_owned), certificate };
+    // Clients without valid credentials must not learn whether a device exists, but SDKs distinguish an unknown device
+    // from an invalid token (device-protocols.md 4.5).
+    let authenticate = Authenticate { identity: identity.clone(), credentials };
+    let connected = context.router.call(authenticate).await?;
+    context.login.complete(identity.into())?;
+    Ok(connected)
 }
 
 /// Whether the token was signed with the key of a shared access policy.

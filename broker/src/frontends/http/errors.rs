@@ -18,7 +18,6 @@ use time::OffsetDateTime;
 use time::macros::format_description;
 
 use super::body::BodyError;
-use super::route::{RouteError, echo};
 
 /// A complete response.
 pub type Reply = Response<Full<Bytes>>;
@@ -29,6 +28,39 @@ pub const JSON: HeaderValue = HeaderValue::from_static("application/json; charse
 pub const ERROR_CODE: HeaderName = HeaderName::from_static("iothub-errorcode");
 /// Seconds after which clients should retry a request that the hub cannot process now.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
+
+/// The reason for which no operation was found.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RouteError {
+    /// Unknown path.
+    #[error("path {0:?} not found")]
+    UnknownPath(String),
+    /// The path does not support this method.
+    #[error("method {method} is not allowed, only {}", .allowed.join(", "))]
+    MethodNotAllowed {
+        /// The method of the request.
+        method: String,
+        /// The supported methods, for the `Allow` header.
+        allowed: Vec<&'static str>,
+    },
+    /// An id is not valid percent-encoded UTF-8.
+    #[error("invalid percent-encoding in the path: {0:?}")]
+    BrokenEncoding(String),
+}
+
+impl RouteError {
+    /// Creates the error for an unknown path, with a shortened copy of the path.
+    pub fn unknown(path: &str) -> Self {
+        Self::UnknownPath(echo(path))
+    }
+}
+
+/// Maximum length of a path in an error text, in characters.
+const ECHO_CHARS_MAX: usize = 200;
+
+pub(super) fn echo(text: &str) -> String {
+    text.chars().take(ECHO_CHARS_MAX).collect()
+}
 
 /// Status and error code of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

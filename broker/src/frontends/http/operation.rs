@@ -10,13 +10,12 @@ use hyper::body::Body;
 
 use ironhub_domain::HubError;
 use ironhub_domain::auth::Permissions;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 
 use super::HttpContext;
 use super::access::Sender;
 use super::body::BodyError;
 use super::errors::{HttpError, Reply};
-use super::route::Matched;
 
 pub(super) use super::access::Access;
 pub(super) use super::access::Access::{Policy, PolicyOrDevice};
@@ -25,6 +24,32 @@ pub(super) use Content::{Any, Json, List, Nothing};
 
 /// The body of a request.
 pub type RequestBody<'a> = Pin<&'a mut (dyn Body<Data = Bytes, Error = BodyError> + Send + 'a)>;
+
+/// The operation of a request and its ids.
+#[derive(Clone)]
+pub struct Matched {
+    pub operation: &'static Operation,
+    /// The pattern of the path.
+    pub pattern: &'static str,
+    /// The decoded ids, in the order of the path.
+    pub ids: Vec<String>,
+}
+
+impl Matched {
+    /// The first id. Each path has the ids that its operation needs. A missing one would be an empty string, which is
+    /// not a valid id.
+    pub fn id(&self) -> &str {
+        self.ids.first().map_or("", String::as_str)
+    }
+
+    /// Returns the module in the path, or else the device.
+    pub fn identity(&self) -> Result<IdentityId, HubError> {
+        let device = DeviceId::new(self.id())?;
+        let is_module = self.pattern.split('/').nth(2) == Some("modules");
+        let module = self.ids.get(1).filter(|_| is_module);
+        Ok(IdentityId { device, module: module.map(|id| ModuleId::new(id)).transpose()? })
+    }
+}
 
 /// An authorized request to an operation.
 pub(super) struct Call<'a> {

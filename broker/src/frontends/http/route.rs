@@ -9,12 +9,10 @@ mod tests;
 
 use hyper::Method;
 use ironhub_client::percent;
-use ironhub_domain::HubError;
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 
 use super::device::{files, messages as device_messages, telemetry};
-use super::errors::HttpError;
-use super::operation::{Access, Operation};
+use super::errors::{HttpError, RouteError, echo};
+use super::operation::{Access, Matched, Operation};
 use super::service::{
     bulk, certificates, cluster, configurations, consumer_groups, devices, digital_twins, feedback,
     jobs, keys, messages, modules, policies, queries, routing, settings, storage, transfers, twins,
@@ -61,62 +59,6 @@ const NOT_SUPPORTED: &[Operation] = &[Operation::new(
     |_| Box::pin(async { Err(HttpError::NotSupported("WebSocket")) }),
 )
 .doc("WebSocket", &[])];
-
-/// The operation of a request and its ids.
-#[derive(Clone)]
-pub struct Matched {
-    /// The operation.
-    pub operation: &'static Operation,
-    /// The pattern of the path.
-    pub pattern: &'static str,
-    /// The decoded ids, in the order of the path.
-    pub ids: Vec<String>,
-}
-
-impl Matched {
-    /// The first id. Each path has the ids that its operation needs. A missing one would be an empty string, which is
-    /// not a valid id.
-    pub fn id(&self) -> &str {
-        self.ids.first().map_or("", String::as_str)
-    }
-
-    /// Returns the module in the path, or else the device.
-    pub fn identity(&self) -> Result<IdentityId, HubError> {
-        let device = DeviceId::new(self.id())?;
-        let is_module = self.pattern.split('/').nth(2) == Some("modules");
-        let module = self.ids.get(1).filter(|_| is_module);
-        Ok(IdentityId { device, module: module.map(|id| ModuleId::new(id)).transpose()? })
-    }
-}
-
-/// The reason for which no operation was found.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RouteError {
-    /// Unknown path.
-    #[error("path {0:?} not found")]
-    UnknownPath(String),
-    /// The path does not support this method.
-    #[error("method {method} is not allowed, only {}", .allowed.join(", "))]
-    MethodNotAllowed {
-        /// The method of the request.
-        method: String,
-        /// The supported methods, for the `Allow` header.
-        allowed: Vec<&'static str>,
-    },
-    /// An id is not valid percent-encoded UTF-8.
-    #[error("invalid percent-encoding in the path: {0:?}")]
-    BrokenEncoding(String),
-}
-
-impl RouteError {
-    /// Creates the error for an unknown path, with a shortened copy of the path.
-    pub fn unknown(path: &str) -> Self {
-        Self::UnknownPath(echo(path))
-    }
-}
-
-/// Maximum length of a path in an error text, in characters.
-const ECHO_CHARS_MAX: usize = 200;
 
 /// The paths of all operations, in the order in which they are tried.
 pub(super) fn rows() -> impl Iterator<Item = (&'static str, &'static Operation)> {
@@ -187,8 +129,4 @@ fn matches<'p>(pattern: &str, path: &'p str) -> Option<Vec<&'p str>> {
 /// Decodes `%XX` once. All other characters, including `+`, stay unchanged.
 fn percent_decode(text: &str) -> Result<String, RouteError> {
     percent::decode(text).ok_or_else(|| RouteError::BrokenEncoding(echo(text)))
-}
-
-pub(super) fn echo(text: &str) -> String {
-    text.chars().take(ECHO_CHARS_MAX).collect()
 }

@@ -47,7 +47,7 @@ fn document() -> Value {
         };
         let (path, parameters) = template(pattern);
         let entry = paths.entry(path).or_insert_with(|| json!({}));
-        entry[operation.method.to_ascii_lowercase()] = described(&id, &parameters, operation);
+        entry[operation.method.to_ascii_lowercase()] = describe(&id, &parameters, operation);
     }
     json!({
         "openapi": "3.0.3",
@@ -114,7 +114,7 @@ fn name_after(segment: &str) -> &'static str {
     }
 }
 
-fn described(id: &str, names: &[&str], operation: &Operation) -> Value {
+fn describe(id: &str, names: &[&str], operation: &Operation) -> Value {
     let Operation { summary, access, body, query, if_match, replies, errors, .. } = *operation;
     let mut parameters: Vec<Value> = names.iter().map(|name| path_parameter(name)).collect();
     parameters.extend(query.iter().map(|(name, schema)| {
