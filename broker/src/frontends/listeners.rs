@@ -18,7 +18,7 @@ use crate::client::atomic_file::write_with_mode;
 use crate::config::{ListenAddr, ListenAddresses};
 use crate::frontends::adapters::{self, AdapterContext};
 use crate::frontends::amqp::{self, AmqpContext};
-use crate::frontends::http::{AdminContext, HttpContext};
+use crate::frontends::http::{self, AdminContext, HttpContext};
 use crate::frontends::mqtt::{self, MqttContext};
 use crate::net::Peer;
 use crate::net::accept::{self, AcceptOptions, ForwardedClient, TlsOptions};
@@ -95,7 +95,7 @@ impl Listeners {
         let gate = Gate::new(Limits::admin());
         let accept_options = AcceptOptions { gate, proxies: TrustedProxies::default() };
         actix_rt::spawn(accept::plain(socket, accept_options, move |stream, peer| {
-            crate::frontends::http::serve_admin(stream, peer, context.clone())
+            http::serve_admin(stream, peer, context.clone())
         }));
         Ok(())
     }
@@ -125,13 +125,9 @@ enum Source {
 /// The contexts of all frontends, and the settings of their connections. Cheap to clone.
 #[derive(Clone)]
 pub struct Frontends {
-    /// MQTT.
     pub mqtt: Arc<MqttContext>,
-    /// AMQP.
     pub amqp: Arc<AmqpContext>,
-    /// HTTPS.
     pub http: Arc<HttpContext>,
-    /// Adapters of other protocols.
     pub adapters: Arc<AdapterContext>,
     /// Settings of TLS connections without ALPN.
     pub plain_alpn: TlsOptions,

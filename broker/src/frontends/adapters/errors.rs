@@ -9,7 +9,6 @@ use super::weight;
 /// The reason for which a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    /// An error of the hub.
     #[error("{0}")]
     Hub(#[from] HubError),
     #[error("device {0:?} is not attached")]

@@ -29,7 +29,6 @@ pub(super) enum Address {
     Service(ServiceNode),
     /// A node of a device or module.
     Device(DeviceAddress),
-    /// An unknown address.
     Unknown,
 }
 

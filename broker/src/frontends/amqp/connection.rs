@@ -49,7 +49,6 @@ pub(super) enum CloseCause {
     Dropped,
 }
 
-/// An open connection.
 pub(super) struct ClientConnection<S> {
     socket: Socket<S>,
     pub(super) connection: Connection,

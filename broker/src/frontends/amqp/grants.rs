@@ -19,7 +19,6 @@ pub(super) struct TooManyTokens;
 /// The identity or policy of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Bearer {
-    /// A shared access policy.
     Policy(Principal),
     /// A device or module.
     Identity(IdentityId),

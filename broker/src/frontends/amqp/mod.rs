@@ -93,7 +93,6 @@ pub struct AmqpContext {
 }
 
 impl AmqpContext {
-    /// Creates the shared data.
     pub fn new(options: AmqpOptions) -> Arc<Self> {
         let open_timeout = options.handshake_timeout * OPEN_TIME_FACTOR;
         let handshake_ms = millis(open_timeout);

@@ -21,7 +21,6 @@ use super::operation::Matched;
 /// The credentials that an operation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
-    /// None.
     Public,
     /// A token of a shared access policy that has these permissions. The scope of the token includes the resource.
     Policy(Permissions, Resource),
@@ -52,7 +51,6 @@ impl fmt::Display for Access {
 /// scope of a device named `query` would include `/devices/query`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Resource {
-    /// This path.
     Path(&'static str),
     /// `devices/{id}` or `devices/{id}/modules/{id}`, followed by this text.
     Device(&'static str),

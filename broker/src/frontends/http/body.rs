@@ -22,10 +22,7 @@ pub const BODY_TIME_MAX: Duration = Duration::from_secs(30);
 pub enum BodyError {
     /// The body, or its announced size, is too large.
     #[error("request body too large, the maximum is {max} bytes")]
-    TooLarge {
-        /// The limit.
-        max: usize,
-    },
+    TooLarge { max: usize },
     /// The time limit was exceeded.
     #[error("the request body did not arrive within {} seconds", BODY_TIME_MAX.as_secs())]
     TooSlow,

@@ -32,13 +32,11 @@ const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 /// The reason for which no operation was found.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteError {
-    /// Unknown path.
     #[error("path {0:?} not found")]
     UnknownPath(String),
     /// The path does not support this method.
     #[error("method {method} is not allowed, only {}", .allowed.join(", "))]
     MethodNotAllowed {
-        /// The method of the request.
         method: String,
         /// The supported methods, for the `Allow` header.
         allowed: Vec<&'static str>,
@@ -65,7 +63,6 @@ pub(super) fn echo(text: &str) -> String {
 /// Status and error code of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ErrorInfo {
-    /// HTTP status.
     pub status: StatusCode,
     /// Six digits, which begin with the status.
     pub code: u32,
@@ -115,10 +112,8 @@ fn body_error_info(error: &BodyError) -> ErrorInfo {
     }
 }
 
-/// Error of an HTTP request.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// An error of the hub.
     #[error("{0}")]
     Hub(#[from] HubError),
     /// A direct method did not reach the device, or the device did not respond.
@@ -153,7 +148,6 @@ impl HttpError {
         Self::NotFound(kind, echo(name))
     }
 
-    /// Returns the status and code.
     pub fn error_info(&self) -> ErrorInfo {
         match self {
             Self::Hub(error) | Self::Method(error) => error_info(error),

@@ -29,7 +29,6 @@ use crate::clock;
 use crate::metrics::device::{login_accepted, login_refused};
 use crate::metrics::http::count_response;
 
-/// Handles a request.
 pub async fn handle<B>(request: Request<B>, context: &HttpContext) -> Reply
 where
     B: Body<Data = Bytes> + Send,

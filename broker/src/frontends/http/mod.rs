@@ -57,7 +57,6 @@ pub struct HttpContext {
     pub upgrade: Option<Arc<dyn UpgradeHandler>>,
     /// Storage for uploaded files. The hub's own storage is also served by this listener.
     pub blob: Option<Arc<Storage>>,
-    /// The settings of the hub.
     pub settings: LiveSettings,
     /// Health of the deliveries to endpoints.
     pub deliveries: Health,

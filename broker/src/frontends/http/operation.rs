@@ -22,7 +22,6 @@ pub(super) use super::access::Access::{Policy, PolicyOrDevice};
 pub(super) use super::access::Resource::{self, Device, Path};
 pub(super) use Content::{Any, Json, List, Nothing};
 
-/// The body of a request.
 pub type RequestBody<'a> = Pin<&'a mut (dyn Body<Data = Bytes, Error = BodyError> + Send + 'a)>;
 
 /// The operation of a request and its ids.
@@ -90,7 +89,6 @@ pub(super) enum Subject {
 /// Content of a request or response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
-    /// No body.
     Nothing,
     /// JSON with this schema.
     Json(&'static str),
@@ -104,7 +102,6 @@ pub(super) enum Content {
 pub struct Operation {
     /// The name, for metrics, the audit log and the OpenAPI document.
     pub name: &'static str,
-    /// The HTTP method.
     pub method: &'static str,
     /// `{}` is an id.
     pub(super) paths: &'static [&'static str],

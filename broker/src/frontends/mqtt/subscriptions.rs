@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn grants_at_most_qos_1_and_refuses_unknown_filters() {
         let mut subscriptions = Subscriptions::default();
-        let mut add = |filter, asked| subscriptions.add(filter, requested, "d", None);
+        let mut add = |filter, requested| subscriptions.add(filter, requested, "d", None);
         assert_eq!(add("$iothub/twin/res/#", QoS::AtMostOnce), Some(QoS::AtMostOnce));
         assert_eq!(add("$iothub/twin/res/#", QoS::ExactlyOnce), Some(QoS::AtLeastOnce));
         assert_eq!(

@@ -14,8 +14,7 @@ use ironhub_domain::HubError;
 use ring::digest;
 
 use crate::frontends::http::Reply;
-use crate::frontends::http::errors::HttpError;
-use crate::frontends::http::route::RouteError;
+use crate::frontends::http::errors::{HttpError, RouteError};
 
 /// Paths of the WebSocket endpoints of IoT Hub and Event Hubs. Some clients use the second one for the hub as well.
 const ENDPOINTS: [&str; 2] = ["/$iothub/websocket", "/$servicebus/websocket"];

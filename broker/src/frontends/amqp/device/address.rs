@@ -1,7 +1,5 @@
 //! Addresses of device links: `/devices/{d}[/modules/{m}]/…` (device-protocols.md 3.5).
 
-use std::borrow::Cow;
-
 use ironhub_domain::auth::{Resource, id_readings};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_wire::mqtt::percent;

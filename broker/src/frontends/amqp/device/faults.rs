@@ -7,7 +7,7 @@ use ironhub_domain::event::{AppProperty, D2cMessage};
 use ironhub_domain::fault_injection::{AmqpFault, AmqpLink, FaultRequest, Refusal};
 use ironhub_domain::limits::FAULTS_PENDING_MAX;
 use ironhub_wire::amqp::message::BATCH_FORMAT;
-use ironhub_wire::amqp::{DeliveryState, Error, LinkId, Message, Value, condition};
+use ironhub_wire::amqp::{DeliveryState, Error, LinkId, Message, condition};
 use tokio::time::Instant;
 
 use super::Devices;

@@ -21,7 +21,10 @@ pub(super) struct RequestContext {
 /// A request to the device actor.
 pub(super) enum Operation {
     /// Reads the twin. Here and below, `pending` is `None` until the device actor has accepted the request.
-    Twin { context: RequestContext, pending: Option<Pending<DeviceTwin>> },
+    Twin {
+        context: RequestContext,
+        pending: Option<Pending<DeviceTwin>>,
+    },
     /// Updates the reported properties.
     Patch {
         context: RequestContext,
@@ -31,8 +34,10 @@ pub(super) enum Operation {
     },
     /// Settles a cloud-to-device message.
     Settle(Settle),
-    /// Renews the credentials.
-    Renew { credentials: Credentials, pending: Option<Pending<Connected>> },
+    Renew {
+        credentials: Credentials,
+        pending: Option<Pending<Connected>>,
+    },
 }
 
 /// See [`Operation::Settle`].

@@ -181,7 +181,7 @@ impl Device {
             let text = "too many responses are waiting for link credit";
             let error = Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text);
             connection.detach(context.incoming.link, Some(error));
-            return self.detached(context.incoming.link);
+            return self.on_detached(context.incoming.link);
         }
         self.answers.push_back(Response { link, message: message(context.correlation), desired });
     }

@@ -9,10 +9,12 @@ use ironhub_wire::amqp::{DecodeError, Map, Message, MessageId, Properties, Value
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TwinRequest {
-    /// Get the twin.
     Get,
     /// Update the reported properties, if they have this version.
-    Patch { if_version: Option<u64>, patch: Bytes },
+    Patch {
+        if_version: Option<u64>,
+        patch: Bytes,
+    },
     /// Subscribe to changes of the desired properties.
     Subscribe,
     /// Cancel this subscription.

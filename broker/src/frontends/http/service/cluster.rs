@@ -20,7 +20,6 @@ const STOP: &str = "stop=true";
 pub enum ClusterCommand {
     /// Hand the leaderships of a node over and keep them away, or end that.
     Drain {
-        /// The node.
         node: u64,
         /// `false` ends the draining.
         draining: bool,
@@ -29,23 +28,17 @@ pub enum ClusterCommand {
     },
     /// Make another node the leader of a partition.
     Transfer {
-        /// The partition.
         partition: u32,
-        /// The node.
         to: u64,
     },
     /// Compare the replicas of a partition.
     Verify {
-        /// The partition.
         partition: u32,
     },
-    /// List the keys of the hub.
     ListKeys,
     /// Carry out a step of the renewal of a key, without storing it for the other nodes.
     ChangeKey {
-        /// The key.
         key: HubKey,
-        /// The step.
         step: KeyStep,
     },
     /// Store changed keys and certificates for the other nodes. Only on the node that leads.

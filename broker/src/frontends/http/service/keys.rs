@@ -29,7 +29,6 @@ pub enum HubKey {
 }
 
 impl HubKey {
-    /// All keys.
     pub const ALL: [Self; 4] =
         [Self::JoinToken, Self::NodeAuthority, Self::HubAuthority, Self::Storage];
 

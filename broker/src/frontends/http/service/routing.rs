@@ -82,11 +82,8 @@ const TRIES: usize = 8;
 /// The list of the document that a path refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PartKind {
-    /// `routes`
     Route,
-    /// `endpoints`
     Endpoint,
-    /// `enrichments`
     Enrichment,
 }
 
