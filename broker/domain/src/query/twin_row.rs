@@ -83,21 +83,20 @@ impl TwinRow<'_> {
     fn scalar(&self, name: &str) -> Option<Datum<'_>> {
         let device = self.device;
         let presence = self.presence;
-        let time = |time: UnixMs| Datum::string(time.registry_time());
         Some(match name {
             "deviceId" => Datum::text(device.id.as_str()),
             "moduleId" => Datum::text(self.module?.id.as_str()),
             "status" => Datum::text(device.status.as_str()),
-            "statusReason" => device.status_reason.as_deref().map_or(Datum::Null, Datum::text),
+            "statusReason" => text_or_null(&device.status_reason),
             // Twins and identities have different names for this time. Azure IoT Explorer uses both.
             "statusUpdateTime" | "statusUpdatedTime" => {
-                time(device.status_updated.unwrap_or_default())
+                time_datum(device.status_updated.unwrap_or_default())
             }
             "connectionState" => {
                 Datum::text(if presence.connected { "Connected" } else { "Disconnected" })
             }
-            "connectionStateUpdatedTime" => time(presence.connection_updated),
-            "lastActivityTime" => time(presence.last_activity),
+            "connectionStateUpdatedTime" => time_datum(presence.connection_updated),
+            "lastActivityTime" => time_datum(presence.last_activity),
             "cloudToDeviceMessageCount" => Datum::Number(self.c2d_count.into()),
             "authenticationType" => Datum::text(self.authentication().type_name()),
             "etag" => Datum::string(self.twin.etag()),
@@ -121,8 +120,6 @@ impl TwinRow<'_> {
             | Authentication::CertificateAuthority
             | Authentication::None => NONE,
         };
-        let shown =
-            |thumbprint: &Option<String>| thumbprint.clone().map_or(Value::Null, Into::into);
         match path {
             [] => Some(
                 json!({
@@ -132,10 +129,10 @@ impl TwinRow<'_> {
                 .into(),
             ),
             [Step::Name(name)] if name == "primaryThumbprint" => {
-                Some(shown(&thumbprints.primary).into())
+                Some(text_or_null(&thumbprints.primary))
             }
             [Step::Name(name)] if name == "secondaryThumbprint" => {
-                Some(shown(&thumbprints.secondary).into())
+                Some(text_or_null(&thumbprints.secondary))
             }
             _ => None,
         }
@@ -156,8 +153,8 @@ impl TwinRow<'_> {
             return whole.filter(|_| path.is_empty()).map(Datum::from);
         };
         match name.as_str() {
-            "desired" => section(&self.twin.desired, rest),
-            "reported" => section(&self.twin.reported, rest),
+            "desired" => section_value(&self.twin.desired, rest),
+            "reported" => section_value(&self.twin.reported, rest),
             _ => None,
         }
     }
@@ -175,7 +172,7 @@ impl TwinRow<'_> {
     }
 }
 
-fn section<'a>(section: &'a Section, path: &[Step]) -> Option<Datum<'a>> {
+fn section_value<'a>(section: &'a Section, path: &[Step]) -> Option<Datum<'a>> {
     match path {
         [] => {
             let mut whole = section.values.clone();
@@ -184,21 +181,31 @@ fn section<'a>(section: &'a Section, path: &[Step]) -> Option<Datum<'a>> {
             Some(Value::Object(whole).into())
         }
         [Step::Name(name)] if name == "$version" => Some(Datum::Number(section.version.into())),
-        [Step::Name(name), rest @ ..] if name == "$metadata" => metadata(&section.metadata, rest),
+        [Step::Name(name), rest @ ..] if name == "$metadata" => {
+            metadata_value(&section.metadata, rest)
+        }
         path => walk_members(&section.values, path),
     }
 }
 
-fn metadata<'a>(of: &'a Metadata, path: &[Step]) -> Option<Datum<'a>> {
+fn metadata_value<'a>(metadata: &'a Metadata, path: &[Step]) -> Option<Datum<'a>> {
     match path {
-        [] => Some(Value::Object(of.to_json()).into()),
+        [] => Some(Value::Object(metadata.to_json()).into()),
         [Step::Name(name)] if name == "$lastUpdated" => {
-            Some(Datum::string(of.stamp.updated.iso8601()))
+            Some(Datum::string(metadata.stamp.updated.iso8601()))
         }
         [Step::Name(name)] if name == "$lastUpdatedVersion" => {
-            of.stamp.version.map(|version| Datum::Number(version.into()))
+            metadata.stamp.version.map(|version| Datum::Number(version.into()))
         }
-        [Step::Name(name), rest @ ..] => metadata(of.members.get(name)?, rest),
+        [Step::Name(name), rest @ ..] => metadata_value(metadata.members.get(name)?, rest),
         [Step::Index(_), ..] => None,
     }
+}
+
+fn time_datum(time: UnixMs) -> Datum<'static> {
+    Datum::string(time.registry_time())
+}
+
+fn text_or_null(text: &Option<String>) -> Datum<'_> {
+    text.as_deref().map_or(Datum::Null, Datum::text)
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::import::item::{inner, malformed, member, shown, text};
+use super::import::item::{excerpt, inner, member, text};
 use super::{AuthenticationRequest, DeviceRequest};
 use crate::HubError;
 use crate::device::{DeviceIdentity, DeviceStatus};
@@ -30,13 +30,15 @@ pub(super) fn read(
     let status = match text(object, "status")? {
         None => DeviceStatus::default(),
         Some(word) => DeviceStatus::parse(&word).ok_or_else(|| {
-            malformed(format!("status {:?} must be enabled or disabled", shown(&word)))
+            HubError::Malformed(format!("status {:?} must be enabled or disabled", excerpt(&word)))
         })?,
     };
     let iot_edge = match inner(object, "capabilities")?.and_then(|c| member(c, "iotEdge")) {
         None => false,
         Some(Value::Bool(edge)) => *edge,
-        Some(_) => return Err(malformed("capabilities.iotEdge must be true or false".into())),
+        Some(_) => {
+            return Err(HubError::Malformed("capabilities.iotEdge must be true or false".into()));
+        }
     };
     let parent_scopes = match member(object, "parentScopes") {
         None => Some(Vec::new()),
@@ -52,7 +54,8 @@ pub(super) fn read(
         authentication,
         iot_edge,
         device_scope: text(object, "deviceScope")?,
-        parent_scopes: parent_scopes
-            .ok_or_else(|| malformed("parentScopes must be an array of strings".into()))?,
+        parent_scopes: parent_scopes.ok_or_else(|| {
+            HubError::Malformed("parentScopes must be an array of strings".into())
+        })?,
     })
 }

@@ -1,8 +1,8 @@
 //! Requests to create or update devices.
 
-use crate::HubError;
 use crate::auth::SymmetricKeys;
 use crate::device::{Authentication, DeviceIdentity, DeviceStatus, Thumbprints};
+use crate::error::{HubError, refuse};
 use crate::ids::DeviceId;
 use crate::limits::{PARENT_SCOPES_MAX, RECORD_TEXT_BYTES_MAX, STATUS_REASON_CHARS_MAX};
 use crate::registry::create::authentication;
@@ -31,7 +31,7 @@ impl AuthenticationRequest {
                 .filter(|key| !key.is_empty())
                 .try_for_each(|key| SymmetricKeys::check_key(key)),
             Self::SelfSigned(Thumbprints { primary: None, secondary: None }) => {
-                Err(HubError::InvalidArgument("selfSigned requires a thumbprint".into()))
+                refuse("selfSigned requires a thumbprint")
             }
             Self::SelfSigned(Thumbprints { primary, secondary }) => {
                 primary.iter().chain(secondary).try_for_each(|text| check_thumbprint(text))
@@ -111,9 +111,8 @@ impl DeviceRequest {
             etag: fresh.etag.clone(),
             status: self.status,
             status_reason: self.status_reason.clone(),
-            status_updated: existing.and_then(|device| match device.status == self.status {
-                true => device.status_updated,
-                false => Some(fresh.now),
+            status_updated: existing.and_then(|device| {
+                if device.status == self.status { device.status_updated } else { Some(fresh.now) }
             }),
             authentication: authentication(current, &self.authentication, &fresh.keys),
             iot_edge: self.iot_edge,
@@ -125,7 +124,6 @@ impl DeviceRequest {
 
     /// Checks the fields.
     pub fn validate(&self) -> Result<(), HubError> {
-        let refuse = |why: String| Err(HubError::InvalidArgument(why));
         let reason = self.status_reason.as_deref().unwrap_or_default();
         if reason.chars().count() > STATUS_REASON_CHARS_MAX {
             return refuse(format!(
@@ -152,7 +150,7 @@ fn check_thumbprint(text: &str) -> Result<(), HubError> {
     if matches!(text.len(), 40 | 64) && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(());
     }
-    Err(HubError::InvalidArgument("thumbprint must have 40 or 64 hex digits".into()))
+    refuse("thumbprint must have 40 or 64 hex digits")
 }
 
 /// Random values and the time for a change. They are chosen once, when the change is proposed.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{ImportMode, ItemFault, RegistryOperation, TwinImport};
 use crate::auth::SymmetricKeys;
 use crate::device::Thumbprints;
-use crate::error::{HubError, refuse};
+use crate::error::{HubError, refuse, truncate};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
 use crate::json;
 use crate::limits::IMPORT_LINE_BYTES_MAX;
@@ -47,8 +47,9 @@ impl ImportItem {
 fn read_mode(object: &Object) -> Result<ImportMode, HubError> {
     match text(object, "importMode")? {
         None => Ok(ImportMode::default()),
-        Some(word) => ImportMode::parse(&word)
-            .ok_or_else(|| malformed(format!("importMode {:?} is not valid", shown(&word)))),
+        Some(word) => ImportMode::parse(&word).ok_or_else(|| {
+            HubError::Malformed(format!("importMode {:?} is not valid", excerpt(&word)))
+        }),
     }
 }
 
@@ -88,7 +89,7 @@ fn read_etag(object: &Object, name: &str) -> Result<Option<IfMatch>, HubError> {
 }
 
 fn read_identity(object: &Object) -> Result<IdentityId, HubError> {
-    let device = text(object, "id")?.ok_or_else(|| malformed("id is required".into()))?;
+    let device = text(object, "id")?.ok_or_else(|| HubError::Malformed("id is required".into()))?;
     let device = DeviceId::new(&device)?;
     Ok(match text(object, "moduleId")?.filter(|module| !module.is_empty()) {
         Some(module) => IdentityId::module(device, ModuleId::new(&module)?),
@@ -121,7 +122,7 @@ fn read_authentication(value: Option<&Value>) -> Result<AuthenticationRequest, H
         return Ok(AuthenticationRequest::default());
     };
     let Value::Object(object) = value else {
-        return Err(malformed("authentication must be an object".into()));
+        return Err(HubError::Malformed("authentication must be an object".into()));
     };
     let keys = SymmetricKeys {
         primary: nested_text(object, "symmetricKey", "primaryKey")?.unwrap_or_default(),
@@ -143,7 +144,10 @@ fn read_authentication(value: Option<&Value>) -> Result<AuthenticationRequest, H
         "selfsigned" => Ok(AuthenticationRequest::SelfSigned(thumbprints)),
         "certificateauthority" => Ok(AuthenticationRequest::CertificateAuthority),
         "none" => Ok(AuthenticationRequest::None),
-        _ => Err(malformed(format!("authentication.type {:?} is not valid", shown(&kind)))),
+        _ => Err(HubError::Malformed(format!(
+            "authentication.type {:?} is not valid",
+            excerpt(&kind)
+        ))),
     }
 }
 
@@ -203,7 +207,7 @@ pub(in crate::registry) fn inner<'a>(
     match member(object, name) {
         None => Ok(None),
         Some(Value::Object(inner)) => Ok(Some(inner)),
-        Some(_) => Err(malformed(format!("{name} must be an object"))),
+        Some(_) => Err(HubError::Malformed(format!("{name} must be an object"))),
     }
 }
 
@@ -211,15 +215,11 @@ pub(in crate::registry) fn text(object: &Object, name: &str) -> Result<Option<St
     match member(object, name) {
         None => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
-        Some(_) => Err(malformed(format!("{name} must be a string"))),
+        Some(_) => Err(HubError::Malformed(format!("{name} must be a string"))),
     }
 }
 
 /// Truncates a value for an error message.
-pub(in crate::registry) fn shown(word: &str) -> String {
-    word.chars().take(64).collect()
-}
-
-pub(in crate::registry) fn malformed(why: String) -> HubError {
-    HubError::Malformed(why)
+pub(in crate::registry) fn excerpt(word: &str) -> String {
+    truncate(word, 64)
 }
