@@ -34,9 +34,7 @@ impl DeviceStatus {
 /// registered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Thumbprints {
-    /// The primary thumbprint.
     pub primary: Option<String>,
-    /// The secondary thumbprint.
     pub secondary: Option<String>,
 }
 
@@ -75,10 +73,8 @@ impl Authentication {
     }
 }
 
-/// A device identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceIdentity {
-    /// The device id.
     pub id: DeviceId,
     /// The generation id. It changes if the device is deleted and created again.
     pub generation: String,
@@ -98,7 +94,6 @@ pub struct DeviceIdentity {
     pub device_scope: Option<String>,
     /// `parentScopes`
     pub parent_scopes: Vec<String>,
-    /// The time at which the device was created.
     pub created: UnixMs,
 }
 
@@ -136,7 +131,6 @@ impl DeviceIdentity {
         self.device_scope.as_ref().filter(|_| self.iot_edge)
     }
 
-    /// The scope of the parent.
     pub fn parent_scope(&self) -> Option<&String> {
         self.parent_scopes.first()
     }

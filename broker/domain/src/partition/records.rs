@@ -26,45 +26,32 @@ pub trait Records {
     fn delete_stream(&mut self, stream: Stream);
     /// The first event of a log that is not delivered; 0 if none was delivered.
     fn cursor(&self, stream: Stream) -> Result<u64, Self::Error>;
-    /// Stores the cursor of a log.
     fn put_cursor(&mut self, stream: Stream, sequence: u64);
 
-    /// A device identity.
     fn device(&self, id: &DeviceId) -> Result<Option<DeviceIdentity>, Self::Error>;
     /// Stores a device identity. Like all methods that change records, it also updates the counters and indexes.
     fn put_device(&mut self, device: &DeviceIdentity) -> Result<(), Self::Error>;
-    /// Deletes a device identity.
     fn delete_device(&mut self, id: &DeviceId) -> Result<(), Self::Error>;
 
     /// The connection state of an identity; `None` if it never connected.
     fn presence(&self, identity: &IdentityId) -> Result<Option<Presence>, Self::Error>;
-    /// Stores the connection state of an identity.
     fn put_presence(
         &mut self,
         identity: &IdentityId,
         presence: &Presence,
     ) -> Result<(), Self::Error>;
-    /// Deletes the connection state of an identity.
     fn delete_presence(&mut self, identity: &IdentityId) -> Result<(), Self::Error>;
     /// Sets the indexed tags, and builds the index again.
     fn set_indexed_tags(&mut self, paths: &[String]) -> Result<(), Self::Error>;
 
-    /// A document of the hub.
     fn document(&self, kind: DocumentKind, id: &str) -> Result<Option<Document>, Self::Error>;
-    /// The number of documents of a kind.
     fn count_documents(&self, kind: DocumentKind) -> Result<usize, Self::Error>;
-    /// Stores a document.
     fn put_document(&mut self, kind: DocumentKind, document: &Document);
-    /// Deletes a document.
     fn delete_document(&mut self, kind: DocumentKind, id: &str);
 
-    /// The properties of the hub.
     fn hub(&self) -> Result<Option<HubInfo>, Self::Error>;
-    /// Stores the properties of the hub.
     fn put_hub(&mut self, hub: &HubInfo);
-    /// The shared access policies.
     fn policies(&self) -> Result<Option<PolicySet>, Self::Error>;
-    /// Stores the shared access policies.
     fn put_policies(&mut self, policies: &PolicySet);
     /// All consumer groups except `$Default`, in the order in which they were created.
     fn consumer_groups(&self) -> Result<Vec<ConsumerGroup>, Self::Error>;
@@ -75,7 +62,6 @@ pub trait Records {
     /// Replaces the list of certificate authorities.
     fn put_authorities(&mut self, authorities: &[Authority]);
 
-    /// A module.
     fn module(
         &self,
         device: &DeviceId,
@@ -83,16 +69,12 @@ pub trait Records {
     ) -> Result<Option<ModuleIdentity>, Self::Error>;
     /// The modules of a device, sorted by id.
     fn modules(&self, device: &DeviceId) -> Result<Vec<ModuleIdentity>, Self::Error>;
-    /// Stores a module.
     fn put_module(&mut self, module: &ModuleIdentity);
-    /// Deletes a module identity.
     fn delete_module(&mut self, device: &DeviceId, module: &ModuleId);
 
     /// A twin; `None` if it was never changed.
     fn twin(&self, identity: &IdentityId) -> Result<Option<Twin>, Self::Error>;
-    /// Stores a twin.
     fn put_twin(&mut self, identity: &IdentityId, twin: &Twin) -> Result<(), Self::Error>;
-    /// Deletes a twin.
     fn delete_twin(&mut self, identity: &IdentityId) -> Result<(), Self::Error>;
 
     /// The row of a job for one target.
@@ -119,22 +101,16 @@ pub trait Records {
     fn put_c2d_queue(&mut self, identity: &IdentityId, queue: &Queue) -> Result<(), Self::Error>;
     /// Deletes the index of a queue. The messages are deleted separately.
     fn delete_c2d_queue(&mut self, identity: &IdentityId) -> Result<(), Self::Error>;
-    /// A message in a queue.
     fn c2d_message(
         &self,
         identity: &IdentityId,
         sequence: u64,
     ) -> Result<Option<C2dMessage>, Self::Error>;
-    /// Stores a message of a queue.
     fn put_c2d_message(&mut self, identity: &IdentityId, sequence: u64, message: &C2dMessage);
-    /// Deletes a message of a queue.
     fn delete_c2d_message(&mut self, identity: &IdentityId, sequence: u64);
 
-    /// A persistent MQTT session.
     fn session(&self, identity: &IdentityId) -> Result<Option<StoredSession>, Self::Error>;
-    /// Stores a persistent MQTT session.
     fn put_session(&mut self, identity: &IdentityId, session: &StoredSession);
-    /// Deletes a persistent MQTT session.
     fn delete_session(&mut self, identity: &IdentityId);
 
     /// The unfinished uploads of a device, the oldest first.

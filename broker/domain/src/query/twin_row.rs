@@ -52,11 +52,9 @@ pub struct TwinRow<'a> {
     pub device: &'a DeviceIdentity,
     /// `None` for devices.
     pub module: Option<&'a ModuleIdentity>,
-    /// The presence of the device or module.
     pub presence: &'a Presence,
     /// `cloudToDeviceMessageCount`
     pub c2d_count: u64,
-    /// The twin of the device or module.
     pub twin: &'a Twin,
 }
 

@@ -23,7 +23,6 @@ pub enum AuthenticationRequest {
 }
 
 impl AuthenticationRequest {
-    /// Checks the keys and thumbprints.
     pub fn validate(&self) -> Result<(), HubError> {
         match self {
             Self::Sas(keys) => [&keys.primary, &keys.secondary]
@@ -50,13 +49,11 @@ impl Default for AuthenticationRequest {
 /// The fields of a device identity that clients can set. An update replaces all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceRequest {
-    /// The device id.
     pub id: DeviceId,
     /// `status`; enabled if absent.
     pub status: DeviceStatus,
     /// `statusReason`
     pub status_reason: Option<String>,
-    /// `authentication`
     pub authentication: AuthenticationRequest,
     /// `capabilities.iotEdge`
     pub iot_edge: bool,
@@ -122,7 +119,6 @@ impl DeviceRequest {
         }
     }
 
-    /// Checks the fields.
     pub fn validate(&self) -> Result<(), HubError> {
         let reason = self.status_reason.as_deref().unwrap_or_default();
         if reason.chars().count() > STATUS_REASON_CHARS_MAX {
@@ -158,7 +154,6 @@ fn check_thumbprint(text: &str) -> Result<(), HubError> {
 pub struct Fresh {
     /// The generation id, if an identity is created.
     pub generation: String,
-    /// The new ETag.
     pub etag: String,
     /// Generated keys, which replace empty keys in the request.
     pub keys: SymmetricKeys,
