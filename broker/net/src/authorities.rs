@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ironhub_domain::auth::{Authority, Outcome, PeerCertificate};
+use ironhub_domain::auth::{Authority, PeerCertificate, Verdict};
 use ironhub_domain::time::UnixMs;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, TrustAnchor, UnixTime};
@@ -17,7 +17,7 @@ use x509_parser::x509::X509Version;
 /// certificates are valid at `now` and for clients. Returns the authority's thumbprint, or a reason for logs and the
 /// device's owner. The certificate stores the result, so later calls for the same connection are cheap. Does not check
 /// the common name.
-pub fn verify(authorities: &[Authority], peer: &PeerCertificate, now: UnixMs) -> Outcome {
+pub fn verify(authorities: &[Authority], peer: &PeerCertificate, now: UnixMs) -> Verdict {
     let mut hasher = DefaultHasher::new();
     for authority in authorities {
         (&authority.thumbprint, authority.verified).hash(&mut hasher);
@@ -27,7 +27,7 @@ pub fn verify(authorities: &[Authority], peer: &PeerCertificate, now: UnixMs) ->
 
 /// Verifies at most one signature for each certificate of the chain and each authority with the same name. The chain is
 /// sorted and has no repeated names (`x509::peer_certificate`), so there are no other paths to search.
-fn verify_chain(authorities: &[Authority], chain: &[Bytes], now: UnixMs) -> Outcome {
+fn verify_chain(authorities: &[Authority], chain: &[Bytes], now: UnixMs) -> Verdict {
     let chain: Vec<CertificateDer<'_>> =
         chain.iter().map(|certificate| certificate.as_ref().into()).collect();
     let Some((own, others)) = chain.split_first() else {
@@ -66,7 +66,7 @@ fn verify_chain(authorities: &[Authority], chain: &[Bytes], now: UnixMs) -> Outc
 
 /// Verifies a certificate of version 1, which webpki refuses. Such a certificate has no extensions, so it must have been
 /// issued by a registered authority itself, not by an intermediate one.
-fn verify_version_1(usable: &[&Authority], own: &X509Certificate<'_>, now: UnixMs) -> Outcome {
+fn verify_version_1(usable: &[&Authority], own: &X509Certificate<'_>, now: UnixMs) -> Verdict {
     let seconds = i64::try_from(now.0 / 1000).unwrap_or(i64::MAX);
     let from = own.validity().not_before;
     let until = own.validity().not_after;

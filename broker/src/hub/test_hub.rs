@@ -12,7 +12,7 @@ use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
 use ironhub_cluster::{GroupId, NodeId};
-use ironhub_domain::auth::{Authority, Outcome, PeerCertificate, PolicySet, SymmetricKeys};
+use ironhub_domain::auth::{Authority, PeerCertificate, PolicySet, SymmetricKeys, Verdict};
 use ironhub_domain::c2d::{AckMode, C2dMessage, Delivery, LockToken};
 use ironhub_domain::event::Event;
 use ironhub_domain::hub_settings::HubSettings;
@@ -222,7 +222,7 @@ impl TestHub {
 
 /// Replaces the verification of signatures, which has its own tests. It accepts a certificate whose issuer is one of
 /// the authorities.
-fn verify(known: &[Authority], certificate: &PeerCertificate, _: UnixMs) -> Outcome {
+fn verify(known: &[Authority], certificate: &PeerCertificate, _: UnixMs) -> Verdict {
     let issuer = certificate.chain.last();
     let vouches =
         |authority: &&Authority| authority.verified && issuer == Some(&authority.certificate);

@@ -30,4 +30,4 @@ pub use resource::{
 };
 pub use sas_token::{SasError, SasToken};
 pub use symmetric_keys::SymmetricKeys;
-pub use verification::{Outcome, Verification};
+pub use verification::{Verdict, Verification};

@@ -8,7 +8,7 @@ use crate::time::UnixMs;
 const OUTCOME_MS: u64 = 60_000;
 
 /// The thumbprint of the authority that signed the client's certificate, or the reason why the chain is not valid.
-pub type Outcome = Result<String, String>;
+pub type Verdict = Result<String, String>;
 
 /// Caches the latest result, because verifying signatures is expensive and a client may authenticate with every
 /// request.
@@ -19,7 +19,7 @@ pub struct Verification(Mutex<Option<Latest>>);
 struct Latest {
     authorities: u64,
     until: UnixMs,
-    outcome: Outcome,
+    outcome: Verdict,
 }
 
 impl Verification {
@@ -29,8 +29,8 @@ impl Verification {
         &self,
         authorities: u64,
         now: UnixMs,
-        verify: impl FnOnce() -> Outcome,
-    ) -> Outcome {
+        verify: impl FnOnce() -> Verdict,
+    ) -> Verdict {
         // The lock is not held during the verification, because other requests on this connection would block their
         // thread.
         if let Some(latest) = self.latest().as_ref()

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::path::DesiredPath;
 use crate::configuration::resolve::ApplicableConfiguration;
-use crate::configuration::target::{Target, TargetSource};
+use crate::configuration::target::{ConfigurationTarget, TargetSource};
 use crate::edge::{EDGE_AGENT, EDGE_HUB};
 use crate::error::{HubError, invalid, refuse, truncate};
 use crate::ids::{IdentityId, ModuleId};
@@ -70,7 +70,7 @@ impl Content {
     }
 
     /// Converts an empty content to one for modules if the configuration targets modules.
-    pub(super) fn for_target(self, target: &Target) -> Self {
+    pub(super) fn for_target(self, target: &ConfigurationTarget) -> Self {
         match target.source {
             TargetSource::Modules if self.object().is_empty() => Self::Module(Object::new()),
             TargetSource::Modules | TargetSource::Devices => self,

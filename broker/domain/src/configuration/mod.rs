@@ -30,5 +30,5 @@ pub use path::DesiredPath;
 pub use record::{Configuration, StoredConfiguration, delete, put};
 pub use request::ConfigurationRequest;
 pub use resolve::{ApplicableConfiguration, ConfigurationUpdate, resolve};
-pub use target::{Target, TargetCondition, TargetSource};
+pub use target::{ConfigurationTarget, TargetCondition, TargetSource};
 pub use test_queries::TestQueries;

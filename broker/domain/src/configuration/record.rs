@@ -9,7 +9,7 @@ use crate::auth::symmetric_keys::BASE64;
 use crate::configuration::content::{Content, PreparedConfiguration};
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::request::ConfigurationRequest;
-use crate::configuration::target::{Target, TargetCondition, TargetSource};
+use crate::configuration::target::{ConfigurationTarget, TargetCondition, TargetSource};
 use crate::limits::CONFIGURATIONS_MAX;
 use crate::registry::IfMatch;
 use crate::time::UnixMs;
@@ -60,12 +60,14 @@ impl Configuration {
     }
 
     /// The twins to which the configuration applies.
-    pub fn target(&self) -> Target {
+    pub fn target(&self) -> ConfigurationTarget {
         // The condition was checked when the configuration was stored. If it were invalid, it would match nothing.
-        Target::of(&self.target_condition, &self.content).unwrap_or(Target {
-            source: TargetSource::Devices,
-            condition: TargetCondition::Nothing,
-        })
+        ConfigurationTarget::of(&self.target_condition, &self.content).unwrap_or(
+            ConfigurationTarget {
+                source: TargetSource::Devices,
+                condition: TargetCondition::Nothing,
+            },
+        )
     }
 
     /// Parses the content for use on many twins.

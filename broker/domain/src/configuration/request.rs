@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::configuration::content::Content;
 use crate::configuration::id::ConfigurationId;
-use crate::configuration::target::Target;
+use crate::configuration::target::ConfigurationTarget;
 use crate::error::{HubError, refuse};
 use crate::limits::{
     CONFIGURATION_JSON_BYTES_MAX, CONFIGURATION_LABEL_CHARS_MAX, CONFIGURATION_LABELS_MAX,
@@ -49,8 +49,8 @@ impl ConfigurationRequest {
             Some(_) => return refuse("content must be an object"),
         };
         let target_condition = read_query(&body, "targetCondition")?.unwrap_or_default();
-        let content = content.for_target(&Target::parse(&target_condition));
-        Target::of(&target_condition, &content)?;
+        let content = content.for_target(&ConfigurationTarget::parse(&target_condition));
+        ConfigurationTarget::of(&target_condition, &content)?;
         let schema_version = read_text(&body, "schemaVersion")?.unwrap_or_else(|| "1.0".to_owned());
         check_label("schemaVersion", &schema_version)?;
         Ok(Self {

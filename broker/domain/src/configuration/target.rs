@@ -24,13 +24,13 @@ pub enum TargetCondition {
 
 /// A parsed target condition. The syntax of the expression is not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub struct ConfigurationTarget {
     /// The type of the twins.
     pub source: TargetSource,
     pub condition: TargetCondition,
 }
 
-impl Target {
+impl ConfigurationTarget {
     /// Parses a condition. Conditions for modules start with `FROM devices.modules`.
     pub fn parse(text: &str) -> Self {
         let text = text.trim();

@@ -49,7 +49,7 @@ impl std::fmt::Debug for Webhook {
 /// The settings of a storage endpoint. Each blob contains the messages of some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Storage {
-    pub container: Container,
+    pub container: ContainerLocation,
     pub name_format: BlobNameFormat,
     /// Maximum time for which messages are collected for one blob.
     pub batch_seconds: u64,
@@ -60,7 +60,7 @@ pub struct Storage {
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub enum Container {
+pub enum ContainerLocation {
     /// The name of a container in the hub's own storage.
     Own(String),
     /// The URI of a container, including its SAS.
@@ -68,7 +68,7 @@ pub enum Container {
 }
 
 /// Omits the SAS, so that it never appears in logs.
-impl std::fmt::Debug for Container {
+impl std::fmt::Debug for ContainerLocation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Own(name) => f.debug_tuple("Own").field(name).finish(),
@@ -114,8 +114,10 @@ impl Endpoint {
     pub fn url(&self) -> Option<&str> {
         match &self.kind {
             EndpointKind::Webhook(webhook) => Some(&webhook.url),
-            EndpointKind::Storage(Storage { container: Container::Uri(uri), .. }) => Some(uri),
-            EndpointKind::Storage(Storage { container: Container::Own(_), .. })
+            EndpointKind::Storage(Storage { container: ContainerLocation::Uri(uri), .. }) => {
+                Some(uri)
+            }
+            EndpointKind::Storage(Storage { container: ContainerLocation::Own(_), .. })
             | EndpointKind::EventLog => None,
         }
     }

@@ -19,7 +19,7 @@ mod view;
 
 pub use blob_name::BlobNameFormat;
 pub use body::parse as json_body;
-pub use endpoint::{Container, Encoding, Endpoint, EndpointKind, Storage, Webhook};
+pub use endpoint::{ContainerLocation, Encoding, Endpoint, EndpointKind, Storage, Webhook};
 pub use json::MASKED;
 pub use part::Part;
 pub use route::{Enrichment, Fallback, Route, Routing};

@@ -1,6 +1,6 @@
 //! Rules for routing documents (service-protocols.md 4.11).
 
-use super::endpoint::{Container, Endpoint, EndpointKind, Storage, Webhook};
+use super::endpoint::{ContainerLocation, Endpoint, EndpointKind, Storage, Webhook};
 use super::json::MASKED;
 use super::route::{BUILT_IN, Enrichment, Route, Routing};
 use crate::error::{HubError, refuse};
@@ -128,8 +128,10 @@ impl Routing {
 
 fn check_storage(what: &str, storage: &Storage) -> Result<(), HubError> {
     match &storage.container {
-        Container::Own(name) => check_container(what, name)?,
-        Container::Uri(uri) => check_url(what, "containerUri", uri, CONTAINER_URI_BYTES_MAX)?,
+        ContainerLocation::Own(name) => check_container(what, name)?,
+        ContainerLocation::Uri(uri) => {
+            check_url(what, "containerUri", uri, CONTAINER_URI_BYTES_MAX)?
+        }
     }
     check_range(what, "batchFrequencyInSeconds", storage.batch_seconds, ROUTING_BATCH_SECONDS)?;
     check_range(what, "maxChunkSizeInBytes", storage.batch_bytes, ROUTING_BATCH_BYTES)

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
-use ironhub_domain::auth::{Authority, Outcome, PeerCertificate, PolicySet};
+use ironhub_domain::auth::{Authority, PeerCertificate, PolicySet, Verdict};
 use ironhub_domain::time::UnixMs;
 
 use super::configurations::Configurations;
@@ -16,7 +16,7 @@ use crate::config::LiveSettings;
 use crate::net::ClientMemory;
 
 /// Finds the certificate authority that signed a client certificate, or the reason for its rejection.
-pub(crate) type ChainVerifier = fn(&[Authority], &PeerCertificate, UnixMs) -> Outcome;
+pub(crate) type ChainVerifier = fn(&[Authority], &PeerCertificate, UnixMs) -> Verdict;
 
 /// The condition of this node, which its guard updates. Cheap to clone.
 #[derive(Clone, Default)]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use ironhub_domain::event::Event;
-use ironhub_domain::routing::{Container, Encoding, Storage as Settings};
+use ironhub_domain::routing::{ContainerLocation, Encoding, Storage as Settings};
 use ironhub_domain::time::UnixMs;
 use ironhub_traces::{Destination, Spans};
 
@@ -160,13 +160,17 @@ async fn write(
     Ok(next)
 }
 
-fn open(container: &Container, blobs: &Storage, now: UnixMs) -> Result<SasContainer, WriteError> {
+fn open(
+    container: &ContainerLocation,
+    blobs: &Storage,
+    now: UnixMs,
+) -> Result<SasContainer, WriteError> {
     Ok(match container {
-        Container::Own(name) => {
+        ContainerLocation::Own(name) => {
             let name = ContainerName::new(name).map_err(BlobError::from)?;
             blobs.own_container(&name, now)?
         }
-        Container::Uri(uri) => blobs.container(uri, now)?,
+        ContainerLocation::Uri(uri) => blobs.container(uri, now)?,
     })
 }
 
@@ -215,7 +219,7 @@ mod tests {
     #[test]
     fn a_batch_is_complete_when_it_is_large_or_old_enough() {
         let settings = Settings {
-            container: Container::Own("c12".into()),
+            container: ContainerLocation::Own("c12".into()),
             name_format: BlobNameFormat::default(),
             batch_seconds: 60,
             batch_bytes: 1000,

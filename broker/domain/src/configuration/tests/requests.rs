@@ -163,13 +163,13 @@ fn conditions_are_parsed() {
             "select deviceId from devices where FROM elsewhere",
         ),
     ] {
-        let target = Target::parse(text);
+        let target = ConfigurationTarget::parse(text);
         assert_eq!((target.source, target.query().as_str()), (source, query), "{text:?}");
     }
     let module = Content::parse(object(json!({"moduleContent": {}}))).unwrap();
     for (text, condition) in [("", TargetCondition::Nothing), ("*", TargetCondition::All)] {
-        let expected = Target { source: TargetSource::Modules, condition };
-        assert_eq!(Target::of(text, &module), Ok(expected), "{text:?}");
+        let expected = ConfigurationTarget { source: TargetSource::Modules, condition };
+        assert_eq!(ConfigurationTarget::of(text, &module), Ok(expected), "{text:?}");
     }
 }
 

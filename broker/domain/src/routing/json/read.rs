@@ -8,8 +8,8 @@ use crate::error::{HubError, check_size, invalid};
 use crate::event::MessageSource;
 use crate::limits::ROUTING_JSON_BYTES_MAX;
 use crate::routing::{
-    BlobNameFormat, Container, Encoding, Endpoint, EndpointKind, Enrichment, Fallback, Route,
-    Routing, Storage, Webhook,
+    BlobNameFormat, ContainerLocation, Encoding, Endpoint, EndpointKind, Enrichment, Fallback,
+    Route, Routing, Storage, Webhook,
 };
 
 /// Default retry settings of a webhook. All delays together are about 35 minutes, and less than an hour if every
@@ -76,8 +76,12 @@ impl Routing {
                     }
                 }
                 (
-                    EndpointKind::Storage(Storage { container: Container::Uri(ours), .. }),
-                    EndpointKind::Storage(Storage { container: Container::Uri(known), .. }),
+                    EndpointKind::Storage(Storage {
+                        container: ContainerLocation::Uri(ours), ..
+                    }),
+                    EndpointKind::Storage(Storage {
+                        container: ContainerLocation::Uri(known), ..
+                    }),
                 ) if *ours == super::write::masked_uri(known) => ours.clone_from(known),
                 _ => {}
             }
@@ -214,8 +218,8 @@ fn read_storage(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
         }
     }
     let container = match (fields.text("containerName")?, fields.text("containerUri")?) {
-        (Some(name), None) => Container::Own(name.to_owned()),
-        (None, Some(uri)) => Container::Uri(uri.to_owned()),
+        (Some(name), None) => ContainerLocation::Own(name.to_owned()),
+        (None, Some(uri)) => ContainerLocation::Uri(uri.to_owned()),
         (None, None) => return fields.invalid("containerName", "is required"),
         (Some(_), Some(_)) => {
             return fields.invalid("containerUri", "cannot be combined with containerName");

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::MASKED;
 use crate::routing::{
-    Container, Endpoint, EndpointKind, Enrichment, Fallback, Route, Routing, Storage, Webhook,
+    ContainerLocation, Endpoint, EndpointKind, Enrichment, Fallback, Route, Routing, Storage,
+    Webhook,
 };
 use crate::twin::Object;
 
@@ -89,9 +90,9 @@ fn write_webhook(name: &str, webhook: &Webhook, is_masked: bool) -> Value {
 
 fn write_storage(name: &str, storage: &Storage, is_masked: bool) -> Value {
     let (member, container) = match &storage.container {
-        Container::Own(name) => ("containerName", name.clone()),
-        Container::Uri(uri) if is_masked => ("containerUri", masked_uri(uri)),
-        Container::Uri(uri) => ("containerUri", uri.clone()),
+        ContainerLocation::Own(name) => ("containerName", name.clone()),
+        ContainerLocation::Uri(uri) if is_masked => ("containerUri", masked_uri(uri)),
+        ContainerLocation::Uri(uri) => ("containerUri", uri.clone()),
     };
     let mut value = Object::new();
     value.insert("name".into(), name.into());
