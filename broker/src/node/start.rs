@@ -1,12 +1,15 @@
 //! Starts the parts of a node in order.
 
 use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::limits::LOG_BYTES_KEPT;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
+use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_peer::forward::Forwarder;
 use ironhub_peer::{ClusterPort, Identity, Member, Members, PortConfig};
@@ -68,9 +71,10 @@ impl Admin {
             self.has_caught_up.store(true, Ordering::Relaxed);
         }
         let is_here = cluster.leader() == Some(cluster.node);
-        let is_served = match is_here {
-            true => cluster.figures.ready.load(Ordering::Relaxed),
-            false => status::has_hub(&known),
+        let is_served = if is_here {
+            cluster.figures.ready.load(Ordering::Relaxed)
+        } else {
+            status::has_hub(&known)
         };
         if is_served {
             self.was_served.store(true, Ordering::Relaxed);
@@ -93,7 +97,7 @@ impl Admin {
 }
 
 /// Opens the cluster port. A node that is alone works without it, for example beside another hub on the same machine.
-fn bind(config: &ClusterConfig) -> anyhow::Result<Option<std::net::TcpListener>> {
+fn bind(config: &ClusterConfig) -> anyhow::Result<Option<TcpListener>> {
     let ListenAddr::At(address) = config.listen else { return Ok(None) };
     match accept::bind("cluster", "--cluster-listen", address) {
         Ok(listener) => Ok(Some(listener)),
@@ -118,27 +122,61 @@ pub(super) async fn start(
     let has_authority = SharedFiles::load(&*store)?.restore_authority(&config.data_dir)?;
     let has_log = !log.groups().is_empty();
     let node_file = NodeFile::open(&config, socket.as_ref(), has_log, has_authority).await?;
-    let id = NodeId(node_file.node_id);
-    let partitions = node_file.partitions;
     secrets::create(&config.data_dir)?;
     if socket.is_some() {
         identity::create_join_token(&config, node_file.incarnation == 0)?;
     }
+    let cluster = create_cluster(&config, &node_file, store)?;
+    let address = match &socket {
+        Some(socket) => identity::address(&config.cluster, socket)?,
+        None => String::new(),
+    };
+    let (members_sender, members) =
+        watch::channel(Arc::new(known_members(&cluster, &node_file, &address)?));
+    let port = socket.map(|socket| start_port(socket, &cluster, &node_file, members.clone()));
+    let port = port.transpose()?;
+    let node = start_replicas(&config, &cluster, &node_file, log, port.as_ref())?;
+    let place = (address, config.cluster.zone.clone());
+    if !node_file.has_others() {
+        report_lost_data(&cluster, &place);
+    }
+    if let Some(port) = &port {
+        port.attach(&node);
+        let _ = cluster.peers.set(port.peers());
+    }
+    let _ = admin.cluster.set(cluster.clone());
+
+    start_guard(&config, &cluster, node.clone(), prometheus);
+    actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender));
+    actix_rt::spawn(tasks::announce(cluster.clone(), place.0.clone(), place.1.clone()));
+    actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
+    actix_rt::spawn(comparison::run(cluster.clone()));
+    actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
+    let runner = create_runner(config, listeners, &cluster, place)?;
+    if let Some(port) = &port {
+        start_forwarding(&runner, port, members);
+    }
+    Ok(Started { node, cluster, port, runner })
+}
+
+fn create_cluster(
+    config: &Config,
+    node_file: &NodeFile,
+    store: Arc<dyn StateStore>,
+) -> anyhow::Result<Arc<Cluster>> {
     let memory = Arc::new(ClientMemory::new(config.memory_max));
-    let condition = NodeCondition { memory, ..NodeCondition::default() };
-    let watermarks = Watermarks::new(partitions);
-    let cluster = Arc::new(Cluster {
-        node: id,
+    Ok(Arc::new(Cluster {
+        node: NodeId(node_file.node_id),
         hub: node_file.hub()?,
-        partitions,
+        partitions: node_file.partitions,
         node_file: Mutex::new(node_file.clone()),
         data_dir: config.data_dir.clone(),
         host: config.cluster.host.clone(),
-        store: store.clone(),
-        watermarks: watermarks.clone(),
+        store,
+        watermarks: Watermarks::new(node_file.partitions),
         entry: Arc::default(),
         figures: Arc::default(),
-        condition: condition.clone(),
+        condition: NodeCondition { memory, ..NodeCondition::default() },
         is_stopping: AtomicBool::new(false),
         status: ArcSwap::from_pointee(json!({ "nodes": [], "partitions": [] })),
         engine: OnceLock::new(),
@@ -147,43 +185,49 @@ pub(super) async fn start(
         changing: Default::default(),
         sharing: Default::default(),
         secrets: watch::Sender::new(Arc::new(secrets::read(&config.data_dir)?)),
-    });
-    let address = match &socket {
-        Some(socket) => identity::address(&config.cluster, socket)?,
-        None => String::new(),
-    };
-    let (members_sender, members) =
-        watch::channel(Arc::new(known_members(&cluster, &node_file, &address)?));
-    let port = match socket {
-        Some(socket) => {
-            let port = PortConfig {
-                identity: Identity {
-                    hub: cluster.hub,
-                    node: id,
-                    incarnation: node_file.incarnation.into(),
-                },
-                secrets: cluster.secrets.subscribe(),
-                members: members.clone(),
-                program: env!("CARGO_PKG_VERSION").into(),
-            };
-            Some(ClusterPort::start(socket, port, cluster.clone())?)
-        }
-        None => None,
-    };
+    }))
+}
 
-    let founders = node_file.is_creating().then(|| vec![id]);
-    let mut node_config = NodeConfig::new(id, founders);
+fn start_port(
+    socket: TcpListener,
+    cluster: &Arc<Cluster>,
+    node_file: &NodeFile,
+    members: watch::Receiver<Arc<Members>>,
+) -> anyhow::Result<ClusterPort> {
+    let port = PortConfig {
+        identity: Identity {
+            hub: cluster.hub,
+            node: cluster.node,
+            incarnation: node_file.incarnation.into(),
+        },
+        secrets: cluster.secrets.subscribe(),
+        members,
+        program: env!("CARGO_PKG_VERSION").into(),
+    };
+    Ok(ClusterPort::start(socket, port, cluster.clone())?)
+}
+
+fn start_replicas(
+    config: &Config,
+    cluster: &Cluster,
+    node_file: &NodeFile,
+    log: Arc<dyn LogStore>,
+    port: Option<&ClusterPort>,
+) -> anyhow::Result<Arc<Node<PartitionMachine>>> {
+    let Cluster { node: id, partitions, store, watermarks, .. } = cluster;
+    let founders = node_file.is_creating().then(|| vec![*id]);
+    let mut node_config = NodeConfig::new(*id, founders);
     node_config.engine.hub = cluster.hub;
     node_config.engine.incarnation = node_file.incarnation.into();
     node_config.engine.leaders_together = config.cluster.leaders == Leaders::Together;
-    let flush_bytes = storage::flush_bytes(&config)?;
+    let flush_bytes = storage::flush_bytes(config)?;
     node_config.engine.flush_bytes = flush_bytes;
     // At most a quarter of the disk.
     node_config.engine.log_bytes_kept = LOG_BYTES_KEPT.min(4 * flush_bytes);
-    let machines = (0..=partitions)
+    let machines = (0..=*partitions)
         .map(|group| (GroupId(group), PartitionMachine::new(GroupId(group), watermarks.clone())))
         .collect();
-    let links = match &port {
+    let links = match port {
         Some(port) => Links::Peers(port.transport()),
         None => Links::None(NoPeers),
     };
@@ -192,93 +236,95 @@ pub(super) async fn start(
             .map_err(|error| anyhow::anyhow!("the partitions cannot start: {error}"))?,
     );
     let _ = cluster.engine.set(node.clone());
-    let statuses = cluster.statuses();
-    if !node_file.has_others() && status::report_lost_data(&statuses) {
-        // Without partition 0, no leader reports the state of the cluster.
-        let nodes = Membership::of_founder(id.0, address.clone(), config.cluster.zone.clone());
-        let reports = BTreeMap::from([(id.0, cluster.report())]);
-        let status = status::cluster(false, &nodes, &reports, &statuses);
-        cluster.status.store(Arc::new(status));
-    }
-    if let Some(port) = &port {
-        port.attach(&node);
-        let _ = cluster.peers.set(port.peers());
-    }
-    let _ = admin.cluster.set(cluster.clone());
+    Ok(node)
+}
 
-    let full = node.clone();
-    let upkeep = prometheus;
-    let counted = cluster.clone();
+/// Without partition 0, no leader reports the state of the cluster, so the only node does it.
+fn report_lost_data(cluster: &Cluster, (address, zone): &(String, String)) {
+    let statuses = cluster.statuses();
+    if status::report_lost_data(&statuses) {
+        let nodes = Membership::of_founder(cluster.node.0, address.clone(), zone.clone());
+        let reports = BTreeMap::from([(cluster.node.0, cluster.report())]);
+        cluster.status.store(Arc::new(status::cluster(false, &nodes, &reports, &statuses)));
+    }
+}
+
+/// Starts to monitor disk and memory, and to sample the metrics of the partitions.
+fn start_guard(
+    config: &Config,
+    cluster: &Arc<Cluster>,
+    node: Arc<Node<PartitionMachine>>,
+    prometheus: PrometheusHandle,
+) {
+    let cluster = cluster.clone();
     actix_rt::spawn(guard::watch(
         config.data_dir.clone(),
-        guard::disk_levels(&config),
+        guard::disk_levels(config),
         config.memory_max,
-        condition.clone(),
-        move |is_full| full.set_storage_full(is_full),
+        cluster.condition.clone(),
+        move |is_full| node.set_storage_full(is_full),
         move || {
-            metrics::partitions::sample(&counted.statuses(), &counted.status.load());
-            upkeep.run_upkeep();
+            metrics::partitions::sample(&cluster.statuses(), &cluster.status.load());
+            prometheus.run_upkeep();
         },
     ));
-    let place = (address, config.cluster.zone.clone());
-    actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender));
-    actix_rt::spawn(tasks::announce(cluster.clone(), place.0.clone(), place.1.clone()));
-    actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
-    actix_rt::spawn(comparison::run(cluster.clone()));
-    actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
-    let (forwarding, is_forwarding) = watch::channel(false);
-    let (leaving, is_leaving) = watch::channel(false);
-    let files = Arc::new(Semaphore::new(connection_files().min(Semaphore::MAX_PERMITS)));
-    let gradual_close = GradualClose::new(config.disconnects_per_second);
-    if let Some(port) = &port {
-        let (leader, leaders) = watch::channel(None);
-        actix_rt::spawn(tasks::follow_leader(cluster.clone(), members, leader));
-        let peers = port.peers();
-        let is_connected = Arc::new(move |node| peers.is_connected(node));
-        let places = config.admission.connections;
-        let slots = Arc::new(Semaphore::new(places));
-        let free = slots.clone();
-        let _ = cluster.forwarded.set(Box::new(move || places - free.available_permits()));
-        let forwarding = Forwarding {
-            node: id,
-            forwarder: Forwarder::new(id, port.forwarding_keys(), leaders, is_connected),
-            proxies: config.proxies.clone(),
-            entry: cluster.entry.clone(),
-            gate: Gate::new(config.admission),
-            slots,
-            files,
-            leaving: is_leaving,
-            gradual_close: gradual_close.clone(),
-        };
-        forwarding.start(&listeners, config.workers, is_forwarding);
-    }
+}
 
-    let partitions = cluster.partitions();
+fn create_runner(
+    config: Arc<Config>,
+    listeners: Arc<Listeners>,
+    cluster: &Arc<Cluster>,
+    place: (String, String),
+) -> anyhow::Result<Runner> {
     let environment = Environment {
         addresses: listeners.addresses()?,
+        gradual_close: GradualClose::new(config.disconnects_per_second),
         config,
-        partitions: partitions.clone(),
-        store,
-        watermarks,
-        condition,
+        partitions: cluster.partitions(),
+        store: cluster.store.clone(),
+        watermarks: cluster.watermarks.clone(),
+        condition: cluster.condition.clone(),
         listeners,
         entry: cluster.entry.clone(),
         control: Arc::new(Control(cluster.clone())),
-        gradual_close,
         figures: cluster.figures.clone(),
         is_only_node: true,
     };
-    let leadership = Leadership::watch(id, partitions);
-    let runner = Runner {
+    Ok(Runner {
         cluster: cluster.clone(),
         environment,
-        leadership,
+        leadership: Leadership::watch(cluster.node, cluster.partitions()),
         place,
-        forwarding,
-        leaving,
+        forwarding: watch::Sender::new(false),
+        leaving: watch::Sender::new(false),
         running: None,
+    })
+}
+
+/// Starts the threads that pass clients on while another node leads.
+fn start_forwarding(runner: &Runner, port: &ClusterPort, members: watch::Receiver<Arc<Members>>) {
+    let cluster = &runner.cluster;
+    let Environment { config, listeners, gradual_close, .. } = &runner.environment;
+    let (leader, leaders) = watch::channel(None);
+    actix_rt::spawn(tasks::follow_leader(cluster.clone(), members, leader));
+    let peers = port.peers();
+    let is_connected = Arc::new(move |node| peers.is_connected(node));
+    let places = config.admission.connections;
+    let slots = Arc::new(Semaphore::new(places));
+    let free = slots.clone();
+    let _ = cluster.forwarded.set(Box::new(move || places - free.available_permits()));
+    let forwarding = Forwarding {
+        node: cluster.node,
+        forwarder: Forwarder::new(cluster.node, port.forwarding_keys(), leaders, is_connected),
+        proxies: config.proxies.clone(),
+        entry: cluster.entry.clone(),
+        gate: Gate::new(config.admission),
+        slots,
+        files: Arc::new(Semaphore::new(connection_files().min(Semaphore::MAX_PERMITS))),
+        leaving: runner.leaving.subscribe(),
+        gradual_close: gradual_close.clone(),
     };
-    Ok(Started { node, cluster, port, runner })
+    forwarding.start(listeners, config.workers, runner.forwarding.subscribe());
 }
 
 /// The members as far as this node knows them at its start.
