@@ -72,7 +72,6 @@ pub(super) struct ClusterFile {
 /// The checked settings.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    /// Id of this node.
     pub node_id: u64,
     /// Host name or IP address that other nodes connect to. `None` if the node is alone.
     pub advertise: Option<String>,

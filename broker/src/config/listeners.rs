@@ -51,7 +51,6 @@ pub struct ListenFile {
     pub mqtts: Option<String>,
     /// AMQP over TLS.
     pub amqps: Option<String>,
-    /// HTTPS.
     pub https: Option<String>,
     /// Adapters of other protocols.
     pub gateway: Option<String>,
@@ -72,7 +71,6 @@ pub struct ListenAddresses {
     pub mqtts: ListenAddr,
     /// AMQP over TLS.
     pub amqps: ListenAddr,
-    /// HTTPS.
     pub https: ListenAddr,
     /// Adapters of other protocols.
     pub gateway: ListenAddr,

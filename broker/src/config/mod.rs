@@ -51,7 +51,6 @@ pub struct Config {
     pub cluster: ClusterConfig,
     /// Initial settings of the hub, if this node creates it.
     pub hub: HubOptions,
-    /// Addresses of the listeners.
     pub listeners: ListenAddresses,
     /// PEM files with the user's own certificate chain and private key.
     pub tls: Option<(PathBuf, PathBuf)>,

@@ -20,7 +20,6 @@ use crate::clock;
 
 /// Answers requests of one type.
 pub trait Answer<R: Request> {
-    /// Returns the reply.
     fn answer(&self, request: R) -> impl Future<Output = Result<R::Reply, HubError>>;
 }
 

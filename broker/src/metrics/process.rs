@@ -6,7 +6,6 @@ use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
 use crate::blob::disk_space::Space;
 
-/// Resident memory in bytes.
 pub const RESIDENT: &str = "process.resident.memory.bytes";
 /// CPU time in user and system mode, in whole seconds.
 pub const CPU: &str = "process.cpu.seconds.total";

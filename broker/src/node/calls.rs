@@ -57,7 +57,6 @@ messages! {
         4 stopping: bool,
         /// It has not opened its replicas yet, so `replicas` is not complete.
         5 starting: bool,
-        /// Its replicas.
         6 replicas: Vec<ReplicaReport>,
         /// Its wall clock in milliseconds since 1970.
         7 clock: u64,
@@ -73,7 +72,6 @@ messages! {
     ReplicaReport {
         /// The partition.
         1 group: u32,
-        /// The id of the replica.
         2 replica: u64,
         /// It has stopped because of an error.
         3 failed: bool,
@@ -92,7 +90,6 @@ messages! {
 
     /// The leader's answer to [`GetStatus`].
     HubStatus {
-        /// The state of the cluster.
         1 cluster: serde_json::Value,
         /// The hub's clock in milliseconds since 1970.
         2 time: u64,

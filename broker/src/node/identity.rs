@@ -28,7 +28,6 @@ const FORMAT: u32 = 2;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NodeFile {
     format: u32,
-    /// Id of this node.
     pub(super) node_id: u64,
     /// Number of device partitions of the hub.
     pub(super) partitions: u32,
@@ -254,7 +253,6 @@ impl NodeFile {
         Ok(())
     }
 
-    /// The hub.
     pub(super) fn hub(&self) -> anyhow::Result<HubId> {
         hub_id(&self.hub).context("node.json contains an invalid hub id; restore the file")
     }

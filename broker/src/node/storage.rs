@@ -29,7 +29,6 @@ pub(super) fn lock(dir: &Path) -> anyhow::Result<fs::File> {
     }
 }
 
-/// Opens the log and the state store.
 pub(super) fn open(dir: &Path) -> anyhow::Result<(Arc<dyn LogStore>, Arc<dyn StateStore>)> {
     let space = guard::space(dir)
         .with_context(|| format!("asking for the free space of {}", dir.display()))?;

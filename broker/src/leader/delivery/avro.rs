@@ -19,7 +19,6 @@ pub(super) fn header(sync: &Sync) -> Vec<u8> {
     out
 }
 
-/// A block of events.
 pub(super) fn block(events: &[Event], sync: &Sync) -> Vec<u8> {
     let mut records = Vec::new();
     for event in events {

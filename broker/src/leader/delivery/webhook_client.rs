@@ -19,7 +19,6 @@ use crate::outbound::Outbound;
 /// Maximum size of a response that is read so that its connection can be reused.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// The client for one webhook.
 pub(super) struct WebhookClient {
     uri: Uri,
     secret: String,

@@ -66,7 +66,6 @@ impl Leader {
         Ok(page)
     }
 
-    /// Whether the scope ends at this position.
     pub fn is_scope_end(&self, at: &ScopePosition) -> bool {
         at.part > self.parts()
     }

@@ -156,7 +156,6 @@ enum Decision {
     Join,
     /// Replace all attached receivers.
     Replace,
-    /// Refuse it.
     Refuse(ReceiverError),
 }
 

@@ -35,7 +35,6 @@ impl Default for PolicyLimit {
     }
 }
 
-/// The permit of a query.
 pub(super) struct QueryPermit {
     policy_limit: Arc<PolicyLimit>,
     _query: OwnedSemaphorePermit,
