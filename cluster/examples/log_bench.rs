@@ -1,8 +1,8 @@
-//! Measures the log writes of events: `cargo run --release -p ironhub-cluster --example log_bench [directory] [seconds]`.
+//! Measures log writes: `cargo run --release -p ironhub-cluster --example log_bench [directory] [seconds]`.
 //!
-//! Writes 300-byte events to a [`SegmentLog`] on real files, each batch durable before the next, and prints events per
-//! second and CPU microseconds (user and system, this process) per event; once with a batch in one entry, as the
-//! engine does, and once with an entry per event. Run it on a quiet machine, in a directory on the disk in question.
+//! Writes batches of 300-byte events to a [`SegmentLog`] on real files, and syncs each batch. Prints events per second
+//! and the CPU time of this process per event. Measures each batch size twice: with the batch in one entry, as the
+//! engine writes it, and with one entry per event. Run it on an idle machine, in a directory on the disk to measure.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::log::{
-    EntryKind, FileDisk, GroupWrite, HardState, LogEntry, LogError, LogOptions, LogStore, LogWrite,
+    EntryKind, FileDisk, GroupWrite, HardState, LogEntry, LogOptions, LogStore, LogWrite,
     SegmentLog,
 };
 
@@ -37,9 +37,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-fn run(path: &PathBuf, batch: u64, one_entry: bool, time: Duration) -> Result<(), LogError> {
-    let fatal = |operation| move |source| LogError::Fatal { operation, source };
-    let disk = Arc::new(FileDisk::open(path).map_err(fatal("open"))?);
+fn run(
+    path: &PathBuf,
+    batch: u64,
+    one_entry: bool,
+    time: Duration,
+) -> Result<(), Box<dyn std::error::Error>> {
+    let disk = Arc::new(FileDisk::open(path)?);
     let log = SegmentLog::open(disk, LogOptions::default())?;
     let event = Bytes::from(vec![0x5a; EVENT_BYTES]);
     let whole = Bytes::from(vec![0x5a; EVENT_BYTES * batch.div_ceil(u64::from(GROUPS)) as usize]);
@@ -54,9 +58,14 @@ fn run(path: &PathBuf, batch: u64, one_entry: bool, time: Duration) -> Result<()
             let index = &mut next[group as usize];
             let share = batch.div_ceil(u64::from(GROUPS));
             let (count, data) = if one_entry { (1, &whole) } else { (share, &event) };
-            let entry =
-                |index| LogEntry { index, term: 1, kind: EntryKind::Normal, data: data.clone() };
-            let entries = (*index..*index + count).map(entry).collect();
+            let entries = (*index..*index + count)
+                .map(|index| LogEntry {
+                    index,
+                    term: 1,
+                    kind: EntryKind::Normal,
+                    data: data.clone(),
+                })
+                .collect();
             let hard_state = Some(HardState { term: 1, vote: 1, commit: *index - 1 });
             write.groups.push((
                 GroupId(group),
@@ -84,7 +93,7 @@ fn run(path: &PathBuf, batch: u64, one_entry: bool, time: Duration) -> Result<()
         wall * 1e6 / f64::from(writes),
     );
     drop(log);
-    std::fs::remove_dir_all(path).map_err(fatal("remove"))
+    Ok(std::fs::remove_dir_all(path)?)
 }
 
 /// Seconds of CPU that this process has used.
@@ -95,6 +104,8 @@ fn cpu_time() -> f64 {
         libc::getrusage(libc::RUSAGE_SELF, usage.as_mut_ptr());
         usage.assume_init()
     };
-    let seconds = |time: libc::timeval| time.tv_sec as f64 + time.tv_usec as f64 / 1e6;
-    seconds(usage.ru_utime) + seconds(usage.ru_stime)
+    [usage.ru_utime, usage.ru_stime]
+        .iter()
+        .map(|time| time.tv_sec as f64 + time.tv_usec as f64 / 1e6)
+        .sum()
 }

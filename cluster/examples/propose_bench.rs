@@ -1,9 +1,9 @@
 //! Measures acknowledged commands on a running node, with synced log writes and state in RocksDB.
 //!
-//! `cargo run --release -p ironhub-cluster --features testing --example propose_bench -- [SECONDS] [WINDOW] [PARTITIONS]`
+//! `cargo run --release -p ironhub-cluster --features testing --example propose_bench -- [SECONDS] [WINDOW] [GROUPS]`
 //!
-//! One thread keeps WINDOW commands of 300 bytes on their way, over all partitions in turn, and prints commands per
-//! second and CPU microseconds per command of the whole process, this thread included.
+//! One thread keeps WINDOW commands of 300 bytes in flight, spread over all partitions. It prints commands per second,
+//! and the CPU time of the whole process per command.
 
 #![allow(clippy::unwrap_used)]
 
@@ -28,10 +28,8 @@ fn cpu() -> Duration {
         libc::getrusage(libc::RUSAGE_SELF, &mut usage);
         usage
     };
-    let of = |time: libc::timeval| {
-        Duration::from_secs(time.tv_sec as u64) + Duration::from_micros(time.tv_usec as u64)
-    };
-    of(usage.ru_utime) + of(usage.ru_stime)
+    let times = [usage.ru_utime, usage.ru_stime];
+    times.iter().map(|time| Duration::new(time.tv_sec as u64, time.tv_usec as u32 * 1_000)).sum()
 }
 
 fn main() {
@@ -54,7 +52,7 @@ fn main() {
     }
     println!("{partitions} partitions lead after {:?}", begun.elapsed());
 
-    let (told, answers) = sync_channel(window);
+    let (sender, answers) = sync_channel(window);
     let start = Instant::now();
     let start_cpu = cpu();
     let mut sent = 0_u64;
@@ -63,9 +61,9 @@ fn main() {
     let payload = [7; 288];
     while start.elapsed() < Duration::from_secs(seconds) {
         while sent - acknowledged - refused < window as u64 {
-            let told = told.clone();
+            let sender = sender.clone();
             let reply = Box::new(move |result: Result<u64, _>| {
-                let _ = told.try_send(result.is_ok());
+                let _ = sender.try_send(result.is_ok());
             });
             let command = EventLog::command((sent % 1_000) as u32, sent, &payload);
             handles[(sent % u64::from(partitions)) as usize].propose_with(command, reply);

@@ -1,6 +1,7 @@
-//! Replicates bytes: many Raft groups per node, one log on disk for all of them, their state in RocksDB.
+//! Replicates state machines with Raft. A node has many Raft groups, one log on disk for all of them, and their state
+//! in RocksDB.
 //!
-//! This crate knows no devices. A *partition* is one Raft group ([`GroupId`]) that replicates a
+//! This crate does not know about devices. A *partition* is one Raft group ([`GroupId`]) that replicates a
 //! [`StateMachine`]. Read [`machine`] (the interface to the hub) and then [`partition`] (the path of a write).
 //!
 //! Invariants: a proposal is answered only after a quorum has it on disk and this node has applied it; a failed

@@ -10,7 +10,7 @@ use crate::storage::{StateStore, StateTx, StorageError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct GroupId(pub u32);
 
-/// A node of the cluster, from 1 to [`NodeId::MAX`]. It names a place, not data: a node that lost its disk keeps its id.
+/// Id of a node, from 1 to [`NodeId::MAX`]. A node that lost its disk keeps its id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct NodeId(pub u64);
 
@@ -19,10 +19,10 @@ impl NodeId {
     pub const MAX: NodeId = NodeId(u32::MAX as u64);
 }
 
-/// A replica of a group on one node, as Raft knows it. A replica id is never used twice, so a replica that lost its disk, or was
-/// removed and added again, is a new member that must catch up before it votes.
+/// Raft's id for the replica of a group on one node. Ids are never reused: a replica that lost its disk, or was removed
+/// and added again, is a new member that must catch up before it votes.
 ///
-/// The low 32 bits are the node, the high 32 bits a serial number that the hub hands out once.
+/// The low 32 bits are the node id. The high 32 bits are a serial number that the hub assigns only once.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ReplicaId(pub u64);
 
@@ -32,7 +32,7 @@ impl ReplicaId {
         Self((serial as u64) << 32 | node.0 & NodeId::MAX.0)
     }
 
-    /// The replica that a founding node starts with: serial number 0.
+    /// The initial replica of a node that bootstraps a group. It has the serial number 0.
     pub const fn first(node: NodeId) -> Self {
         Self::new(node, 0)
     }
@@ -73,8 +73,8 @@ pub struct ApplyContext {
     pub commands_version: u16,
 }
 
-/// Why committed commands could not be applied. Either stops the replica: skipping a command that other replicas apply
-/// would make their states differ.
+/// Why committed commands could not be applied. Both errors stop the replica, because its state would diverge if it
+/// skipped a command that other replicas apply.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     /// State could not be read.
@@ -94,15 +94,15 @@ pub trait StateMachine: Send + 'static {
     /// The answer to one command, sent to the proposer on the node where it was proposed.
     type Outcome: Send + 'static;
 
-    /// Newest version of the command set that this state machine can apply. Every log entry carries the version that it was
-    /// written with. A replica that meets a newer one stops and asks for an upgrade. Raise it with every new kind of command
-    /// and every changed rule.
+    /// Newest version of the command set that this state machine can apply. Every log entry contains the version that
+    /// it was written with. A replica that reads a newer version stops until its node is upgraded. Implementations
+    /// raise their value with every new kind of command and every changed rule.
     const COMMANDS_VERSION: u16 = 1;
 
     /// Applies the commands of one committed entry, in order; exactly one outcome per command.
     ///
-    /// All writes go through `tx`, whose keys must start with [`StateTx::prefix`] of the group. The engine commits them in one
-    /// atomic write with the applied index. A command that breaks a rule is an ordinary outcome, not an error.
+    /// All writes go through `tx`, whose keys must start with [`StateTx::prefix`] of the group. The engine commits them
+    /// in one atomic write with the applied index. A command that breaks a rule is an ordinary outcome, not an error.
     fn apply(
         &mut self,
         context: ApplyContext,
@@ -115,13 +115,13 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
-    /// Called after the transaction was written to the store: publish watermarks, drop caches.
+    /// Called after the transaction was written to the store, for example to publish watermarks or invalidate caches.
     fn on_commit(&mut self) {}
 
     /// Reloads cached state from the store, at start and after a snapshot replaced the group's state.
     fn reload(&mut self, group: GroupId, store: &dyn StateStore) -> Result<(), StorageError>;
 
-    /// Leadership of the group changed on this node. `Some(term)` while this node leads.
+    /// Called when this node gains the leadership of the group (`Some(term)`) or loses it (`None`).
     fn on_leadership_change(&mut self, _leading: Option<u64>) {}
 }
 
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(replica.to_string(), "7.3");
         let last = ReplicaId::new(NodeId::MAX, u32::MAX);
         assert_eq!((last.node(), last.serial()), (NodeId::MAX, u32::MAX));
-        // Data directories of the first version have node ids where replica ids are now.
+        // A log that names no replica belongs to the first replica, whose id equals the node id.
         assert_eq!(ReplicaId::first(NodeId(5)).0, 5);
     }
 }

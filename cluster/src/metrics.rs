@@ -22,11 +22,11 @@ pub const REFUSED: &str = "ironhub.raft.refused.total";
 pub const ELECTIONS: &str = "ironhub.raft.elections.total";
 /// Snapshots that replicas of this node installed.
 pub const SNAPSHOTS: &str = "ironhub.raft.snapshots.total";
-/// Bytes of the rows that they fetched.
+/// Bytes of snapshot rows that replicas of this node fetched.
 pub const SNAPSHOT_BYTES: &str = "ironhub.raft.snapshot.bytes.total";
 /// Replicas of this node that stopped because of an error.
 pub const REPLICA_FAILURES: &str = "ironhub.raft.replica.failures.total";
-/// Messages from other nodes that were dropped because too many wait.
+/// Messages from other nodes that were dropped because the inbox was full.
 pub const MESSAGES_DROPPED: &str = "ironhub.raft.messages.dropped.total";
 /// Log entries that the slowest active follower of a group led by this node lacks.
 pub const LAG: &str = "ironhub.raft.lag.entries";
@@ -87,44 +87,44 @@ fn handles() -> &'static Handles {
     })
 }
 
-pub(crate) fn entry(commands: usize) {
+pub(crate) fn count_entry(commands: usize) {
     let handles = handles();
     handles.entries.increment(1);
     handles.entry_commands.record(commands as f64);
 }
 
-pub(crate) fn log_write(seconds: f64) {
+pub(crate) fn record_log_write(seconds: f64) {
     handles().write_seconds.record(seconds);
 }
 
-pub(crate) fn apply_round(seconds: f64) {
+pub(crate) fn record_apply_round(seconds: f64) {
     handles().apply_seconds.record(seconds);
 }
 
-pub(crate) fn refused(error: &ProposeError) {
+pub(crate) fn count_refusal(error: &ProposeError) {
     metrics::counter!(REFUSED, "kind" => error.kind()).increment(1);
 }
 
-pub(crate) fn elected() {
+pub(crate) fn count_election() {
     handles().elections.increment(1);
 }
 
-pub(crate) fn snapshot_installed() {
+pub(crate) fn count_snapshot() {
     handles().snapshots.increment(1);
 }
 
-pub(crate) fn snapshot_bytes(bytes: usize) {
+pub(crate) fn count_snapshot_bytes(bytes: usize) {
     handles().snapshot_bytes.increment(bytes as u64);
 }
 
-pub(crate) fn replica_failed() {
+pub(crate) fn count_replica_failure() {
     handles().replica_failures.increment(1);
 }
 
-pub(crate) fn messages_dropped(count: usize) {
+pub(crate) fn count_dropped_messages(count: usize) {
     handles().messages_dropped.increment(count as u64);
 }
 
-pub(crate) fn lag(entries: u64) {
+pub(crate) fn set_lag(entries: u64) {
     handles().lag.set(entries as f64);
 }

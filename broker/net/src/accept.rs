@@ -75,8 +75,8 @@ pub fn bind(name: &str, flag: &str, addr: SocketAddr) -> anyhow::Result<std::net
     })
 }
 
-/// Limits the unread data that the system keeps for each connection of a listener. By default it can be 6 MB, which count
-/// towards the limit of a container. Not for HTTPS: over long distances, uploads would be slow.
+/// Limits the unread data that the system keeps for each connection of a listener. By default it can be 6 MB, which
+/// count towards the limit of a container. Not for HTTPS: over long distances, uploads would be slow.
 fn limit_unread(listener: &std::net::TcpListener) {
     let bytes: libc::c_int = 256 * 1024;
     let size = size_of_val(&bytes) as libc::socklen_t;
@@ -99,7 +99,7 @@ where
     H: Fn(TcpStream, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
-    run(listener, options, boxed(handle)).await;
+    run(listener, options, plain_handler(handle)).await;
 }
 
 /// A client that another node has accepted.
@@ -120,7 +120,7 @@ pub fn plain_forwarded<H, F>(
     H: Fn(TcpStream, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
-    forwarded(stream, client, options, &boxed(handle));
+    serve_forwarded(stream, client, options, &plain_handler(handle));
 }
 
 /// Serves a TLS connection that another node accepted from `client`, on the current worker.
@@ -134,10 +134,10 @@ pub fn tls_forwarded<H, F>(
     H: Fn(TlsConnection, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
-    forwarded(stream, client, options, &encrypted(tls, handle));
+    serve_forwarded(stream, client, options, &tls_handler(tls, handle));
 }
 
-fn forwarded(
+fn serve_forwarded(
     stream: std::net::TcpStream,
     client: ForwardedClient,
     options: &AcceptOptions,
@@ -165,7 +165,7 @@ pub async fn tls<H, F>(
     H: Fn(TlsConnection, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
-    run(listener, options, encrypted(tls, handle)).await;
+    run(listener, options, tls_handler(tls, handle)).await;
 }
 
 /// The session of a connection.
@@ -173,7 +173,7 @@ type Session = Pin<Box<dyn Future<Output = ()>>>;
 /// Starts the session of an admitted connection.
 type Handler = Rc<dyn Fn(TcpStream, Peer) -> Session>;
 
-fn boxed<H, F>(handle: H) -> Handler
+fn plain_handler<H, F>(handle: H) -> Handler
 where
     H: Fn(TcpStream, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
@@ -182,7 +182,7 @@ where
 }
 
 /// Adds a TLS handshake to a handler.
-fn encrypted<H, F>(tls: TlsOptions, handle: H) -> Handler
+fn tls_handler<H, F>(tls: TlsOptions, handle: H) -> Handler
 where
     H: Fn(TlsConnection, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
@@ -209,16 +209,16 @@ async fn shake_hands(
 ) -> Option<(TlsConnection, Peer)> {
     match tokio::time::timeout(tls.deadline, handshake::accept(stream, &tls.config)).await {
         Ok(Ok(stream)) => {
-            let shown = stream.session().peer_certificates().unwrap_or_default();
-            let certificate = match x509::peer_certificate(shown) {
-                Some(certificate) => Some(verified(certificate, tls.verify).await),
+            let presented = stream.session().peer_certificates().unwrap_or_default();
+            let certificate = match x509::peer_certificate(presented) {
+                Some(certificate) => Some(verify_chain(certificate, tls.verify).await),
                 None => None,
             };
             Some((stream, Peer { certificate, ..peer }))
         }
         Ok(Err(error)) => {
             let is_distrusted = handshake::is_distrusted(&error);
-            connections::tls_failed(if is_distrusted { "distrusted" } else { "refused" });
+            connections::count_tls_failure(if is_distrusted { "distrusted" } else { "refused" });
             if is_distrusted {
                 peer.login.note_refusal(peer.addr.ip());
             }
@@ -226,7 +226,7 @@ async fn shake_hands(
             None
         }
         Err(_) => {
-            connections::tls_failed("slow");
+            connections::count_tls_failure("slow");
             tracing::debug!(%peer, "TLS handshake took too long");
             None
         }
@@ -234,15 +234,15 @@ async fn shake_hands(
 }
 
 /// Verifies a client's chain on another thread, because its signatures take longer than thousands of messages.
-async fn verified(
+async fn verify_chain(
     certificate: PeerCertificate,
     verify: Arc<dyn Fn(&PeerCertificate) + Send + Sync>,
 ) -> Arc<PeerCertificate> {
     let certificate = Arc::new(certificate);
-    let shown = certificate.clone();
+    let presented = certificate.clone();
     let turn = VERIFICATIONS.acquire().await;
     let verifying = tokio::task::spawn_blocking(move || {
-        verify(&shown);
+        verify(&presented);
         drop(turn);
     });
     // If the verification panics, there is no result. It is then repeated when the client names a device.
@@ -252,13 +252,13 @@ async fn verified(
 
 /// A running connection and its slot. This is not an async block, because that would store the session twice: as a
 /// captured variable and as the awaited future.
-struct Served {
+struct Connection {
     session: Session,
     slot: Slot,
     socket: RawSocket,
 }
 
-impl Future for Served {
+impl Future for Connection {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
@@ -268,7 +268,7 @@ impl Future for Served {
         }
         self.slot.poll_expired(cx).map(|expired| {
             if expired != Expired::Memory {
-                connections::expired(expired.label());
+                connections::count_expiry(expired.label());
             }
             tracing::debug!(reason = expired.label(), "connection closed by its gate");
             if !self.socket.has_arrived() {
@@ -287,7 +287,7 @@ async fn run(listener: std::net::TcpListener, options: AcceptOptions, handle: Ha
             return;
         }
     };
-    let mut closed = pin!(options.gate.closed());
+    let mut closed = pin!(options.gate.wait_for_close());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -326,7 +326,7 @@ fn serve(
     let slot = match options.gate.admit((!is_proxied).then_some(peer.addr.ip())) {
         Ok(slot) => slot,
         Err(reason) => {
-            connections::refused(reason.label());
+            connections::count_refusal(reason.label());
             return;
         }
     };
@@ -336,26 +336,26 @@ fn serve(
     socket.limit_unsent();
     let peer = Peer { raw_socket: socket, login: slot.login(), ..peer };
     let session = if is_proxied {
-        Box::pin(proxied(stream, peer, handle.clone()))
+        Box::pin(serve_proxied(stream, peer, handle.clone()))
     } else {
         handle(stream, peer)
     };
-    actix_rt::spawn(Served { session, slot, socket });
+    actix_rt::spawn(Connection { session, slot, socket });
 }
 
 /// Serves a connection from a load balancer, which first sends the client's address. The time limit for the login
 /// includes this.
-async fn proxied(stream: TcpStream, peer: Peer, handle: Handler) {
-    if let Some((stream, peer)) = Box::pin(client_behind(stream, peer)).await {
+async fn serve_proxied(stream: TcpStream, peer: Peer, handle: Handler) {
+    if let Some((stream, peer)) = Box::pin(read_client_address(stream, peer)).await {
         handle(stream, peer).await;
     }
 }
 
-async fn client_behind(mut stream: TcpStream, mut peer: Peer) -> Option<(TcpStream, Peer)> {
+async fn read_client_address(mut stream: TcpStream, mut peer: Peer) -> Option<(TcpStream, Peer)> {
     match proxy::read_header(&mut stream).await {
         Ok(Some(client)) => {
             if let Err(reason) = peer.login.set_address(client.ip()) {
-                connections::refused(reason.label());
+                connections::count_refusal(reason.label());
                 return None;
             }
             peer.addr = client;
@@ -363,7 +363,7 @@ async fn client_behind(mut stream: TcpStream, mut peer: Peer) -> Option<(TcpStre
         // A connection of the proxy itself, such as a health check.
         Ok(None) => {}
         Err(error) => {
-            connections::refused("proxy");
+            connections::count_refusal("proxy");
             tracing::debug!(%peer, %error, "connection of a trusted proxy refused");
             return None;
         }

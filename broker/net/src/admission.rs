@@ -82,14 +82,14 @@ impl Limits {
         per_device: usize,
         login_time: Duration,
     ) -> Self {
-        let part = |divisor: usize| (connections / divisor).max(1);
-        let pending = part(2).min(PENDING_MAX);
+        let half = (connections / 2).max(1);
+        let pending = half.min(PENDING_MAX);
         Self {
             connections: connections.max(1),
             pending,
             pending_per_address: pending_per_address.clamp(1, pending.div_ceil(2)),
-            per_device: per_device.clamp(1, part(4)),
-            per_policy: part(2),
+            per_device: per_device.clamp(1, (connections / 4).max(1)),
+            per_policy: half,
             login_time: Some(login_time),
             protected_time: LOGIN_TIME_FAIR,
         }
@@ -103,8 +103,8 @@ impl Limits {
         Self { pending, pending_per_address, ..self }
     }
 
-    /// Limits of the admin listener, which has no login. Half of its places remain for other addresses, and a probe has the
-    /// time for its response.
+    /// Limits of the admin listener, which has no login. Half of its places remain for other addresses, and a probe has
+    /// the time for its response.
     pub fn admin() -> Self {
         let all = ADMIN_CONNECTIONS_MAX;
         Self {
@@ -169,7 +169,7 @@ impl Gate {
     }
 
     /// Waits for [`Gate::close`].
-    pub(super) async fn closed(&self) {
+    pub(super) async fn wait_for_close(&self) {
         // The sender exists as long as the gate.
         let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
     }
@@ -351,7 +351,7 @@ impl Login {
         }
         let is_policy = matches!(identity, Identity::Policy(_));
         if !ledger.log_in(entry.number, hash, is_policy) {
-            connections::refused("identity");
+            connections::count_refusal("identity");
             return Err(HubError::Busy);
         }
         entry.is_surplus.store(ledger.is_crowded(hash, is_policy), Ordering::Relaxed);

@@ -64,8 +64,8 @@ fn verify_chain(authorities: &[Authority], chain: &[Bytes], now: UnixMs) -> Verd
         .ok_or_else(|| "the certificate authority is not registered".into())
 }
 
-/// Verifies a certificate of version 1, which webpki refuses. Such a certificate has no extensions, so it must have been
-/// issued by a registered authority itself, not by an intermediate one.
+/// Verifies a certificate of version 1, which webpki refuses. Such a certificate has no extensions, so it must have
+/// been issued by a registered authority itself, not by an intermediate one.
 fn verify_version_1(usable: &[&Authority], own: &X509Certificate<'_>, now: UnixMs) -> Verdict {
     let seconds = i64::try_from(now.0 / 1000).unwrap_or(i64::MAX);
     let from = own.validity().not_before;

@@ -6,8 +6,8 @@
 //! certificates are in `server.pem` and `server-rsa.pem`. A server certificate that expires soon or does not contain
 //! the host name is replaced by one from the same authority, so clients need no new `ca.pem`.
 //!
-//! Many small machines start with a wrong clock, in 1970 or at the date of their image. The running hub therefore replaces
-//! certificates that are not valid at the present time.
+//! Many small machines start with a wrong clock, in 1970 or at the date of their image. The running hub therefore
+//! replaces certificates that are not valid at the present time.
 
 mod authority;
 pub mod renewal;
@@ -84,14 +84,13 @@ pub fn ensure(dir: &Path, hostname: &str, now: UnixMs) -> anyhow::Result<Vec<Ser
     let families = FAMILIES.map(|family| (family, authorities.next()));
     // Generating RSA keys takes a while, so each family has its own thread.
     let made: Vec<(String, ServerCertificate)> = thread::scope(|scope| {
-        let ensure = |(family, authority): (Family, Option<_>)| {
+        let threads = families.map(|(family, authority)| {
             scope.spawn(move || family.ensure(dir, hostname, authority, now))
-        };
-        let threads = families.map(ensure).into_iter();
-        let outcome = |thread: thread::ScopedJoinHandle<'_, _>| {
+        });
+        let results = threads.into_iter().map(|thread| {
             thread.join().unwrap_or_else(|_| anyhow::bail!("making certificates panicked"))
-        };
-        threads.map(outcome).collect::<anyhow::Result<_>>()
+        });
+        results.collect::<anyhow::Result<_>>()
     })?;
     let mut trusted: String = made.iter().map(|(authority, _)| authority.as_str()).collect();
     trusted.extend(renewal.map(|renewal| renewal.others()));
@@ -103,8 +102,8 @@ pub fn ensure(dir: &Path, hostname: &str, now: UnixMs) -> anyhow::Result<Vec<Ser
 
 /// Whether the file contains the key of an authority, but is damaged.
 pub fn is_damaged_key(name: &str, content: &[u8]) -> bool {
-    let key = || std::str::from_utf8(content).ok().and_then(|pem| KeyPair::from_pem(pem).ok());
-    FAMILIES.iter().any(|family| family.file("ca.key") == name) && key().is_none()
+    FAMILIES.iter().any(|family| family.file("ca.key") == name)
+        && !std::str::from_utf8(content).is_ok_and(|pem| KeyPair::from_pem(pem).is_ok())
 }
 
 /// The certificates in a PEM file.
@@ -132,10 +131,12 @@ impl Family {
         known: Option<&str>,
         now: OffsetDateTime,
     ) -> anyhow::Result<(String, ServerCertificate)> {
-        let file = |name: &str| dir.join(self.file(name));
-        let ca_key = file("ca.key");
-        let made_for = file("server.names");
-        let served = ServerCertificate { cert: file("server.pem"), key: file("server.key") };
+        let ca_key = dir.join(self.file("ca.key"));
+        let made_for = dir.join(self.file("server.names"));
+        let served = ServerCertificate {
+            cert: dir.join(self.file("server.pem")),
+            key: dir.join(self.file("server.key")),
+        };
         let known = known.filter(|known| ca_key.exists() && authority::is_valid(known, now));
         let names = names(hostname, further_names());
         let wanted = names.join(" ");
@@ -184,14 +185,15 @@ impl Family {
     }
 }
 
-/// Whether the server certificate that ends at `until` is valid at the time `now` and does not expire soon. Always true while
-/// the clock is obviously wrong.
+/// Whether the server certificate that ends at `until` is valid at the time `now` and does not expire soon. Always true
+/// while the clock is obviously wrong.
 fn is_fresh(until: i64, now: OffsetDateTime) -> bool {
     let left = Duration::seconds(until.saturating_sub(now.unix_timestamp()));
     now < CLOCK_MIN || SERVER_RENEWAL < left && left <= SERVER_VALIDITY + SERVER_BEFORE
 }
 
-/// The names in a server certificate: the hub's host name, the names and addresses of the loopback interface, and `further` names.
+/// The names in a server certificate: the hub's host name, the names and addresses of the loopback interface, and
+/// `further` names.
 fn names(hostname: &str, further: &[String]) -> Vec<String> {
     let mut names = vec![hostname.to_owned()];
     let local = ["localhost", "127.0.0.1", "::1"];

@@ -62,7 +62,10 @@ impl ClientCertVerifier for AnyClient {
         let key = public_key(own)?;
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
         // The scheme of TLS 1.2 does not name the curve of an ECDSA key, so there may be several algorithms for it.
-        let (_, algorithms) = (self.algorithms.mapping.iter())
+        let (_, algorithms) = self
+            .algorithms
+            .mapping
+            .iter()
             .find(|(scheme, _)| *scheme == signature.scheme)
             .ok_or(CertificateError::BadSignature)?;
         algorithms

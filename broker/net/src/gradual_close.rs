@@ -1,5 +1,5 @@
-//! Closes idle connections at a limited rate when their node no longer serves them. Otherwise all clients would log in to
-//! another node at the same moment.
+//! Closes idle connections at a limited rate when their node no longer serves them. Otherwise all clients would log in
+//! to another node at the same moment.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};

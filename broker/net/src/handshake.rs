@@ -1,7 +1,7 @@
 //! The server side of TLS handshakes, with exceptions for the TLS libraries of small devices.
 //!
-//! rustls uses the same settings for all clients, and does not negotiate the size of records. The hub therefore reads the
-//! ClientHello first, and changes the settings for clients that need it.
+//! rustls uses the same settings for all clients, and does not negotiate the size of records. The hub therefore reads
+//! the ClientHello first, and changes the settings for clients that need it.
 
 use std::io;
 use std::sync::Arc;
@@ -43,7 +43,8 @@ where
     Ok(SmallRecords::new(accepting.await?, needs.record_data))
 }
 
-/// Whether the client refused the server certificate. TLS libraries use different alerts for it. Some only close the connection.
+/// Whether the client refused the server certificate. TLS libraries use different alerts for it. Some only close the
+/// connection.
 pub fn is_distrusted(error: &io::Error) -> bool {
     let tls = error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
     matches!(
@@ -104,8 +105,9 @@ impl Needs {
             return Self { tickets: false, record_data: RECORD_DATA_MAX, handshake_data: None };
         };
         let limit = record_limit(&hello);
-        // Mbed TLS before 3.6.3 cannot receive a handshake message in several records, so the handshake follows the limit
-        // only if the client is not Mbed TLS, which offers this extension. BearSSL does not, and has fixed small buffers.
+        // Mbed TLS before 3.6.3 cannot receive a handshake message in several records, so the handshake follows the
+        // limit only if the client is not Mbed TLS, which offers this extension. BearSSL does not, and has fixed small
+        // buffers.
         let is_strict = hello.extension(extension::EXTENDED_MASTER_SECRET).is_none();
         Self {
             tickets: accepts_tickets(&hello),
@@ -133,8 +135,8 @@ impl Needs {
 /// Whether the client can receive the session tickets of rustls. Their nonces have 32 bytes. wolfSSL accepts 8 in most
 /// builds (`TLS13_TICKET_NONCE_STATIC_SZ`), and otherwise ends the connection.
 ///
-/// By default, wolfSSL sends no session id, unlike libraries that are also made for the Internet (RFC 8446 D.4). Builds that
-/// send one are recognized by the order of their extensions.
+/// By default, wolfSSL sends no session id, unlike libraries that are also made for the Internet (RFC 8446 D.4). Builds
+/// that send one are recognized by the order of their extensions.
 fn accepts_tickets(hello: &ClientHello<'_>) -> bool {
     let mut order = hello.extensions.iter().map(|(kind, _)| *kind);
     let first = (order.next(), order.next());

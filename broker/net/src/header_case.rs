@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// longest token, to leave room for path and headers. hyper accepts no smaller buffer.
 pub const HEAD_BYTES_MAX: usize = 8192;
 /// Prefixes of headers whose names contain user-defined names, so that their letter case matters.
-const CASE_COUNTS: [&str; 2] = ["iothub-app-", "x-ms-meta-"];
+const CASE_SENSITIVE_PREFIXES: [&str; 2] = ["iothub-app-", "x-ms-meta-"];
 /// The first bytes of an HTTP/2 connection (RFC 9113 3.4), for which this layer does nothing.
 const HTTP_2: &[u8] = b"PRI ";
 
@@ -30,12 +30,12 @@ impl RequestHead {
     /// Returns a header's name as the client wrote it, or in lower case if its letter case is unknown.
     pub fn name<'a>(&'a self, name: &'a HeaderName) -> &'a str {
         let name = name.as_str();
-        let written = |line: &'a [u8]| {
+        let original = self.0.split(|byte| *byte == b'\n').find_map(|line| {
             let (own, rest) = line.split_at_checked(name.len())?;
             let is_it = own.eq_ignore_ascii_case(name.as_bytes()) && rest.starts_with(b":");
             std::str::from_utf8(own).ok().filter(|_| is_it)
-        };
-        self.0.split(|byte| *byte == b'\n').find_map(written).unwrap_or(name)
+        });
+        original.unwrap_or(name)
     }
 }
 
@@ -63,9 +63,10 @@ impl HeaderCase {
         let mut names = self.0.lock();
         names.is_taken = true;
         let head = std::mem::take(&mut names.request);
-        let counts =
-            |name: &HeaderName| CASE_COUNTS.iter().any(|own| name.as_str().starts_with(own));
-        if request.headers().keys().any(counts) {
+        let mut headers = request.headers().keys();
+        if headers
+            .any(|name| CASE_SENSITIVE_PREFIXES.iter().any(|own| name.as_str().starts_with(own)))
+        {
             request.extensions_mut().insert(RequestHead(head.into()));
         }
     }
@@ -73,8 +74,9 @@ impl HeaderCase {
     /// Takes the [`AnswerNames`] out of a response.
     pub fn on_answer<B>(&self, answer: &mut Response<B>) {
         if let Some(AnswerNames(names)) = answer.extensions_mut().remove() {
-            let by_name = |name: String| (name.to_ascii_lowercase().into_bytes(), name);
-            self.0.lock().answer = names.into_iter().map(by_name).collect();
+            let names =
+                names.into_iter().map(|name| (name.to_ascii_lowercase().into_bytes(), name));
+            self.0.lock().answer = names.collect();
         }
     }
 }

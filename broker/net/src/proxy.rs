@@ -10,8 +10,8 @@ use ipnet::IpNet;
 use proxy_header::{Error, ParseConfig, ProxyHeader};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Longest header. Version 1 has at most 107 bytes; version 2 needs 52 for IPv6, and the rest is room for its extensions,
-/// of which TLS details are the longest.
+/// Longest header. Version 1 has at most 107 bytes; version 2 needs 52 for IPv6, and the rest is room for its
+/// extensions, of which TLS details are the longest.
 const HEADER_BYTES_MAX: usize = 1024;
 /// Length of the shortest header, `PROXY UNKNOWN\r\n`.
 const HEADER_BYTES_MIN: usize = 15;

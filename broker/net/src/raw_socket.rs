@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Time until the first check whether everything has arrived. The time doubles after each check, up to
-/// [`LOOK_PAUSE_MAX`].
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
-const LOOK_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// [`CHECK_PAUSE_MAX`].
+const CHECK_PAUSE: Duration = Duration::from_millis(100);
+const CHECK_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Bytes that the hub has written, and that do not fit into the client's window.
 static UNSENT_BYTES: libc::c_int = 128 * 1024;
@@ -41,7 +41,8 @@ impl RawSocket {
         asked == 0 && waiting == 0
     }
 
-    /// Whether the last data on the connection came from the client, a short time ago. False for streams without a socket.
+    /// Whether the last data on the connection came from the client, a short time ago. False for streams without a
+    /// socket.
     pub fn waits_for_answer(self) -> bool {
         let Some(socket) = self.0 else { return false };
         // SAFETY: the struct has only integers.
@@ -57,15 +58,15 @@ impl RawSocket {
                 &raw mut size,
             )
         };
-        // Both are milliseconds in the past. The system rounds them, so an answer and the next request can have the same
-        // time.
+        // Both are milliseconds in the past. The system rounds them, so an answer and the next request can have the
+        // same time.
         let received = info.tcpi_last_data_recv;
         let sent = info.tcpi_last_data_sent;
         asked == 0 && (received < sent && received < 10_000 || received == sent && received < 1_000)
     }
 
-    /// Limits the unsent data that the system keeps for the connection. By default it can be some MB, which count towards the
-    /// limit of a container. Data under way is not included, so this does not slow down fast clients.
+    /// Limits the unsent data that the system keeps for the connection. By default it can be some MB, which count
+    /// towards the limit of a container. Data under way is not included, so this does not slow down fast clients.
     pub fn limit_unsent(self) {
         let Some(socket) = self.0 else { return };
         let size = size_of_val(&UNSENT_BYTES) as libc::socklen_t;
@@ -126,17 +127,18 @@ pub struct DeliveryTracker(Option<Box<Sent>>);
 
 #[derive(Debug)]
 struct Sent {
-    what: u64,
-    look: Instant,
+    item: u64,
+    next_check: Instant,
     pause: Duration,
 }
 
 impl DeliveryTracker {
-    /// Notes that the item `what` and all earlier ones were written to the stream, or will be before the stream is
+    /// Notes that the item `item` and all earlier ones were written to the stream, or will be before the stream is
     /// flushed.
-    pub fn send(&mut self, what: u64, now: Instant) {
-        let before = self.0.as_ref().map_or(0, |sent| sent.what);
-        let sent = Sent { what: what.max(before), look: now + LOOK_PAUSE, pause: LOOK_PAUSE };
+    pub fn send(&mut self, item: u64, now: Instant) {
+        let before = self.0.as_ref().map_or(0, |sent| sent.item);
+        let sent =
+            Sent { item: item.max(before), next_check: now + CHECK_PAUSE, pause: CHECK_PAUSE };
         self.0 = Some(Box::new(sent));
     }
 
@@ -150,18 +152,18 @@ impl DeliveryTracker {
     ) -> Option<u64> {
         let sent = self.0.as_mut()?;
         if flushed && socket.has_arrived() {
-            return self.0.take().map(|sent| sent.what);
+            return self.0.take().map(|sent| sent.item);
         }
-        if sent.look <= now {
-            sent.pause = (sent.pause * 2).min(LOOK_PAUSE_MAX);
-            sent.look = now + sent.pause;
+        if sent.next_check <= now {
+            sent.pause = (sent.pause * 2).min(CHECK_PAUSE_MAX);
+            sent.next_check = now + sent.pause;
         }
         None
     }
 
     /// The latest time for the next check.
     pub fn due(&self) -> Option<Instant> {
-        self.0.as_ref().map(|sent| sent.look)
+        self.0.as_ref().map(|sent| sent.next_check)
     }
 }
 
@@ -206,10 +208,10 @@ mod tests {
         tracker.send(3, start);
         tracker.send(2, start);
         assert_eq!(tracker.take_delivered(false, RawSocket::default(), start), None);
-        assert_eq!(tracker.due(), Some(start + LOOK_PAUSE));
-        let later = start + LOOK_PAUSE;
+        assert_eq!(tracker.due(), Some(start + CHECK_PAUSE));
+        let later = start + CHECK_PAUSE;
         assert_eq!(tracker.take_delivered(false, RawSocket::default(), later), None);
-        assert_eq!(tracker.due(), Some(later + 2 * LOOK_PAUSE), "asked more and more rarely");
+        assert_eq!(tracker.due(), Some(later + 2 * CHECK_PAUSE), "asked more and more rarely");
         assert_eq!(tracker.take_delivered(true, RawSocket::default(), later), Some(3));
         assert_eq!(
             (tracker.take_delivered(true, RawSocket::default(), later), tracker.due()),

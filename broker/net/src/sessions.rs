@@ -1,5 +1,5 @@
-//! TLS sessions that clients can resume without a look at the server certificate. They end when the certificate changes, so
-//! that each client soon shows whether it accepts the new one.
+//! TLS sessions that clients can resume without a look at the server certificate. They end when the certificate
+//! changes, so that each client soon shows whether it accepts the new one.
 
 use std::fmt;
 use std::sync::Arc;

@@ -10,8 +10,8 @@ use tokio_rustls::server::TlsStream;
 
 use crate::turns;
 
-/// Sends at most a number of bytes in each record. The limit of rustls also applies to the handshake, in which some clients
-/// need longer records.
+/// Sends at most a number of bytes in each record. The limit of rustls also applies to the handshake, in which some
+/// clients need longer records.
 #[derive(Debug)]
 pub struct SmallRecords<S> {
     stream: TlsStream<S>,
@@ -63,9 +63,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for SmallRecords<S> {
         let Self { stream, record_data } = self.get_mut();
         let length: usize = data.iter().map(|part| part.len()).sum();
         loop {
-            let written = match length <= *record_data {
-                true => stream.get_mut().1.writer().write_vectored(data)?,
-                false => write_records(stream.get_mut().1, data, *record_data)?,
+            let written = if length <= *record_data {
+                stream.get_mut().1.writer().write_vectored(data)?
+            } else {
+                write_records(stream.get_mut().1, data, *record_data)?
             };
             let flushed = Pin::new(&mut *stream).poll_flush(cx)?;
             if written > 0 || length == 0 {

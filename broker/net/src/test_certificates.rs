@@ -12,17 +12,18 @@ use time::OffsetDateTime;
 pub const NOW: UnixMs = UnixMs(1_924_992_000_000);
 pub const DAY_MS: u64 = 86_400_000;
 
-/// A device's certificate of version 1, its issuer's, and the device's key, valid until 2126. Made with OpenSSL, because
-/// rcgen knows version 3 only: `openssl x509 -req -in leaf.csr -CA root.pem -CAkey root.key -days 36500`.
+/// A device's certificate of version 1, its issuer's, and the device's key, valid until 2126. Made with
+/// OpenSSL, because rcgen knows version 3 only: `openssl x509 -req -in leaf.csr -CA root.pem -CAkey root.key -days
+/// 36500`.
 pub const VERSION_1: &str = include_str!("test_certificates/version_1.pem");
 
-pub struct Made {
+pub struct TestCertificate {
     pub key: KeyPair,
     pub params: CertificateParams,
     pub der: CertificateDer<'static>,
 }
 
-impl Made {
+impl TestCertificate {
     pub fn pem(&self) -> String {
         use base64::Engine as _;
         let text = base64::prelude::BASE64_STANDARD.encode(&self.der);
@@ -57,14 +58,14 @@ pub fn authority(name: &str) -> CertificateParams {
     params
 }
 
-pub fn self_signed(params: CertificateParams) -> Made {
+pub fn self_signed(params: CertificateParams) -> TestCertificate {
     let key = KeyPair::generate().unwrap();
     let der = params.self_signed(&key).unwrap().der().clone();
-    Made { key, params, der }
+    TestCertificate { key, params, der }
 }
 
-pub fn signed(params: CertificateParams, by: &Made) -> Made {
+pub fn sign(params: CertificateParams, by: &TestCertificate) -> TestCertificate {
     let key = KeyPair::generate().unwrap();
     let der = params.signed_by(&key, &by.issuer()).unwrap().der().clone();
-    Made { key, params, der }
+    TestCertificate { key, params, der }
 }

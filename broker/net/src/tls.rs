@@ -24,17 +24,17 @@ use super::client_auth::AnyClient;
 use super::sessions::Sessions;
 use super::{metrics, x509};
 
-/// How often the certificates are checked. Orchestrators mount secrets as links that change, so the hub polls modification
-/// times instead of watching the files.
+/// How often the certificates are checked. Orchestrators mount secrets as links that change, so the hub polls
+/// modification times instead of watching the files.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// Most plaintext in a TLS record of the handshake, in bytes. The whole record then fits the 4 KB buffers of
-/// microcontrollers. Smaller records would exclude clients that cannot receive a handshake message in several records. After
-/// the handshake, records are [smaller](crate::handshake).
+/// microcontrollers. Smaller records would exclude clients that cannot receive a handshake message in several records.
+/// After the handshake, records are [smaller](crate::handshake).
 const HANDSHAKE_RECORD_MAX: usize = 4000;
 
-/// Returns the files of the server certificates, the preferred one first. The hub's own certificates are created and renewed
-/// by this call.
+/// Returns the files of the server certificates, the preferred one first. The hub's own certificates are created and
+/// renewed by this call.
 pub type CertificateSource = Box<dyn Fn() -> anyhow::Result<Vec<ServerCertificate>> + Send + Sync>;
 
 /// The server certificates, the preferred one first. A change affects only later handshakes.
@@ -57,7 +57,7 @@ impl Certificates {
     /// Reads the certificate chains and their keys. Logs a warning if a certificate is not valid for `hostname`.
     pub fn open(source: CertificateSource, hostname: &str) -> anyhow::Result<Arc<Self>> {
         let files = source()?;
-        let seen = Mutex::new(modified(&files));
+        let seen = Mutex::new(modification_times(&files));
         let keys = load_all(&files)?;
         report(&keys, hostname);
         let current = ArcSwap::from_pointee(keys);
@@ -70,15 +70,15 @@ impl Certificates {
         }))
     }
 
-    /// Renews the certificates when necessary, and reloads them when the modification time of a file changes, or after a
-    /// signal. Never returns.
+    /// Renews the certificates when necessary, and reloads them when the modification time of a file changes, or after
+    /// a signal. Never returns.
     pub async fn watch(self: Arc<Self>, mut signals: Signal) {
         loop {
-            let is_asked = tokio::select! {
+            let is_requested = tokio::select! {
                 () = tokio::time::sleep(CHECK_EVERY) => false,
                 _ = signals.recv() => true,
             };
-            self.check_soon(is_asked).await;
+            self.check_soon(is_requested).await;
         }
     }
 
@@ -92,13 +92,13 @@ impl Certificates {
         self.changes.load(Ordering::Relaxed)
     }
 
-    async fn check_soon(self: &Arc<Self>, is_asked: bool) {
+    async fn check_soon(self: &Arc<Self>, is_requested: bool) {
         let certificates = self.clone();
         // Creating a key takes a while. If it panics, the next attempt follows.
-        let _ = tokio::task::spawn_blocking(move || certificates.check(is_asked)).await;
+        let _ = tokio::task::spawn_blocking(move || certificates.check(is_requested)).await;
     }
 
-    fn check(&self, is_asked: bool) {
+    fn check(&self, is_requested: bool) {
         let mut seen = self.seen.lock();
         let files = match (self.source)() {
             Ok(files) => files,
@@ -107,17 +107,16 @@ impl Certificates {
                 return tracing::error!(error, "the server certificate cannot be renewed");
             }
         };
-        let now = modified(&files);
-        if now == *seen && !is_asked {
+        let now = modification_times(&files);
+        if now == *seen && !is_requested {
             return;
         }
         match load_all(&files) {
             Ok(keys) => {
                 report(&keys, &self.hostname);
-                let chains = |keys: &[Arc<CertifiedKey>]| -> Vec<_> {
-                    keys.iter().map(|key| key.cert.clone()).collect()
-                };
-                let has_changed = chains(&keys) != chains(&self.current.load());
+                let current = self.current.load_full();
+                let has_changed =
+                    !keys.iter().map(|key| &key.cert).eq(current.iter().map(|key| &key.cert));
                 self.current.store(Arc::new(keys));
                 *seen = now;
                 if has_changed {
@@ -134,7 +133,7 @@ impl Certificates {
     }
 }
 
-fn modified(files: &[ServerCertificate]) -> Vec<Option<SystemTime>> {
+fn modification_times(files: &[ServerCertificate]) -> Vec<Option<SystemTime>> {
     let paths = files.iter().flat_map(|files| [&files.cert, &files.key]);
     paths.map(|path| fs::metadata(path).and_then(|m| m.modified()).ok()).collect()
 }

@@ -1,9 +1,11 @@
 //! Shares the time of a worker thread fairly between its clients.
 //!
-//! The connections of a thread take turns, and each turn is short, because a connection reads no more data when its time is over.
+//! The connections of a thread take turns, and each turn is short, because a connection reads no more data when its
+//! time is over.
 //!
-//! Somebody with hundreds of busy connections would still get hundreds of turns. All connections of an identity therefore share
-//! their time, and so do those of an address without a login: once they have used it, they wait until all others had a turn.
+//! Somebody with hundreds of busy connections would still get hundreds of turns. All connections of an identity
+//! therefore share their time, and so do those of an address without a login: once they have used it, they wait until
+//! all others had a turn.
 
 use std::cell::{Cell, RefCell};
 use std::task::{Context, Poll, Waker};
@@ -92,7 +94,7 @@ pub(crate) fn note_received(bytes: usize) {
 }
 
 /// Bytes that were read since the last turn began.
-pub(crate) fn received() -> usize {
+pub(crate) fn received_bytes() -> usize {
     TURNS.with(|turns| turns.received.get())
 }
 

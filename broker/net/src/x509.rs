@@ -55,8 +55,10 @@ fn issuers<'a, 'd>(
     own: &X509Certificate<'_>,
     others: &'a [CertificateDer<'d>],
 ) -> Vec<&'a CertificateDer<'d>> {
-    let parse = |der: &'a CertificateDer<'d>| Some((der, X509Certificate::from_der(der).ok()?.1));
-    let others: Vec<_> = others.iter().filter_map(parse).collect();
+    let others: Vec<_> = others
+        .iter()
+        .filter_map(|der| Some((der, X509Certificate::from_der(der).ok()?.1)))
+        .collect();
     let mut subjects = vec![own.subject().as_raw()];
     let mut issuer = own.issuer().as_raw();
     let mut found = Vec::new();
@@ -159,19 +161,19 @@ fn may_sign(certificate: &X509Certificate<'_>) -> bool {
 }
 
 fn der(text: &str) -> Result<Vec<u8>, UploadError> {
-    let is_pem = |bytes: &[u8]| bytes.trim_ascii_start().starts_with(b"-----BEGIN ");
     if is_pem(text.as_bytes()) {
-        return of_pem(text.as_bytes());
+        return decode_pem(text.as_bytes());
     }
     let text: String = text.split_ascii_whitespace().collect();
     let decoded = BASE64_STANDARD.decode(text).map_err(|_| UploadError::Encoding)?;
-    match is_pem(&decoded) {
-        true => of_pem(&decoded),
-        false => Ok(decoded),
-    }
+    if is_pem(&decoded) { decode_pem(&decoded) } else { Ok(decoded) }
 }
 
-fn of_pem(pem: &[u8]) -> Result<Vec<u8>, UploadError> {
+fn is_pem(bytes: &[u8]) -> bool {
+    bytes.trim_ascii_start().starts_with(b"-----BEGIN ")
+}
+
+fn decode_pem(pem: &[u8]) -> Result<Vec<u8>, UploadError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.trim_ascii()).collect();
     match found.map_err(|_| UploadError::Encoding)?.as_slice() {
         [one] => Ok(one.to_vec()),

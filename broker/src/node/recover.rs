@@ -139,7 +139,7 @@ impl Copies {
 fn failure(status: &GroupStatus) -> Option<String> {
     match status.failure.as_deref() {
         // An old copy is better than none.
-        Some(ReplicaError::SetBack) => None,
+        Some(ReplicaError::RolledBack) => None,
         Some(failure) => Some(failure.to_string()),
         None if status.replica.is_none() => Some("this node has no copy".into()),
         None if status.fetching || status.applied == 0 => Some("this copy is not complete".into()),

@@ -23,9 +23,9 @@ pub(crate) fn read(message: &D2cMessage) -> Option<SpanContext> {
     context.is_valid().then_some(context)
 }
 
-/// Whether the device has chosen this message for a trace, although it has not started one. Azure's device SDK for C marks
-/// such messages with the time at which it created them (learn.microsoft.com, "Add correlation IDs to IoT messages with
-/// distributed tracing").
+/// Whether the device has chosen this message for a trace, although it has not started one. Azure's device SDK for C
+/// marks such messages with the time at which it created them (learn.microsoft.com, "Add correlation IDs to IoT
+/// messages with distributed tracing").
 pub(crate) fn is_chosen(message: &D2cMessage) -> bool {
     Properties(&message.properties).get(TRACE_STATE).is_some()
 }
@@ -46,15 +46,17 @@ pub(crate) fn add(message: &mut D2cMessage, context: &SpanContext) {
 
 struct Properties<'a>(&'a [AppProperty]);
 
+impl Properties<'_> {
+    fn find(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|property| property.name == name)?.value.as_deref()
+    }
+}
+
 impl Extractor for Properties<'_> {
     fn get(&self, key: &str) -> Option<&str> {
-        let find = |name: &str| {
-            let property = self.0.iter().find(|property| property.name == name)?;
-            property.value.as_deref()
-        };
         match key {
-            TRACE_PARENT => find(TRACE_PARENT).or_else(|| find(DIAGNOSTIC_ID)),
-            key => find(key),
+            TRACE_PARENT => self.find(TRACE_PARENT).or_else(|| self.find(DIAGNOSTIC_ID)),
+            key => self.find(key),
         }
     }
 

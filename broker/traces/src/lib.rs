@@ -40,8 +40,8 @@ pub fn finish() {
     }
 }
 
-/// Starts the spans of messages that will be stored. If the hub starts the trace of a message, it adds the context to the
-/// message. In this case, store the returned messages instead of `messages`.
+/// Starts the spans of messages that will be stored. If the hub starts the trace of a message, it adds the context to
+/// the message. In this case, store the returned messages instead of `messages`.
 #[inline]
 pub fn store(
     partition: u32,

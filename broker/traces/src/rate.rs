@@ -24,11 +24,11 @@ impl RateLimit {
     pub(crate) fn admit(&self, now: Duration) -> bool {
         let Some(interval) = self.interval else { return false };
         let now = now.as_micros() as u64;
-        let advance = |next: u64| {
+        let update = self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| {
             let next = next.max(now.saturating_sub(SECOND_MICROS));
             (next <= now).then(|| next + interval)
-        };
-        self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, advance).is_ok()
+        });
+        update.is_ok()
     }
 }
 

@@ -12,8 +12,8 @@ use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider, Span};
 use crate::context;
 use crate::rate::RateLimit;
 
-/// Maximum number of spans per second for messages whose devices asked for a trace, and for deliveries. Each is a limit of
-/// its own. Devices could otherwise make the hub create a span for every message.
+/// Maximum number of spans per second for messages whose devices asked for a trace, and for deliveries. Each is a limit
+/// of its own. Devices could otherwise make the hub create a span for every message.
 const SPANS_PER_SECOND_MAX: u32 = 1000;
 /// Maximum time to send the remaining spans at the end of the process.
 const FINISH_TIME_MAX: Duration = Duration::from_secs(1);
@@ -111,10 +111,13 @@ impl Traces {
         events: &[Event],
     ) -> Spans {
         let now = self.since.elapsed();
-        let traced = |event: &Event| {
-            let parent = context::read(&event.message).filter(SpanContext::is_sampled)?;
+        let mut spans = Vec::new();
+        for event in events {
+            let Some(parent) = context::read(&event.message).filter(SpanContext::is_sampled) else {
+                continue;
+            };
             if !self.delivered.admit(now) {
-                return None;
+                continue;
             }
             let mut attributes = attributes("deliver", partition, &event.origin, &event.message);
             let (key, name) = match destination {
@@ -124,9 +127,9 @@ impl Traces {
             attributes.push(KeyValue::new(key, name.to_owned()));
             attributes.push(KeyValue::new("ironhub.sequence_number", event.sequence as i64));
             let name = format!("deliver {name}");
-            Some(self.start(name, SpanKind::Producer, Some(&parent), attributes))
-        };
-        Spans(events.iter().filter_map(traced).collect())
+            spans.push(self.start(name, SpanKind::Producer, Some(&parent), attributes));
+        }
+        Spans(spans)
     }
 
     fn start(

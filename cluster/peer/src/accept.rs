@@ -19,11 +19,11 @@ use crate::limits::{AUTHENTICATION_TIME, PENDING_MAX, PENDING_TIME_MIN, REMEMBER
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Time for an evicted connection to end.
-const LEAVING_TIME: Duration = Duration::from_millis(1);
+const EVICTION_TIME: Duration = Duration::from_millis(1);
 
 /// Serves the connections of a listener.
 pub(crate) trait ConnectionHandler: Send + Sync + 'static {
-    /// A connection with a proven identity.
+    /// An authenticated connection.
     type Connection: Send;
 
     /// Authenticates the peer. Until this returns, the connection is pending and has a short deadline.
@@ -33,7 +33,7 @@ pub(crate) trait ConnectionHandler: Send + Sync + 'static {
         from: SocketAddr,
     ) -> impl Future<Output = Option<Self::Connection>> + Send;
 
-    /// Serves the connection to its end.
+    /// Serves the connection until it ends.
     fn serve(&self, connection: Self::Connection) -> impl Future<Output = ()> + Send;
 }
 
@@ -42,9 +42,9 @@ pub(crate) async fn accept<R: ConnectionHandler>(
     listener: TcpListener,
     handler: Arc<R>,
 ) -> Infallible {
-    let [pending, strangers] =
+    let [pending, unknown] =
         [(); 2].map(|()| Arc::new(PendingConnections::new(PENDING_MAX, PENDING_TIME_MIN)));
-    // Addresses that have proved an identity. The others cannot delay them.
+    // Addresses that have authenticated before. They have their own slots, so that unknown addresses cannot delay them.
     let known: Arc<Mutex<HashSet<IpAddr>>> = Arc::default();
     let mut connections = JoinSet::new();
     loop {
@@ -58,9 +58,10 @@ pub(crate) async fn accept<R: ConnectionHandler>(
             }
         };
         let is_known = known.lock().contains(&from.ip());
-        let admitted = match is_known {
-            true => Some(PendingConnections::add(&pending).await),
-            false => PendingConnections::try_add(&strangers),
+        let admitted = if is_known {
+            Some(PendingConnections::add(&pending).await)
+        } else {
+            PendingConnections::try_add(&unknown)
         };
         let Some((slot, evicted)) = admitted else { continue };
         let handler = Arc::clone(&handler);
@@ -84,11 +85,11 @@ pub(crate) async fn accept<R: ConnectionHandler>(
     }
 }
 
-/// The connections without a proven identity.
+/// The connections that have not authenticated yet.
 struct PendingConnections {
     slots: Arc<Semaphore>,
-    patience: Duration,
-    /// By the order of their arrival.
+    grace_time: Duration,
+    /// Start time and eviction signal of each connection, in the order of arrival.
     present: Mutex<BTreeMap<u64, (Instant, oneshot::Sender<()>)>>,
     next: AtomicU64,
 }
@@ -101,10 +102,10 @@ struct PendingSlot {
 }
 
 impl PendingConnections {
-    fn new(count: usize, patience: Duration) -> Self {
+    fn new(count: usize, grace_time: Duration) -> Self {
         Self {
             slots: Arc::new(Semaphore::new(count)),
-            patience,
+            grace_time,
             present: Mutex::default(),
             next: AtomicU64::new(0),
         }
@@ -115,15 +116,15 @@ impl PendingConnections {
     async fn add(this: &Arc<Self>) -> (PendingSlot, oneshot::Receiver<()>) {
         let permit = loop {
             let oldest = this.present.lock().first_key_value().map(|(_, (since, _))| *since);
-            let patience = match oldest {
+            let grace_time = match oldest {
                 Some(since) if this.slots.available_permits() == 0 => {
-                    this.patience.saturating_sub(since.elapsed())
+                    this.grace_time.saturating_sub(since.elapsed())
                 }
-                _ => this.patience,
+                _ => this.grace_time,
             };
             let free = Arc::clone(&this.slots).acquire_owned();
             // An evicted connection needs a moment to end.
-            if let Ok(Ok(permit)) = timeout(patience.max(LEAVING_TIME), free).await {
+            if let Ok(Ok(permit)) = timeout(grace_time.max(EVICTION_TIME), free).await {
                 break permit;
             }
             let evicted = this.present.lock().pop_first();
@@ -135,15 +136,15 @@ impl PendingConnections {
         this.insert(permit)
     }
 
-    /// Like [`PendingConnections::add`], but returns `None` instead of waiting. The evicted connection then makes room for a
-    /// later one.
+    /// Like [`PendingConnections::add`], but returns `None` instead of waiting. The evicted connection then makes room
+    /// for a later one.
     fn try_add(this: &Arc<Self>) -> Option<(PendingSlot, oneshot::Receiver<()>)> {
         if let Ok(permit) = Arc::clone(&this.slots).try_acquire_owned() {
             return Some(this.insert(permit));
         }
         let mut present = this.present.lock();
         if let Some(oldest) = present.first_entry()
-            && oldest.get().0.elapsed() >= this.patience
+            && oldest.get().0.elapsed() >= this.grace_time
         {
             // Fails if the connection has just ended.
             let _ = oldest.remove().1.send(());
@@ -173,16 +174,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn strangers_never_wait_and_make_room_for_each_other() {
-        let patience = Duration::from_millis(20);
-        let strangers = Arc::new(PendingConnections::new(2, patience));
-        let [first, second] = [(); 2].map(|()| PendingConnections::try_add(&strangers).unwrap());
-        assert!(PendingConnections::try_add(&strangers).is_none());
-        sleep(patience).await;
-        assert!(PendingConnections::try_add(&strangers).is_none(), "the oldest must end first");
+    async fn connections_of_unknown_addresses_never_wait_and_evict_each_other() {
+        let grace_time = Duration::from_millis(20);
+        let unknown = Arc::new(PendingConnections::new(2, grace_time));
+        let [first, second] = [(); 2].map(|()| PendingConnections::try_add(&unknown).unwrap());
+        assert!(PendingConnections::try_add(&unknown).is_none());
+        sleep(grace_time).await;
+        assert!(PendingConnections::try_add(&unknown).is_none(), "the oldest must end first");
         first.1.await.unwrap();
         drop(first.0);
-        PendingConnections::try_add(&strangers).unwrap();
+        PendingConnections::try_add(&unknown).unwrap();
         drop(second);
     }
 }

@@ -41,6 +41,10 @@ pub enum CallError {
 }
 
 impl CallError {
+    fn not_connected(node: NodeId, reason: &str) -> Self {
+        Self::NotConnected { node, reason: reason.into() }
+    }
+
     fn kind(&self) -> &'static str {
         match self {
             Self::NotConnected { .. } => "not_connected",
@@ -58,7 +62,7 @@ pub struct Peers(pub(crate) Arc<Shared>);
 
 impl Peers {
     /// Calls a method of another member, or of this node. The other node's [`Handler`](crate::Handler) defines methods
-    /// and bodies. Waits for the connection only while the first attempt to connect is under way. If the future is
+    /// and bodies. Waits for the connection only while the first attempt to connect is in progress. If the future is
     /// dropped, the other node stops working on the call.
     ///
     /// # Errors
@@ -73,7 +77,7 @@ impl Peers {
         let result = timeout(time, self.call_now(node, method, body))
             .await
             .unwrap_or(Err(CallError::Timeout));
-        metrics::call(result.as_ref().map_or_else(CallError::kind, |_| "ok"));
+        metrics::count_call(result.as_ref().map_or_else(CallError::kind, |_| "ok"));
         result
     }
 
@@ -98,14 +102,17 @@ impl Peers {
         if node == self.0.name.node {
             return self.0.handler.call(node, method, body).await.map_err(CallError::Failed);
         }
-        let not_connected = |reason: &str| CallError::NotConnected { node, reason: reason.into() };
         let calls = self.0.peers.read().get(&node).map(|peer| peer.calls.clone());
-        let calls = calls.ok_or_else(|| not_connected("it is not a member"))?;
-        let places = Arc::clone(&calls.places);
-        let _place = places.acquire().await.map_err(|_| not_connected("this node stops"))?;
-        let mut client = client(calls).await.map_err(|reason| not_connected(&reason))?;
+        let calls = calls.ok_or_else(|| CallError::not_connected(node, "it is not a member"))?;
+        let permits = Arc::clone(&calls.permits);
+        let _permit = permits
+            .acquire()
+            .await
+            .map_err(|_| CallError::not_connected(node, "this node stops"))?;
+        let mut client =
+            client(calls).await.map_err(|reason| CallError::not_connected(node, &reason))?;
         let request = proto::CallRequest { method: method.to_owned(), body };
-        let reply = client.call(request).await.map_err(interrupted)?.into_inner();
+        let reply = client.call(request).await.map_err(to_call_error)?.into_inner();
         match reply.error {
             Some(error) => Err(CallError::Failed(error)),
             None => Ok(reply.body),
@@ -114,16 +121,15 @@ impl Peers {
 }
 
 async fn client(mut calls: Calls) -> Result<Client, String> {
-    let gone = || "it is no longer a member".to_owned();
     let state = calls.state.wait_for(|state| !matches!(state, CallState::Connecting)).await;
-    match &*state.map_err(|_| gone())? {
-        CallState::Connected { client, .. } => Ok(client.clone()),
-        CallState::Disconnected(reason) => Err(reason.clone()),
-        CallState::Connecting => Err(gone()),
+    match state.as_deref() {
+        Ok(CallState::Connected { client, .. }) => Ok(client.clone()),
+        Ok(CallState::Disconnected(reason)) => Err(reason.clone()),
+        Ok(CallState::Connecting) | Err(_) => Err("it is no longer a member".to_owned()),
     }
 }
 
-fn interrupted(status: Status) -> CallError {
+fn to_call_error(status: Status) -> CallError {
     match status.code() {
         Code::DeadlineExceeded => CallError::Timeout,
         _ => CallError::Interrupted(cause(&status)),

@@ -70,17 +70,19 @@ impl FromStr for NodeName {
 
     /// Accepts only the form that [`Display`](fmt::Display) writes.
     fn from_str(text: &str) -> Result<Self, IdentityError> {
-        let parse = || {
-            let (hub, rest) = text.strip_prefix("ironhub://")?.split_once("/node/")?;
-            let (node, incarnation) = rest.split_once("/incarnation/")?;
-            let name = Self {
-                hub: HubId(u128::from_str_radix(hub, 16).ok()?.to_be_bytes()),
-                node: NodeId(node.parse().ok()?),
-                incarnation: incarnation.parse().ok()?,
-            };
-            (name.to_string() == text).then_some(name)
-        };
-        parse().ok_or(IdentityError::Name)
+        Self::parse(text).filter(|name| name.to_string() == text).ok_or(IdentityError::Name)
+    }
+}
+
+impl NodeName {
+    fn parse(text: &str) -> Option<Self> {
+        let (hub, rest) = text.strip_prefix("ironhub://")?.split_once("/node/")?;
+        let (node, incarnation) = rest.split_once("/incarnation/")?;
+        Some(Self {
+            hub: HubId(u128::from_str_radix(hub, 16).ok()?.to_be_bytes()),
+            node: NodeId(node.parse().ok()?),
+            incarnation: incarnation.parse().ok()?,
+        })
     }
 }
 
@@ -95,17 +97,23 @@ pub enum IdentityError {
     Authority(String),
 }
 
-/// The certificates of this node: one from each authority, that of the newest one first.
+impl IdentityError {
+    pub(crate) fn authority(error: impl fmt::Display) -> Self {
+        Self::Authority(error.to_string())
+    }
+}
+
+/// The certificates of this node: one from each authority, in the order of the authorities (newest first).
 pub(crate) struct NodeCertificates(Vec<NodeCertificate>);
 
 impl NodeCertificates {
     pub(crate) fn new(name: NodeName, authorities: &[Authority]) -> Result<Self, IdentityError> {
-        let certificate = |authority| NodeCertificate::new(name, authority);
-        authorities.iter().map(certificate).collect::<Result<_, _>>().map(Self)
+        let certificates =
+            authorities.iter().map(|authority| NodeCertificate::new(name, authority));
+        certificates.collect::<Result<_, _>>().map(Self)
     }
 
-    /// The newest certificate whose issuer the other node trusts. Nodes of earlier versions do not say whom they trust: it is
-    /// the oldest authority.
+    /// The newest certificate whose issuer the other node trusts. If it names no known issuer, the oldest certificate.
     fn select(&self, is_trusted: impl Fn(&[u8]) -> bool) -> Option<Arc<CertifiedKey>> {
         let trusted = self.0.iter().find(|it| is_trusted(it.issuer_name.as_ref()));
         trusted.or(self.0.last()).map(|it| it.current(SystemTime::now()))
@@ -122,9 +130,9 @@ pub(crate) struct NodeCertificate {
 
 impl NodeCertificate {
     pub(crate) fn new(name: NodeName, authority: &Authority) -> Result<Self, IdentityError> {
-        let invalid = |error: rcgen::Error| IdentityError::Authority(error.to_string());
-        let key = KeyPair::from_pem(&authority.key).map_err(invalid)?;
-        let issuer = Issuer::from_ca_cert_pem(&authority.certificate, key).map_err(invalid)?;
+        let key = KeyPair::from_pem(&authority.key).map_err(IdentityError::authority)?;
+        let issuer = Issuer::from_ca_cert_pem(&authority.certificate, key)
+            .map_err(IdentityError::authority)?;
         let issuer_name = subject(&authority.anchor()?);
         let now = SystemTime::now();
         let first = sign(name, &issuer, now)?;
@@ -152,9 +160,8 @@ fn sign(
     issuer: &Issuer<'static, KeyPair>,
     now: SystemTime,
 ) -> Result<Arc<CertifiedKey>, IdentityError> {
-    let invalid = |error: rcgen::Error| IdentityError::Authority(error.to_string());
     let mut params = CertificateParams::default();
-    let uri = name.to_string().try_into().map_err(invalid)?;
+    let uri = name.to_string().try_into().map_err(IdentityError::authority)?;
     params.subject_alt_names.push(SanType::URI(uri));
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, format!("Ironhub node {}", name.node.0));
@@ -165,25 +172,25 @@ fn sign(
         .extend([ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]);
     params.not_before = (now - VALID_BEFORE).into();
     params.not_after = (now + VALID_AFTER).into();
-    let key = KeyPair::generate().map_err(invalid)?;
-    let certificate = params.signed_by(&key, issuer).map_err(invalid)?;
-    certified(certificate.der().clone(), &key)
+    let key = KeyPair::generate().map_err(IdentityError::authority)?;
+    let certificate = params.signed_by(&key, issuer).map_err(IdentityError::authority)?;
+    certify_key(certificate.der().clone(), &key)
 }
 
-/// A certificate that nobody has signed, for nodes without a hub.
+/// A self-signed certificate, for nodes without a hub.
 pub(crate) fn ephemeral() -> Result<Arc<CertifiedKey>, IdentityError> {
-    let invalid = |error: rcgen::Error| IdentityError::Authority(error.to_string());
-    let key = KeyPair::generate().map_err(invalid)?;
-    let certificate = CertificateParams::default().self_signed(&key).map_err(invalid)?;
-    certified(certificate.der().clone(), &key)
+    let key = KeyPair::generate().map_err(IdentityError::authority)?;
+    let certificate =
+        CertificateParams::default().self_signed(&key).map_err(IdentityError::authority)?;
+    certify_key(certificate.der().clone(), &key)
 }
 
-fn certified(
+fn certify_key(
     certificate: CertificateDer<'static>,
     key: &KeyPair,
 ) -> Result<Arc<CertifiedKey>, IdentityError> {
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
-    let key = any_ecdsa_type(&key).map_err(|error| IdentityError::Authority(error.to_string()))?;
+    let key = any_ecdsa_type(&key).map_err(IdentityError::authority)?;
     Ok(Arc::new(CertifiedKey::new(vec![certificate], key)))
 }
 
@@ -218,13 +225,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn names_survive_their_encoding(hub: [u8; 16], node: u64, incarnation: u64) {
+        fn names_round_trip(hub: [u8; 16], node: u64, incarnation: u64) {
             let name = NodeName { hub: HubId(hub), node: NodeId(node), incarnation };
             prop_assert_eq!(name.to_string().parse::<NodeName>().unwrap(), name);
         }
 
         #[test]
-        fn other_texts_are_no_names(
+        fn only_the_canonical_form_is_parsed(
             text in "(ironhub://)?[0-9a-f+]{0,33}(/node/)?[0-9+]{0,3}(/incarnation/)?[0-9 ]{0,3}",
         ) {
             if let Ok(name) = text.parse::<NodeName>() {

@@ -1,4 +1,4 @@
-//! The connections to another member, and the tasks that keep them.
+//! The connections to another member, and the tasks that maintain them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,13 +21,13 @@ use crate::metrics::LaneMetrics;
 use crate::outbox::Outbox;
 use crate::port::Shared;
 
-/// A node without a connection is logged after this time.
+/// A node that cannot be reached is logged after this time.
 const QUIET_TIME: Duration = Duration::from_secs(5);
 
-/// The purpose of a connection. Each has a socket of its own, because data in a socket cannot be overtaken.
+/// The purpose of a connection. Each has its own socket, to avoid head-of-line blocking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Votes, heartbeats and answers of Raft.
+    /// Votes, heartbeats and responses of Raft.
     Control,
     /// Log entries.
     Append,
@@ -55,7 +55,7 @@ pub(crate) struct Peer {
     pub(crate) append: Arc<Outbox>,
     pub(crate) snapshot: Arc<Outbox>,
     pub(crate) calls: Calls,
-    /// Ends pauses between attempts to connect.
+    /// Notified when the peer connects to this node, which ends the pauses between attempts to connect to it.
     pub(crate) returned: Arc<Notify>,
     _tasks: JoinSet<()>,
 }
@@ -64,12 +64,12 @@ pub(crate) struct Peer {
 #[derive(Clone)]
 pub(crate) struct Calls {
     pub(crate) state: watch::Receiver<CallState>,
-    pub(crate) places: Arc<Semaphore>,
+    pub(crate) permits: Arc<Semaphore>,
 }
 
 #[derive(Clone)]
 pub(crate) enum CallState {
-    /// The first attempt to connect is under way.
+    /// The first attempt to connect is in progress.
     Connecting,
     Connected {
         client: Client,
@@ -89,24 +89,29 @@ impl Peer {
         let returned = Arc::new(Notify::new());
         let (calls, state) = watch::channel(CallState::Connecting);
         let mut tasks = JoinSet::new();
-        let keeper = |lane| Keeper {
+        let connector = Connector {
             shared: Arc::clone(shared),
             node,
             member: member.clone(),
-            lane,
+            lane: Lane::Call,
             returned: Arc::clone(&returned),
             lost_at: Instant::now(),
         };
-        let mut outbox = |lane, bytes_max| {
+        let lanes = [
+            (Lane::Control, CONTROL_QUEUE_BYTES),
+            (Lane::Append, APPEND_QUEUE_BYTES),
+            (Lane::Snapshot, SNAPSHOT_QUEUE_BYTES),
+        ];
+        let [control, append, snapshot] = lanes.map(|(lane, bytes_max)| {
             let outbox = Arc::new(Outbox::new(bytes_max, LaneMetrics::new(node, lane)));
-            tasks.spawn_on(keeper(lane).deliver(Arc::clone(&outbox)), runtime);
+            tasks.spawn_on(
+                Connector { lane, ..connector.clone() }.deliver(Arc::clone(&outbox)),
+                runtime,
+            );
             outbox
-        };
-        let control = outbox(Lane::Control, CONTROL_QUEUE_BYTES);
-        let append = outbox(Lane::Append, APPEND_QUEUE_BYTES);
-        let snapshot = outbox(Lane::Snapshot, SNAPSHOT_QUEUE_BYTES);
-        tasks.spawn_on(keeper(Lane::Call).serve_calls(calls), runtime);
-        let calls = Calls { state, places: Arc::new(Semaphore::new(CALLS_MAX)) };
+        });
+        tasks.spawn_on(connector.serve_calls(calls), runtime);
+        let calls = Calls { state, permits: Arc::new(Semaphore::new(CALLS_MAX)) };
         Self { member, control, append, snapshot, calls, returned, _tasks: tasks }
     }
 
@@ -124,15 +129,16 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(RECONNECT_MAX)
     .without_max_times();
 
-/// Starts with short pauses again, unless the connection broke immediately.
-fn restart(pauses: &mut ExponentialBackoff, connected_since: Instant) {
+/// Resets the backoff, unless the connection broke immediately.
+fn reset_backoff(pauses: &mut ExponentialBackoff, connected_since: Instant) {
     if connected_since.elapsed() > RECONNECT_MAX {
         *pauses = BACKOFF.build();
     }
 }
 
-/// Keeps one connection to a peer.
-struct Keeper {
+/// Maintains one connection to a peer, and reconnects when it breaks.
+#[derive(Clone)]
+struct Connector {
     shared: Arc<Shared>,
     node: NodeId,
     member: Member,
@@ -142,7 +148,7 @@ struct Keeper {
     lost_at: Instant,
 }
 
-impl Keeper {
+impl Connector {
     async fn deliver(mut self, outbox: Arc<Outbox>) {
         /// Also runs when the peer is removed and this task is aborted.
         struct Disconnect(Arc<Outbox>);
@@ -161,11 +167,11 @@ impl Keeper {
                 drop(connected);
                 self.lost_at = Instant::now();
                 if self.lane == Lane::Control {
-                    self.shared.with_engine(|engine| engine.disconnected(self.node));
+                    self.shared.with_engine(|engine| engine.on_disconnected(self.node));
                     let reason = ended.err().map(|status| cause(&status)).unwrap_or_default();
                     tracing::info!(node = self.node.0, reason, "lost the connection to a node");
                 }
-                restart(&mut pauses, since);
+                reset_backoff(&mut pauses, since);
             }
             self.pause(&mut pauses).await;
         }
@@ -178,15 +184,15 @@ impl Keeper {
             match self.connect().await {
                 Ok(mut link) => {
                     let since = Instant::now();
-                    metrics.connected(true);
+                    metrics.set_connected(true);
                     let client = link.client.clone();
                     let program = link.program.clone();
                     state.send_replace(CallState::Connected { client, program });
-                    link.closed().await;
+                    link.wait_for_close().await;
                     self.lost_at = Instant::now();
-                    metrics.connected(false);
+                    metrics.set_connected(false);
                     state.send_replace(CallState::Disconnected("the connection broke".into()));
-                    restart(&mut pauses, since);
+                    reset_backoff(&mut pauses, since);
                 }
                 Err(reason) => {
                     state.send_replace(CallState::Disconnected(reason));
@@ -206,16 +212,15 @@ impl Keeper {
         })
     }
 
-    /// Waits before the next attempt, twice as long each time. Ends at once when the peer connects to this node: it has
-    /// returned.
+    /// Waits before the next attempt, with exponential backoff. Returns early when the peer connects to this node.
     async fn pause(&self, pauses: &mut ExponentialBackoff) {
         let pause = pauses.next().unwrap_or(RECONNECT_MAX);
         let jitter = rand::random_range(0.75..1.25);
-        // Either way the next attempt is due.
+        // The next attempt is due after the timeout as well as after the notification.
         let _ = timeout(pause.mul_f64(jitter), self.returned.notified()).await;
     }
 
-    /// Short interruptions are normal: nodes start one after the other.
+    /// Logs a failed attempt, except during a short outage, which is normal when nodes start one after the other.
     fn log(&self, reason: &str) {
         let node = self.node.0;
         if self.lost_at.elapsed() > QUIET_TIME

@@ -1,5 +1,5 @@
-//! Connections between the nodes of a hub. This crate does not depend on devices, and does not read the messages that it
-//! carries.
+//! Connections between the nodes of a hub. This crate does not depend on devices, and does not read the messages that
+//! it carries.
 //!
 //! All traffic between nodes arrives at one TCP port, the *cluster port*. The first byte of a connection shows its
 //! kind:
@@ -18,8 +18,8 @@
 //!
 //! 1. Without data, and with `--join`, it calls [`join::find_hub`], which returns when a hub has admitted the node, or
 //!    when the node must create one.
-//! 2. It starts a [`ClusterPort`] with its [`Identity`], the [`Secrets`], the current [`Members`], and a [`Handler`] for calls,
-//!    join requests and forwarded clients.
+//! 2. It starts a [`ClusterPort`] with its [`Identity`], the [`Secrets`], the current [`Members`], and a [`Handler`]
+//!    for calls, join requests and forwarded clients.
 //! 3. It starts the Raft engine with [`ClusterPort::transport`], and connects the two with [`ClusterPort::attach`].
 //! 4. [`Peers::call`] calls other members. [`forward::Forwarder`] forwards clients to the leader.
 //!

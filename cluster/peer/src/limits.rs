@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ironhub_cluster::partition::limits::MESSAGE_BYTES_MAX;
 
-/// Connections without a proven identity. Each holds some kilobytes.
+/// Maximum number of connections that have not authenticated yet. Each uses some kilobytes.
 pub(crate) const PENDING_MAX: usize = 1024;
 /// Time in which a connection must prove its identity.
 pub(crate) const AUTHENTICATION_TIME: Duration = Duration::from_secs(5);
@@ -15,7 +15,7 @@ pub(crate) const PENDING_TIME_MIN: Duration = Duration::from_millis(500);
 pub(crate) const WRONG_TOKENS_MAX: u32 = 10;
 /// See [`WRONG_TOKENS_MAX`].
 pub(crate) const WRONG_TOKENS_TIME: Duration = Duration::from_secs(60);
-/// Addresses and log subjects that are remembered for limits per minute.
+/// Maximum number of addresses or log subjects that a rate limit remembers.
 pub(crate) const REMEMBERED_MAX: usize = 4096;
 
 /// Pause before the first attempt to reconnect. It doubles up to [`RECONNECT_MAX`].
@@ -24,8 +24,8 @@ pub(crate) const RECONNECT_MIN: Duration = Duration::from_millis(50);
 pub(crate) const RECONNECT_MAX: Duration = Duration::from_secs(1);
 /// Time for one attempt: name resolution, TCP, TLS and the exchange of versions.
 pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(3);
-/// Time for the TCP connection to one address. The system repeats a lost packet after a second, then after two more, so
-/// that a new attempt finds a node that has returned sooner.
+/// Time for the TCP connection to one address. The system retransmits a lost SYN with growing delays, so a new attempt
+/// reaches a restarted node sooner.
 pub(crate) const DIAL_TIME: Duration = Duration::from_secs(1);
 /// The system ends a connection whose data is not acknowledged for this long, so that dropped packets are noticed.
 pub(crate) const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ pub(crate) const PING_TIME: Duration = Duration::from_secs(4);
 /// Window of HTTP/2 streams and connections: data that the sender may send before the receiver has read it. The default
 /// of 64 KB would limit a connection to a few MB/s on slow links.
 pub(crate) const WINDOW_BYTES: u32 = 8 << 20;
-/// Time for members to replace their connections after an authority was ended.
+/// Time for members to replace their connections after an authority was retired.
 pub(crate) const REPLACEMENT_TIME: Duration = Duration::from_secs(5);
 /// HTTP/2 headers of a call.
 pub(crate) const HEADERS_BYTES_MAX: u32 = 16 << 10;
@@ -48,7 +48,7 @@ pub(crate) const ENVELOPE_BYTES_FULL: usize = 1 << 20;
 pub(crate) const ENVELOPE_BYTES_MAX: usize = ENVELOPE_BYTES_FULL + MESSAGE_BYTES_MAX + (1 << 20);
 /// Memory that a message in a queue needs beside its payload.
 pub(crate) const MESSAGE_OVERHEAD: usize = 64;
-/// Bytes of votes, heartbeats and answers that wait for one peer.
+/// Bytes of votes, heartbeats and responses that are queued for one peer.
 pub(crate) const CONTROL_QUEUE_BYTES: usize = 4 << 20;
 /// Bytes of log entries that wait for one peer.
 pub(crate) const APPEND_QUEUE_BYTES: usize = 64 << 20;
@@ -60,9 +60,9 @@ pub const CALL_BYTES_MAX: usize = 4 << 20;
 /// Calls to one node at the same time. Further calls wait.
 pub const CALLS_MAX: usize = 64;
 
-/// Largest question of a node without a hub.
+/// Largest probe or join request of a node without a hub.
 pub(crate) const JOIN_QUESTION_BYTES_MAX: usize = 4 << 10;
-/// Largest answer to such a question. It contains the secrets of the hub.
+/// Largest answer to a join request. It contains the secrets of the hub.
 pub(crate) const JOIN_ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Time for one probe of a node.
 pub(crate) const PROBE_TIME: Duration = Duration::from_secs(3);
@@ -77,12 +77,12 @@ pub(crate) const LEADER_TIME: Duration = Duration::from_secs(5);
 pub(crate) const FORWARD_CONNECT_TIME: Duration = Duration::from_secs(2);
 /// Longest name of a listener.
 pub(crate) const LISTENER_NAME_MAX: usize = 64;
-/// Connections that the leader has ended, and whose clients may take some seconds to close them. The others are closed at
-/// once, so that a flood cannot take all places of a node.
+/// Connections that the leader has ended, and whose clients get some seconds to close them. Further ones are closed
+/// immediately, so that a flood cannot use up the connections of a node.
 pub(crate) const ENDED_MAX: usize = 1024;
-/// A client that takes no data for this long is disconnected, if the leader has ended the connection.
+/// A client that reads no data for this long is disconnected, if the leader has ended the connection.
 pub(crate) const STALL_TIME: Duration = Duration::from_secs(10);
-/// Bytes for a client or the leader that do not fit into the receiver's window.
+/// Unsent bytes that the system may buffer for each socket of a forwarded connection.
 pub(crate) const FORWARD_UNSENT_BYTES: i32 = 128 << 10;
 /// Bytes that are copied at once. Each thread has one buffer of this size for all its connections.
 pub(crate) const COPY_BYTES: usize = 64 << 10;

@@ -24,7 +24,7 @@ use crate::limits::{
 };
 use crate::members::Member;
 use crate::rpc::node_service_client::NodeServiceClient;
-use crate::socket::{CloseOnDrop, watch_closely};
+use crate::socket::{CloseOnDrop, detect_failures_quickly};
 use crate::tls::{NodeTls, client_peer, server_name};
 use crate::{PROTOCOL, PROTOCOL_MIN};
 
@@ -42,7 +42,7 @@ pub(crate) struct Link {
 
 impl Link {
     /// Waits until the connection has ended.
-    pub(crate) async fn closed(&mut self) {
+    pub(crate) async fn wait_for_close(&mut self) {
         // The driver does not panic, and nothing aborts it before this is dropped.
         let _ = (&mut self.driver).await;
     }
@@ -69,7 +69,7 @@ pub(crate) enum LinkError {
         "the nodes do not trust each other's certificates: one of them was down while node-ca was renewed and the old one \
          ended. Start that node with an empty data directory, --join and the current join token"
     )]
-    EndedAuthority,
+    RetiredAuthority,
     #[error("the node has not joined the hub yet")]
     Joining,
     #[error("the node there is not the member that is expected at this address")]
@@ -118,7 +118,7 @@ async fn connect_now(
     program: &str,
 ) -> Result<Link, LinkError> {
     let stream = dial(&member.address).await?;
-    watch_closely(&stream)?;
+    detect_failures_quickly(&stream)?;
     let closer = CloseOnDrop::new(&stream)?;
     let stream = TlsConnector::from(Arc::clone(&tls.client))
         .connect(server_name(), stream)
@@ -147,7 +147,8 @@ async fn connect_now(
         .max_decoding_message_size(CALL_BYTES_MAX + (1 << 10))
         .max_encoding_message_size(ENVELOPE_BYTES_MAX);
     let mut link = Link { client, program: String::new(), driver, _closer: closer };
-    let answer = link.client.hello(own_version(program)).await.map_err(refused)?.into_inner();
+    let answer =
+        link.client.hello(own_version(program)).await.map_err(explain_refusal)?.into_inner();
     if !is_compatible(&answer) {
         let proto::NodeVersion { protocol, protocol_min, program } = answer;
         return Err(LinkError::Version { program, min: protocol_min, max: protocol });
@@ -183,7 +184,7 @@ fn explain(error: io::Error) -> LinkError {
         Some(
             rustls::Error::AlertReceived(AlertDescription::UnknownCA)
             | rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer),
-        ) => LinkError::EndedAuthority,
+        ) => LinkError::RetiredAuthority,
         Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
             LinkError::Joining
         }
@@ -192,9 +193,9 @@ fn explain(error: io::Error) -> LinkError {
     }
 }
 
-/// With TLS 1.3 a server refuses a certificate only after the client has finished its handshake, so the reason arrives
-/// with the first call.
-fn refused(status: tonic::Status) -> LinkError {
+/// Converts the error of the first call. With TLS 1.3, a server refuses a certificate only after the client has
+/// finished its handshake, so the alert arrives with this call.
+fn explain_refusal(status: tonic::Status) -> LinkError {
     let mut source = std::error::Error::source(&status);
     while let Some(error) = source {
         if let Some(error) = error.downcast_ref::<io::Error>()
@@ -203,7 +204,7 @@ fn refused(status: tonic::Status) -> LinkError {
         {
             match alert {
                 AlertDescription::CertificateRevoked => return LinkError::NotMember,
-                AlertDescription::UnknownCA => return LinkError::EndedAuthority,
+                AlertDescription::UnknownCA => return LinkError::RetiredAuthority,
                 _ => {}
             }
         }
@@ -212,7 +213,7 @@ fn refused(status: tonic::Status) -> LinkError {
     LinkError::Refused(Box::new(status))
 }
 
-/// The first cause of a failed call. The status itself often says no more than "connection error".
+/// The root cause of a failed call. The status itself often says only "connection error".
 pub(crate) fn cause(status: &tonic::Status) -> String {
     let mut cause = status.message().to_owned();
     let mut source = std::error::Error::source(status);

@@ -1,4 +1,4 @@
-//! Limits repeated log lines and wrong tokens.
+//! Rate limits for repeated log lines and for wrong join tokens.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -19,8 +19,8 @@ impl<K: Eq + Hash> Frequency<K> {
         Self { period, counts: Mutex::default() }
     }
 
-    /// Counts an event. Returns the number of earlier events of this subject in the period. If too many subjects are
-    /// remembered, all of the period are forgotten. A subject can then exceed its limit twofold.
+    /// Counts an event, and returns the number of earlier events of this subject in the period. If there are too many
+    /// subjects, all counts are reset, so a subject can exceed its limit.
     pub(crate) fn count(&self, subject: K) -> u32 {
         let now = Instant::now();
         let mut counts = self.counts.lock();
@@ -40,7 +40,7 @@ impl<K: Eq + Hash> Frequency<K> {
     }
 
     /// The number of events of this subject in the period.
-    pub(crate) fn counted(&self, subject: &K) -> u32 {
+    pub(crate) fn get(&self, subject: &K) -> u32 {
         let counts = self.counts.lock();
         let current = counts.get(subject).filter(|(_, since)| since.elapsed() < self.period);
         current.map_or(0, |(count, _)| *count)

@@ -28,20 +28,21 @@ impl Members {
     }
 
     pub(crate) fn to_proto(&self) -> Vec<proto::JoinMember> {
-        let member = |(node, member): (&NodeId, &Member)| proto::JoinMember {
+        let members = self.nodes.iter().map(|(node, member)| proto::JoinMember {
             node: node.0,
             address: member.address.clone(),
             incarnation: member.incarnation,
-        };
-        self.nodes.iter().map(member).collect()
+        });
+        members.collect()
     }
 
     pub(crate) fn from_proto(members: Vec<proto::JoinMember>) -> Self {
-        let member = |member: proto::JoinMember| {
-            let proto::JoinMember { node, address, incarnation } = member;
-            (NodeId(node), Member { address, incarnation })
-        };
-        Self { nodes: members.into_iter().map(member).collect() }
+        let members = members.into_iter();
+        members
+            .map(|it| {
+                (NodeId(it.node), Member { address: it.address, incarnation: it.incarnation })
+            })
+            .collect()
     }
 }
 

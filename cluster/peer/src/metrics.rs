@@ -21,7 +21,7 @@ const JOIN_ATTEMPTS: &str = "ironhub.peer.join.attempts.total";
 /// Client connections that this node forwards to the leader.
 const FORWARDED: &str = "ironhub.peer.forwarded.connections";
 /// Client connections that other members forwarded to this node, by `outcome`.
-const PASSED: &str = "ironhub.peer.passed.connections.total";
+const RECEIVED_CONNECTIONS: &str = "ironhub.peer.passed.connections.total";
 
 /// Registers the metrics with the recorder of the process, which must be installed before.
 pub(crate) fn describe() {
@@ -38,11 +38,15 @@ pub(crate) fn describe() {
         describe_counter!(CALLS, Unit::Count, "Calls to other nodes");
         describe_counter!(JOIN_ATTEMPTS, Unit::Count, "Requests of new nodes to join");
         describe_gauge!(FORWARDED, Unit::Count, "Client connections forwarded to the leader");
-        describe_counter!(PASSED, Unit::Count, "Client connections received from other nodes");
+        describe_counter!(
+            RECEIVED_CONNECTIONS,
+            Unit::Count,
+            "Client connections received from other nodes"
+        );
         for (name, outcomes) in [
             (CALLS, ["ok", "failed"]),
             (JOIN_ATTEMPTS, ["accepted", "refused"]),
-            (PASSED, ["accepted", "refused"]),
+            (RECEIVED_CONNECTIONS, ["accepted", "refused"]),
         ] {
             for outcome in outcomes {
                 counter!(name, "outcome" => outcome).increment(0);
@@ -69,33 +73,33 @@ impl LaneMetrics {
         }
     }
 
-    pub(crate) fn connected(&self, connected: bool) {
+    pub(crate) fn set_connected(&self, connected: bool) {
         self.connections.set(f64::from(u8::from(connected)));
     }
 
-    pub(crate) fn sent(&self, bytes: usize) {
+    pub(crate) fn count_sent(&self, bytes: usize) {
         self.sent.increment(bytes as u64);
     }
 
-    pub(crate) fn dropped(&self, messages: usize) {
+    pub(crate) fn count_dropped(&self, messages: usize) {
         self.dropped.increment(messages as u64);
     }
 }
 
-pub(crate) fn received(peer: NodeId) -> Counter {
+pub(crate) fn received_bytes(peer: NodeId) -> Counter {
     counter!(RECEIVED_BYTES, "peer" => peer.0.to_string())
 }
 
-pub(crate) fn call(outcome: &'static str) {
+pub(crate) fn count_call(outcome: &'static str) {
     counter!(CALLS, "outcome" => outcome).increment(1);
 }
 
-pub(crate) fn join_attempt(outcome: &'static str) {
+pub(crate) fn count_join_attempt(outcome: &'static str) {
     counter!(JOIN_ATTEMPTS, "outcome" => outcome).increment(1);
 }
 
-pub(crate) fn forwarded(outcome: &'static str) {
-    counter!(PASSED, "outcome" => outcome).increment(1);
+pub(crate) fn count_forwarded(outcome: &'static str) {
+    counter!(RECEIVED_CONNECTIONS, "outcome" => outcome).increment(1);
 }
 
 /// Counts a forwarded connection while it exists.

@@ -25,7 +25,7 @@ pub(crate) struct Outbox {
 struct Waiting {
     messages: VecDeque<PeerMessage>,
     bytes: usize,
-    /// The sender's condition at its last message.
+    /// The envelope header of the last message, which is sent with all queued messages.
     sender: Option<Sender>,
     /// Wakes the stream of the current connection. `None` without a connection.
     connection: Option<Arc<Notify>>,
@@ -40,8 +40,7 @@ impl Outbox {
         Self { bytes_max, waiting: Mutex::default(), metrics }
     }
 
-    /// Queues messages. Returns the number of those that were dropped, because there is no connection or too much
-    /// waits.
+    /// Queues messages. Returns how many were dropped, because there is no connection or the queue is full.
     pub(crate) fn push(
         &self,
         sender: Sender,
@@ -65,7 +64,7 @@ impl Outbox {
         }
         drop(waiting);
         if dropped > 0 {
-            self.metrics.dropped(dropped);
+            self.metrics.count_dropped(dropped);
         }
         dropped
     }
@@ -74,7 +73,7 @@ impl Outbox {
     pub(crate) fn connect(self: Arc<Self>) -> impl Stream<Item = proto::Envelope> + Send + 'static {
         let connection = Arc::new(Notify::new());
         self.waiting.lock().connection = Some(Arc::clone(&connection));
-        self.metrics.connected(true);
+        self.metrics.set_connected(true);
         unfold((self, connection), async |(outbox, connection)| {
             let envelope = outbox.next(&connection).await?;
             Some((envelope, (outbox, connection)))
@@ -87,7 +86,7 @@ impl Outbox {
         if let Some(connection) = left.connection {
             connection.notify_one();
         }
-        self.metrics.connected(false);
+        self.metrics.set_connected(false);
     }
 
     pub(crate) fn is_connected(&self) -> bool {
@@ -105,7 +104,7 @@ impl Outbox {
                 if let (Some(sender), false) = (waiting.sender, waiting.messages.is_empty()) {
                     let (messages, bytes) = waiting.take();
                     drop(waiting);
-                    self.metrics.sent(bytes);
+                    self.metrics.count_sent(bytes);
                     return Some(Envelope { sender, messages }.into());
                 }
             }

@@ -49,10 +49,10 @@ pub trait Handler: Send + Sync + 'static {
 pub trait Engine: Send + Sync + 'static {
     /// Takes messages of an authenticated member.
     fn receive(&self, envelope: Envelope);
-    /// Messages to this node were dropped.
-    fn unreachable(&self, node: NodeId);
-    /// The connection to this node broke.
-    fn disconnected(&self, node: NodeId);
+    /// Reports that messages to `node` were dropped.
+    fn on_unreachable(&self, node: NodeId);
+    /// Reports that the connection to `node` broke.
+    fn on_disconnected(&self, node: NodeId);
 }
 
 impl<M: StateMachine> Engine for Node<M>
@@ -64,12 +64,12 @@ where
         let _ = self.receive(envelope);
     }
 
-    fn unreachable(&self, node: NodeId) {
-        self.unreachable(node);
+    fn on_unreachable(&self, node: NodeId) {
+        self.on_unreachable(node);
     }
 
-    fn disconnected(&self, node: NodeId) {
-        self.disconnected(node);
+    fn on_disconnected(&self, node: NodeId) {
+        self.on_disconnected(node);
     }
 }
 
@@ -129,8 +129,8 @@ impl Shared {
         self.tls.read().clone()
     }
 
-    /// Uses changed secrets. If an authority was ended, this also replaces all connections that this node opened. The other
-    /// nodes do the same, so none of them sees a broken connection and starts an election.
+    /// Applies changed secrets. If an authority was retired, this also replaces all connections that this node opened.
+    /// The other nodes do the same, so none of them sees a broken connection and starts an election.
     fn renew(self: &Arc<Self>, former: &Secrets, secrets: &Secrets, runtime: &Handle) {
         self.join_endpoint.tokens.write().clone_from(&secrets.tokens);
         if former.authorities == secrets.authorities {
@@ -144,12 +144,12 @@ impl Shared {
         self.forwarding_keys.replace(secrets);
         if !former.authorities.iter().all(|it| secrets.authorities.contains(it)) {
             self.peers.write().clear();
-            self.follow(runtime);
+            self.update_peers(runtime);
         }
     }
 
     /// Connects to new members, and drops the connections to former ones.
-    fn follow(self: &Arc<Self>, runtime: &Handle) {
+    fn update_peers(self: &Arc<Self>, runtime: &Handle) {
         let members = Arc::clone(&self.members.borrow());
         let mut peers = self.peers.write();
         peers.retain(|node, peer| members.nodes.get(node) == Some(&peer.member));
@@ -210,19 +210,19 @@ impl ClusterPort {
             TcpListener::from_std(listener)?
         };
         runtime.spawn(accept(listener, Arc::new(PortHandler(Arc::clone(&shared)))));
-        shared.follow(runtime.handle());
+        shared.update_peers(runtime.handle());
         let following = Arc::downgrade(&shared);
         let mut changes = members;
         runtime.spawn(async move {
             while changes.changed().await.is_ok() {
                 let Some(shared) = following.upgrade() else { break };
-                shared.follow(&Handle::current());
+                shared.update_peers(&Handle::current());
             }
         });
         let renewing = Arc::downgrade(&shared);
         let mut changes = secrets;
         runtime.spawn(async move {
-            // A change between the two reads above is not lost.
+            // Runs once immediately, in case the secrets have changed since `known` was read.
             changes.mark_changed();
             while changes.changed().await.is_ok() {
                 let Some(shared) = renewing.upgrade() else { break };
@@ -251,8 +251,8 @@ impl ClusterPort {
         Peers(Arc::clone(&self.shared))
     }
 
-    /// The last node that tried to connect although this node does not know it, and that joined the hub after all members that this
-    /// node knows. The data of this node is then older than the hub.
+    /// The last unknown node that tried to connect, and that joined the hub after all members that this node knows. If
+    /// there is one, the data of this node is outdated.
     pub fn newer_member(&self) -> watch::Receiver<Option<NodeName>> {
         self.shared.newer.subscribe()
     }

@@ -19,7 +19,7 @@ use crate::forward::ForwardedConnection;
 use crate::identity::NodeName;
 use crate::join::Question;
 use crate::port::Shared;
-use crate::socket::{CloseOnDrop, watch_closely};
+use crate::socket::{CloseOnDrop, detect_failures_quickly};
 use crate::tls::{JOIN_PROTOCOL, offers, server_peer};
 use crate::{forward, metrics, service};
 
@@ -38,8 +38,8 @@ pub(crate) enum AuthenticatedConnection {
     Client(ForwardedConnection),
 }
 
-/// Completes a handshake. Its first step needs a signature, for anybody who sends a few bytes. Only one of the port's threads
-/// computes them, and the others remain for the messages of members.
+/// Completes a TLS handshake. Its first step computes a signature, which any unauthenticated client can trigger. Only
+/// one of the port's threads does this at a time, so that the others remain free for the messages of members.
 async fn answer_hello<T>(handshake: impl Future<Output = T>) -> T {
     static TURN: Semaphore = Semaphore::const_new(1);
     let mut handshake = pin!(handshake);
@@ -75,11 +75,11 @@ impl ConnectionHandler for PortHandler {
             PROXY_FIRST_BYTE => {
                 let forwarded =
                     forward::receive(stream, &self.0.forwarding_keys, self.0.name.node).await;
-                metrics::forwarded(if forwarded.is_ok() { "accepted" } else { "refused" });
+                metrics::count_forwarded(if forwarded.is_ok() { "accepted" } else { "refused" });
                 match forwarded {
                     Ok(forwarded) => Some(AuthenticatedConnection::Client(forwarded)),
                     Err(error) => {
-                        self.refused(from, &error);
+                        self.log_refusal(from, &error);
                         None
                     }
                 }
@@ -105,12 +105,12 @@ impl PortHandler {
         stream: TcpStream,
         from: SocketAddr,
     ) -> Option<AuthenticatedConnection> {
-        watch_closely(&stream).ok()?;
+        detect_failures_quickly(&stream).ok()?;
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await.ok()?;
         if offers(&hello.client_hello(), JOIN_PROTOCOL) {
             let stream =
                 answer_hello(hello.into_stream(self.0.join_endpoint.server())).await.ok()?;
-            let question = self.0.join_endpoint.question(stream, from.ip(), true).await?;
+            let question = self.0.join_endpoint.read_question(stream, from.ip(), true).await?;
             return Some(AuthenticatedConnection::Joining(Box::new(question)));
         }
         match answer_hello(hello.into_stream(self.0.tls().server)).await {
@@ -121,14 +121,14 @@ impl PortHandler {
                 Some(AuthenticatedConnection::Member(Box::new(stream), name, closer))
             }
             Err(error) => {
-                self.refused(from, &error);
+                self.log_refusal(from, &error);
                 None
             }
         }
     }
 
     /// Logs why a connection was refused, unless it just ended.
-    fn refused(&self, from: SocketAddr, error: &io::Error) {
+    fn log_refusal(&self, from: SocketAddr, error: &io::Error) {
         let from = from.ip();
         if error.kind() == io::ErrorKind::InvalidData
             && self.0.log.is_due(format!("refused {from}"))

@@ -1,5 +1,5 @@
-//! The secrets that all members share. Each can be renewed: the new one and the old one are valid together until the operator
-//! ends the old one.
+//! The secrets that all members share. Each can be renewed: the new one and the old one are both valid until the
+//! operator retires the old one.
 
 use std::fmt;
 
@@ -36,26 +36,25 @@ impl Authority {
     /// # Errors
     /// If the system has no random numbers.
     pub fn generate() -> Result<Self, IdentityError> {
-        let invalid = |error: rcgen::Error| IdentityError::Authority(error.to_string());
-        let key = KeyPair::generate().map_err(invalid)?;
+        let key = KeyPair::generate().map_err(IdentityError::authority)?;
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.distinguished_name = rcgen::DistinguishedName::new();
         let name = format!("Ironhub nodes {:08x}", rand::random::<u32>());
         params.distinguished_name.push(DnType::CommonName, name);
         params.key_usages.push(KeyUsagePurpose::KeyCertSign);
-        // The clocks of nodes may be wrong. An authority is valid until the operator ends it.
+        // The clocks of nodes may be wrong. An authority is valid until the operator retires it.
         (params.not_before, params.not_after) = (START, END);
-        let certificate = params.self_signed(&key).map_err(invalid)?.pem();
+        let certificate = params.self_signed(&key).map_err(IdentityError::authority)?.pem();
         Ok(Self { certificate, key: key.serialize_pem() })
     }
 
     pub(crate) fn anchor(&self) -> Result<TrustAnchor<'static>, IdentityError> {
-        let invalid = |error: &dyn fmt::Display| IdentityError::Authority(error.to_string());
         let certificate = CertificateDer::from_pem_slice(self.certificate.as_bytes())
-            .map_err(|error| invalid(&error))?;
-        let anchor = webpki::anchor_from_trusted_cert(&certificate);
-        anchor.map(|anchor| anchor.to_owned()).map_err(|error| invalid(&error))
+            .map_err(IdentityError::authority)?;
+        let anchor =
+            webpki::anchor_from_trusted_cert(&certificate).map_err(IdentityError::authority)?;
+        Ok(anchor.to_owned())
     }
 }
 
@@ -67,15 +66,15 @@ pub(crate) fn subject(anchor: &TrustAnchor<'_>) -> DistinguishedName {
 /// The secrets of a hub, the newest of each kind first. Neither list may be empty. Authorities need different names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Secrets {
-    /// Sign the certificates of all members. A node uses the newest one that the other node trusts, so that a node can
-    /// return after it missed a renewal.
+    /// The authorities that sign the certificates of all members. A node uses the newest one that the other node
+    /// trusts, so that a node can return after it missed a renewal.
     pub authorities: Vec<Authority>,
-    /// Admit new nodes.
+    /// The tokens that admit new nodes.
     pub tokens: Vec<JoinToken>,
 }
 
 impl Secrets {
-    /// Whether an authority with this subject, without the sequence around it, is still valid.
+    /// Whether an authority with this subject (in DER, without the outer SEQUENCE) is still valid.
     pub(crate) fn trusts(&self, issuer: &[u8]) -> bool {
         let anchors = self.authorities.iter().filter_map(|authority| authority.anchor().ok());
         anchors.into_iter().any(|anchor| anchor.subject.as_ref() == issuer)

@@ -22,11 +22,9 @@ use crate::limits::{
     REPLACEMENT_TIME, WINDOW_BYTES,
 };
 use crate::link::{is_compatible, own_version};
-use crate::members::Members;
 use crate::metrics;
 use crate::port::Shared;
 use crate::rpc::node_service_server::{NodeService, NodeServiceServer};
-use crate::secrets::Secrets;
 use crate::socket::CloseOnDrop;
 use crate::tls::issuer;
 
@@ -40,7 +38,7 @@ pub(crate) async fn serve(
     let mut members = shared.members.clone();
     let mut secrets = shared.secrets.clone();
     let issuer = issuer(stream.get_ref().1);
-    let service = Member { shared, name, greeted: AtomicBool::new(false) };
+    let service = Member { shared, name, is_compatible_peer: AtomicBool::new(false) };
     let server = NodeServiceServer::new(service)
         .max_decoding_message_size(ENVELOPE_BYTES_MAX)
         .max_encoding_message_size(CALL_BYTES_MAX + (1 << 10));
@@ -57,16 +55,16 @@ pub(crate) async fn serve(
             service_fn(move |request| server.clone().call(request)),
         );
     let removed = async {
-        let is_removed = |members: &Arc<Members>| !members.contains(name.node, name.incarnation);
-        if members.wait_for(is_removed).await.is_err() {
-            // Nobody changes the members any more: this node stops.
+        if members.wait_for(|members| !members.contains(name.node, name.incarnation)).await.is_err()
+        {
+            // The sender is dropped when this node stops.
             pending::<()>().await;
         }
     };
     let untrusted = async {
-        let is_ended =
-            |secrets: &Arc<Secrets>| !issuer.as_ref().is_some_and(|it| secrets.trusts(it));
-        if secrets.wait_for(is_ended).await.is_err() {
+        let retired =
+            secrets.wait_for(|secrets| !issuer.as_ref().is_some_and(|it| secrets.trusts(it)));
+        if retired.await.is_err() {
             pending::<()>().await;
         }
         sleep(REPLACEMENT_TIME).await;
@@ -88,15 +86,16 @@ pub(crate) async fn serve(
 struct Member {
     shared: Arc<Shared>,
     name: NodeName,
-    /// Whether the versions are compatible.
-    greeted: AtomicBool,
+    /// Whether the peer has called `hello` with a compatible version.
+    is_compatible_peer: AtomicBool,
 }
 
 impl Member {
-    fn check_greeted(&self) -> Result<(), Status> {
-        match self.greeted.load(Ordering::Relaxed) {
-            true => Ok(()),
-            false => Err(Status::failed_precondition("the versions are not compatible")),
+    fn check_version(&self) -> Result<(), Status> {
+        if self.is_compatible_peer.load(Ordering::Relaxed) {
+            Ok(())
+        } else {
+            Err(Status::failed_precondition("the versions are not compatible"))
         }
     }
 }
@@ -109,7 +108,7 @@ impl NodeService for Member {
     ) -> Result<Response<proto::NodeVersion>, Status> {
         let other = request.into_inner();
         let is_compatible = is_compatible(&other);
-        self.greeted.store(is_compatible, Ordering::Relaxed);
+        self.is_compatible_peer.store(is_compatible, Ordering::Relaxed);
         let node = self.name.node;
         if is_compatible {
             if let Some(peer) = self.shared.peers.read().get(&node) {
@@ -130,8 +129,8 @@ impl NodeService for Member {
         &self,
         request: Request<Streaming<proto::Envelope>>,
     ) -> Result<Response<proto::DeliverEnd>, Status> {
-        self.check_greeted()?;
-        let received = metrics::received(self.name.node);
+        self.check_version()?;
+        let received = metrics::received_bytes(self.name.node);
         let mut envelopes = request.into_inner();
         while let Some(envelope) = envelopes.message().await? {
             let envelope = Envelope::try_from(envelope)
@@ -151,7 +150,7 @@ impl NodeService for Member {
         &self,
         request: Request<proto::CallRequest>,
     ) -> Result<Response<proto::CallReply>, Status> {
-        self.check_greeted()?;
+        self.check_version()?;
         let proto::CallRequest { method, body } = request.into_inner();
         let result = self.shared.answer_call(self.name.node, &method, body).await;
         let (error, body) = match result {

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use crate::limits::{FORWARD_UNSENT_BYTES, UNACKNOWLEDGED_MAX};
 
 /// Makes the system notice within about a second when packets to the peer are dropped.
-pub(crate) fn watch_closely(stream: &TcpStream) -> io::Result<()> {
+pub(crate) fn detect_failures_quickly(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     keep_alive(stream, 1)?;
     let milliseconds = UNACKNOWLEDGED_MAX.as_millis() as libc::c_int;
@@ -51,7 +51,7 @@ pub(crate) fn has_ended(stream: &TcpStream) -> bool {
 }
 
 /// Bytes that were written, but that the peer's system has not acknowledged.
-pub(crate) fn unacknowledged(stream: &TcpStream) -> usize {
+pub(crate) fn unacknowledged_bytes(stream: &TcpStream) -> usize {
     let mut bytes: libc::c_int = 0;
     // SAFETY: the call writes one int.
     unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };

@@ -1,4 +1,4 @@
-//! TLS between nodes: certificates of members, and TLS without trust for nodes that join.
+//! TLS between nodes: mutual authentication of members, and unauthenticated TLS for nodes that join.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, NoServerSessionStorage, ServerConnection};
-use rustls::sign::CertifiedKey;
+use rustls::sign::SingleCertAndKey;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
     SignatureScheme, SupportedProtocolVersion,
@@ -42,20 +42,19 @@ impl NodeTls {
         members: watch::Receiver<Arc<Members>>,
         newer: watch::Sender<Option<NodeName>>,
     ) -> Result<Self, IdentityError> {
-        let invalid = |error: &dyn std::fmt::Display| IdentityError::Authority(error.to_string());
         let certificates = Arc::new(NodeCertificates::new(name, authorities)?);
         let provider = Arc::new(provider());
         let verifier = Arc::new(NodeVerifier::new(name.hub, authorities, members, newer)?);
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(VERSIONS)
-            .map_err(|error| invalid(&error))?
+            .map_err(IdentityError::authority)?
             .with_client_cert_verifier(Arc::clone(&verifier) as _)
             .with_cert_resolver(Arc::clone(&certificates) as _);
-        forget_sessions(&mut server);
+        disable_resumption(&mut server);
         server.alpn_protocols = vec![NODE_PROTOCOL.to_vec()];
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(VERSIONS)
-            .map_err(|error| invalid(&error))?
+            .map_err(IdentityError::authority)?
             .dangerous()
             .with_custom_certificate_verifier(verifier)
             .with_client_cert_resolver(certificates);
@@ -66,14 +65,14 @@ impl NodeTls {
     }
 }
 
-/// Without P-384, with which anybody could make a node compute for a millisecond.
+/// Omits the key exchange with P-384, which would let any client cause a millisecond of computation.
 fn provider() -> CryptoProvider {
     let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
     CryptoProvider { kx_groups, ..ring::default_provider() }
 }
 
-/// A resumed session would skip the check of the certificate.
-fn forget_sessions(server: &mut ServerConfig) {
+/// Disables session resumption, because a resumed session would skip the check of the certificate.
+fn disable_resumption(server: &mut ServerConfig) {
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
 }
@@ -87,20 +86,21 @@ pub(crate) struct JoinTls {
 
 impl JoinTls {
     pub(crate) fn new() -> Result<Self, IdentityError> {
-        let invalid = |error: Error| IdentityError::Authority(error.to_string());
         let provider = Arc::new(provider());
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(VERSIONS)
-            .map_err(invalid)?
+            .map_err(IdentityError::authority)?
             .with_no_client_auth()
-            .with_cert_resolver(Arc::new(Fixed(crate::identity::ephemeral()?)));
-        forget_sessions(&mut server);
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(crate::identity::ephemeral()?)));
+        disable_resumption(&mut server);
         server.alpn_protocols = vec![JOIN_PROTOCOL.to_vec()];
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(VERSIONS)
-            .map_err(invalid)?
+            .map_err(IdentityError::authority)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
+            .with_custom_certificate_verifier(Arc::new(AnyCertificate {
+                algorithms: provider.signature_verification_algorithms,
+            }))
             .with_no_client_auth();
         client.resumption = Resumption::disabled();
         client.enable_sni = false;
@@ -143,13 +143,40 @@ fn name_of(certificate: &CertificateDer<'_>) -> Result<NodeName, IdentityError> 
     }
 }
 
-/// The subject of the authority that signed the certificate of a member, without the sequence around it.
+/// The subject of the authority that signed the certificate of a member, in DER without the outer SEQUENCE.
 pub(crate) fn issuer(connection: &ServerConnection) -> Option<Vec<u8>> {
     let certificate = connection.peer_certificates()?.first()?;
     EndEntityCert::try_from(certificate).ok().map(|it| it.issuer().to_vec())
 }
 
-/// Accepts certificates of the hub's nodes, and as clients only current members.
+/// The methods for handshake signatures, which are the same in rustls's traits for client and server certificates.
+macro_rules! signature_methods {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            Err(Error::General("TLS 1.2 is not offered".into()))
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.algorithms.supported_schemes()
+        }
+    };
+}
+
+/// Accepts the certificates of the hub's nodes. As clients, it accepts only current members.
 #[derive(Debug)]
 struct NodeVerifier {
     hub: HubId,
@@ -227,27 +254,7 @@ impl ClientCertVerifier for NodeVerifier {
         Err(CertificateError::Revoked.into())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.2 is not offered".into()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    signature_methods!();
 }
 
 impl ServerCertVerifier for NodeVerifier {
@@ -259,7 +266,8 @@ impl ServerCertVerifier for NodeVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        // The caller knows which member it expects. A node with outdated data must see the certificate of this one.
+        // The caller checks that this is the expected member. Other nodes of the hub pass here, so that a node with
+        // outdated data gets this node's certificate and notices it.
         self.verify(certificate, intermediates, now, KeyUsage::server_auth())?;
         Ok(ServerCertVerified::assertion())
     }
@@ -268,41 +276,14 @@ impl ServerCertVerifier for NodeVerifier {
         Some(&self.names)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.2 is not offered".into()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-#[derive(Debug)]
-struct Fixed(Arc<CertifiedKey>);
-
-impl rustls::server::ResolvesServerCert for Fixed {
-    fn resolve(&self, _: rustls::server::ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.0))
-    }
+    signature_methods!();
 }
 
 /// Accepts every certificate. Only for connections on which both ends prove that they know the join token.
 #[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
+struct AnyCertificate {
+    algorithms: WebPkiSupportedAlgorithms,
+}
 
 impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(
@@ -316,28 +297,7 @@ impl ServerCertVerifier for AnyCertificate {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.2 is not offered".into()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+    signature_methods!();
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@ use ironhub_cluster::partition::{Envelope, MessageKind, Transport};
 
 use crate::port::Shared;
 
-/// Sends Raft messages to other members. Never blocks: messages for which there is no room or no connection are
-/// dropped, and the engine is told so.
+/// Sends Raft messages to other members. Never blocks: if a queue is full or there is no connection, it drops the
+/// messages and notifies the engine.
 #[derive(Clone)]
 pub struct PeerTransport(pub(crate) Arc<Shared>);
 
@@ -32,7 +32,7 @@ impl Transport for PeerTransport {
             }
         };
         if dropped > 0 {
-            self.0.with_engine(|engine| engine.unreachable(to));
+            self.0.with_engine(|engine| engine.on_unreachable(to));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A directory of files as the log sees it, and the real one.
+//! The file operations that the log needs, as traits, and their implementation on a real directory.
 //!
 //! A crash may lose the bytes written since the last [`DiskFile::sync_data`] and the names changed since the last
 //! [`Disk::sync_dir`]. `testing::disk` loses them on purpose.
@@ -24,7 +24,7 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Reads until `buffer` is full or the file ends; returns how much was read.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
-    /// Makes every earlier write of this file durable (`fdatasync`). After an error nothing about the file is known.
+    /// Makes every earlier write of this file durable (`fdatasync`). After an error, the content on disk is unknown.
     fn sync_data(&self) -> io::Result<()>;
 
     /// Length in bytes, preallocated zeros included.
@@ -35,14 +35,14 @@ pub trait DiskFile: Send + Sync + 'static {
         Ok(self.len()? == 0)
     }
 
-    /// Cuts or extends (with zeros) the file; durable after [`DiskFile::sync_data`].
+    /// Truncates the file, or extends it with zeros. Durable after [`DiskFile::sync_data`].
     fn truncate(&self, bytes: u64) -> io::Result<()>;
 }
 
 /// A flat directory of files.
 pub trait Disk: Send + Sync + 'static {
-    /// Creates a file of `bytes` zeros whose room is reserved, so that a write inside it does not meet a full disk.
-    /// Fails if the name exists. On error the file may be left behind. The name is durable after [`Disk::sync_dir`].
+    /// Creates a preallocated file of `bytes` zeros, so that a write inside it cannot fail on a full disk. Fails if the
+    /// name exists. On error the file may be left behind. The name is durable after [`Disk::sync_dir`].
     fn create(&self, name: &str, bytes: u64) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens an existing file for reading and writing.
@@ -61,7 +61,7 @@ pub trait Disk: Send + Sync + 'static {
     fn free_bytes(&self) -> io::Result<u64>;
 }
 
-/// Whether an error means that the disk (or this user's quota) has no room.
+/// Whether an error means that the disk is full or the user's quota is exceeded.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
 }
@@ -74,9 +74,9 @@ pub struct FileDisk {
 }
 
 impl FileDisk {
-    /// Opens the directory, creating it if need be, and locks it until dropped.
+    /// Opens the directory, creating it if necessary, and locks it until dropped.
     ///
-    /// A directory that another process holds gives `WouldBlock` with a sentence for the operator.
+    /// Fails with `WouldBlock` and a message for the operator if another process has locked the directory.
     pub fn open(path: impl AsRef<Path>) -> io::Result<FileDisk> {
         let path = path.as_ref().to_path_buf();
         if !path.exists() {
@@ -153,8 +153,8 @@ impl Disk for FileDisk {
     }
 }
 
-/// Reserves room and sets the length. Not `posix_fallocate`: where the file system has no such call glibc's stand-in
-/// touches each block, and other C libraries fail.
+/// Allocates disk space and sets the length. Does not use `posix_fallocate`: if the file system cannot preallocate,
+/// glibc emulates it by writing to each block, and other C libraries fail.
 fn preallocate(file: &File, bytes: u64) -> io::Result<()> {
     let length = libc::off_t::try_from(bytes)
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "file size out of range"))?;
@@ -185,7 +185,7 @@ fn write_zeros(file: &File, bytes: u64) -> io::Result<()> {
         file.write_all_at(&zeros[..part as usize], done)?;
         done += part;
     }
-    // Allocation happens when the bytes reach the disk, so a full disk shows only now.
+    // The file system allocates blocks when it writes them back, so only the sync reports a full disk.
     file.sync_all()
 }
 

@@ -1,4 +1,4 @@
-//! The write-ahead log of all groups of a node, behind a trait without types of a storage engine.
+//! The write-ahead log of all groups of a node. Its trait is independent of a storage engine.
 //!
 //! One writer thread appends to [`segment`] files: one [`LogWrite`] carries the changes of all ready groups and costs
 //! one `fdatasync`.
@@ -12,7 +12,7 @@ pub use self::disk::{Disk, DiskFile, FileDisk};
 pub use self::segment::{LogOptions, SegmentLog};
 use crate::machine::{GroupId, ReplicaId};
 
-/// The content of a log entry.
+/// The type of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EntryKind {
@@ -20,18 +20,18 @@ pub enum EntryKind {
     Normal = 0,
     /// A membership change (`ConfChange`, encoded by the partition engine).
     ConfChange = 1,
-    /// A membership change of the joint kind (`ConfChangeV2`).
+    /// A membership change by joint consensus (`ConfChangeV2`).
     ConfChangeV2 = 2,
 }
 
 /// One entry of one group's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Position, 1..
+    /// Position in the log, from 1.
     pub index: u64,
     /// Term of the leader that wrote it.
     pub term: u64,
-    /// Content of `data`.
+    /// The type of `data`.
     pub kind: EntryKind,
     /// Opaque to the log.
     pub data: Bytes,
@@ -48,10 +48,10 @@ pub struct HardState {
     pub commit: u64,
 }
 
-/// The entry just before the first one a log still holds.
+/// The *start* of a log: index and term of the entry just before its first one, which is the last compacted entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStart {
-    /// Index of that entry; 0 when the log is whole.
+    /// Index of that entry; 0 if nothing was compacted.
     pub index: u64,
     /// Its term.
     pub term: u64,
@@ -60,15 +60,15 @@ pub struct LogStart {
 /// Changes of one group's log.
 #[derive(Clone, Debug, Default)]
 pub struct GroupWrite {
-    /// Forget the group first: this node is no longer a replica of it, or begins anew.
+    /// Deletes the group's log before the other changes, because its replica is removed or replaced.
     pub remove: bool,
     /// The replica that the log belongs to, if it is new.
     pub replica: Option<ReplicaId>,
     /// The new hard state, if it changed.
     pub hard_state: Option<HardState>,
-    /// A snapshot was installed: forget every entry, the log now starts after this position.
+    /// Discards all entries, so that the log continues after this position. Used when a snapshot was installed.
     pub reset_to: Option<LogStart>,
-    /// Entries to append, contiguous; the first one's index may be at or below the last on disk, which cuts the log there.
+    /// Contiguous entries to append. They replace existing entries with the same or higher indexes.
     pub entries: Vec<LogEntry>,
 }
 
@@ -82,7 +82,7 @@ pub struct LogWrite {
 /// A group's log on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupLog {
-    /// The replica that the log belongs to. `None` in logs of the first version, where it is the node's first replica.
+    /// The replica that the log belongs to. `None` means the node's first replica.
     pub replica: Option<ReplicaId>,
     /// Last durable hard state.
     pub hard_state: HardState,
@@ -90,14 +90,14 @@ pub struct GroupLog {
     pub start: LogStart,
     /// Last index on disk; equals `start.index` when the log is empty.
     pub last_index: u64,
-    /// The newest votes or entries are lost. The replica must not take part in its group any more.
+    /// The newest votes or entries are lost, so the replica must not vote or acknowledge entries any more.
     pub is_damaged: bool,
 }
 
 /// Errors of the log.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// No room on the disk. Nothing of this write is in the log; the caller may try again later.
+    /// The disk is full. Nothing of this write is in the log, and the caller may retry it later.
     #[error(
         "no space left for the log (needs {needed} bytes): free disk space under the data directory"
     )]
@@ -105,7 +105,8 @@ pub enum LogError {
         /// Bytes that the write needed.
         needed: u64,
     },
-    /// A write or sync failed. The content of the disk is unknown, so the node must stop (a later sync that succeeds proves nothing).
+    /// A write or sync failed. The content of the disk is unknown, even if a later sync succeeds, so the node must
+    /// stop.
     #[error("log {operation} failed: {source}; the node cannot know what is on disk and must stop")]
     Fatal {
         /// The system call.
@@ -123,7 +124,7 @@ pub enum LogError {
         /// Description.
         what: String,
     },
-    /// The entry was truncated away.
+    /// The entry was compacted.
     #[error("index {index} of group {} was compacted away", group.0)]
     Compacted {
         /// The group.
@@ -158,7 +159,7 @@ pub trait LogStore: Send + Sync + 'static {
     /// Appends and makes durable; when it returns `Ok`, the whole write survives a power cut.
     fn write(&self, write: &LogWrite) -> Result<(), LogError>;
 
-    /// Entries `low..high` (high exclusive) of a group, in order; at least one if `low` exists, further ones up to `bytes_max`.
+    /// Reads the entries `low..high` of a group: at least one if `low` exists, and further ones up to `bytes_max`.
     fn entries(
         &self,
         group: GroupId,
@@ -170,11 +171,11 @@ pub trait LogStore: Send + Sync + 'static {
     /// The term of one entry; also answers for the group's `LogStart` position.
     fn term(&self, group: GroupId, index: u64) -> Result<u64, LogError>;
 
-    /// Forgets entries up to and including `index` (the state behind them is flushed). Files are removed once no group
-    /// needs them; cheap and not synced: after a crash the log may start earlier.
+    /// Deletes the entries up to and including `index`, whose effects must be flushed to the state store. Files are
+    /// removed once no group needs them. This is not synced, so the entries may reappear after a crash.
     fn compact(&self, group: GroupId, index: u64) -> Result<(), LogError>;
 
-    /// Forgets a group (this node is no longer a replica of it).
+    /// Deletes the log of a group whose replica was removed from this node.
     fn remove_group(&self, group: GroupId) -> Result<(), LogError> {
         let remove = GroupWrite { remove: true, ..GroupWrite::default() };
         self.write(&LogWrite { groups: vec![(group, remove)] })

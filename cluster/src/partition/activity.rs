@@ -1,4 +1,4 @@
-//! Which replicas respond to the leader.
+//! Tracks which replicas respond to the leader.
 
 use std::collections::BTreeMap;
 
@@ -7,23 +7,23 @@ use raft::Storage;
 
 use super::limits::HEARTBEAT_TICKS;
 
-/// Ticks after which a replica without a response counts as away: three heartbeats.
-const SILENT_TICKS: u64 = 3 * HEARTBEAT_TICKS as u64;
+/// Ticks without a response after which a replica counts as inactive: three heartbeats.
+const INACTIVE_TICKS: u64 = 3 * HEARTBEAT_TICKS as u64;
 
-/// Raft marks a replica as active when it responds, and removes all marks at each quorum check. Until the next heartbeat,
-/// all replicas would seem to be away, so this remembers the last tick with a mark.
+/// The last tick in which each replica was active. Raft's flag `recent_active` is not enough: each quorum check clears
+/// it, so all replicas would seem inactive until the next heartbeat.
 #[derive(Debug, Default)]
 pub(super) struct Activity(BTreeMap<u64, u64>);
 
 impl Activity {
     /// Called with each tick while this replica leads.
-    pub(super) fn note<S: Storage>(&mut self, raft: &RawNode<S>, tick: u64) {
+    pub(super) fn record<S: Storage>(&mut self, raft: &RawNode<S>, tick: u64) {
         let active = raft.raft.prs().iter().filter(|(_, progress)| progress.recent_active);
         self.0.extend(active.map(|(replica, _)| (*replica, tick)));
     }
 
     pub(super) fn is_active(&self, replica: u64, tick: u64) -> bool {
-        self.0.get(&replica).is_some_and(|last| tick <= last + SILENT_TICKS)
+        self.0.get(&replica).is_some_and(|last| tick <= last + INACTIVE_TICKS)
     }
 }
 
@@ -32,9 +32,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_is_away_after_three_heartbeats_without_a_response() {
+    fn a_replica_is_inactive_after_three_heartbeats_without_a_response() {
         let activity = Activity([(2, 100)].into());
-        assert!(activity.is_active(2, 100) && activity.is_active(2, 100 + SILENT_TICKS));
-        assert!(!activity.is_active(2, 101 + SILENT_TICKS) && !activity.is_active(3, 100));
+        assert!(activity.is_active(2, 100) && activity.is_active(2, 100 + INACTIVE_TICKS));
+        assert!(!activity.is_active(2, 101 + INACTIVE_TICKS) && !activity.is_active(3, 100));
     }
 }

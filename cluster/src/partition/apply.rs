@@ -18,13 +18,13 @@ use crate::log::{EntryKind, LogEntry};
 use crate::machine::{ApplyContext, StateMachine};
 use crate::storage::{Change, StateTx, StorageError};
 
-/// The changes of some entries, with the answers to give once they are written.
+/// The state changes of some entries, and the results that their proposers get after the changes are written.
 pub(crate) struct Batch<O, P> {
     changes: Vec<Change>,
     applied: Applied,
     answers: Vec<(P, Result<O, ProposeError>)>,
-    /// The proposers were answered because there is no room.
-    is_given_up: bool,
+    /// The disk was full, so the proposers have already got `OutcomeUnknown`.
+    is_answered: bool,
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
@@ -33,7 +33,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.applied.index < self.committed && self.fetching.is_none() && self.stalled.is_none()
     }
 
-    /// Applies one round of committed entries. If the store has no room, the changes are kept and tried again by
+    /// Applies one round of committed entries. If the disk is full, the changes are kept for
     /// [`retry_stalled`](Self::retry_stalled).
     pub(super) fn apply_round(&mut self, out: &mut Output<M::Outcome, P, D>) -> Result<(), Fault> {
         let last = self.views.limit(self.committed, self.applied.index);
@@ -44,7 +44,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.write(batch, out)
     }
 
-    /// Tries again to write a batch that had no room.
+    /// Retries the write of a batch that failed on a full disk.
     pub(super) fn retry_stalled(
         &mut self,
         out: &mut Output<M::Outcome, P, D>,
@@ -71,7 +71,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             }
             match entry.kind {
                 EntryKind::Normal => self.run_commands(entry, &mut tx, &mut answers)?,
-                // The members of this change are lost.
+                // The other members of an orphaned group are lost, so old membership changes must not add them again.
                 EntryKind::ConfChange | EntryKind::ConfChangeV2
                     if self.shared.config.orphaned.contains(&self.id) => {}
                 EntryKind::ConfChange | EntryKind::ConfChangeV2 => {
@@ -84,7 +84,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         let mut changes = tx.into_changes();
         let applies_twice = self.defects().has(Defect::ApplyTwice);
         changes.push(if applies_twice { &self.applied } else { &applied }.put(self.id));
-        Ok(Batch { changes, applied, answers, is_given_up: false })
+        Ok(Batch { changes, applied, answers, is_answered: false })
     }
 
     fn run_commands(
@@ -103,7 +103,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             let version = batch.version;
             return Err(ReplicaError::NewerCommands { index, version, known }.into());
         }
-        let waiting = self.proposals.applied(index, entry.term, defects, |reply| {
+        let waiting = self.proposals.on_applied(index, entry.term, defects, |reply| {
             answers.push((reply, Err(ProposeError::Dropped)));
         });
         if batch.commands.is_empty() || index <= self.skipped_to {
@@ -137,17 +137,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         applied: &mut Applied,
         out: &mut Output<M::Outcome, P, D>,
     ) -> Result<(), Fault> {
-        let damaged = |_| {
-            let what = format!("membership change {} does not decode", entry.index);
-            ReplicaError::Inconsistent(what)
-        };
         let result = match entry.kind {
             EntryKind::ConfChange => {
-                let change = ConfChange::decode(&*entry.data).map_err(damaged)?;
+                let change =
+                    ConfChange::decode(&*entry.data).map_err(|_| undecodable_change(entry))?;
                 self.raft.apply_conf_change(&change)
             }
             EntryKind::ConfChangeV2 | EntryKind::Normal => {
-                let change = ConfChangeV2::decode(&*entry.data).map_err(damaged)?;
+                let change =
+                    ConfChangeV2::decode(&*entry.data).map_err(|_| undecodable_change(entry))?;
                 self.raft.apply_conf_change(&change)
             }
         };
@@ -164,7 +162,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 }
                 self.members = Arc::new(Membership::of(&members));
                 self.members_index = entry.index;
-                // If all replicas forgot that this change is committed, those that are new could not elect a leader.
+                // Syncs the commit index. If a crash made all replicas forget that this change is committed, the new
+                // members could not elect a leader.
                 if !self.defects().has(Defect::ForgetMembers) {
                     self.persistence.sync_commit();
                 }
@@ -184,7 +183,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             let term = raft.term;
             raft.become_follower(term, INVALID_ID);
         }
-        self.timeout.renew();
+        self.timeout.reset();
         self.pin_election_timeout();
         if let Some(waiter) = self.member_waiter.take() {
             if waiter.index > entry.index {
@@ -206,26 +205,33 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         match self.shared.state.write(&batch.changes) {
             Ok(()) => {}
             Err(StorageError::Engine { full: true, message }) => {
-                if !std::mem::replace(&mut batch.is_given_up, true) {
+                if !std::mem::replace(&mut batch.is_answered, true) {
                     tracing::error!(group = self.id.0, %message, "no room for applied state, will try again");
-                    let unknown = |(reply, _)| (reply, Err(ProposeError::OutcomeUnknown));
-                    out.completions.extend(batch.answers.drain(..).map(unknown));
-                    self.give_up_waiting(out);
+                    let replies = batch.answers.drain(..).map(|(reply, _)| reply);
+                    out.completions
+                        .extend(replies.map(|reply| (reply, Err(ProposeError::OutcomeUnknown))));
+                    self.abandon_waiters(out);
                 }
                 self.stalled = Some(batch);
                 return Ok(());
             }
-            // The store is shared: if it cannot be written, no replica can go on.
+            // All replicas share the store, so a failed write stops the node.
             Err(source) => {
                 return Err(Fault::Node(NodeError::Storage(source)));
             }
         }
         self.applied = batch.applied;
         self.machine.on_commit();
-        self.views.applied(self.applied.index, &*self.shared.state).map_err(ReplicaError::from)?;
+        self.views
+            .on_applied(self.applied.index, &*self.shared.state)
+            .map_err(ReplicaError::from)?;
         out.completions.extend(batch.answers);
-        self.barriers.applied(self.applied.index, |reply| out.done.push((reply, Ok(()))));
-        self.note_applied();
+        self.barriers.on_applied(self.applied.index, |reply| out.done.push((reply, Ok(()))));
+        self.advance_applied();
         Ok(())
     }
+}
+
+fn undecodable_change(entry: &LogEntry) -> ReplicaError {
+    ReplicaError::Inconsistent(format!("membership change {} does not decode", entry.index))
 }

@@ -1,5 +1,5 @@
-//! Linearizable reads. A read barrier is passed when a quorum has confirmed that this node still led after the request,
-//! and when this node has applied everything that was committed by then.
+//! Linearizable reads with Raft's ReadIndex. A read barrier completes when a quorum has confirmed that this node was
+//! still the leader after the request, and this node has applied everything that was committed at that time.
 
 use std::collections::VecDeque;
 
@@ -8,13 +8,14 @@ use super::limits::GROUP_BARRIERS_MAX;
 
 /// The read barriers of one group.
 ///
-/// One question to the quorum is under way at a time; barriers that come meanwhile share the next one.
+/// Only one ReadIndex request is in flight at a time. Barriers that arrive meanwhile share the next one.
 pub(crate) struct Barriers<D> {
     waiting: Vec<D>,
-    asked: Option<(u64, Vec<D>)>,
-    /// Confirmed; passed once `index` is applied.
+    /// Id of the ReadIndex request in flight, and its barriers.
+    in_flight: Option<(u64, Vec<D>)>,
+    /// Barriers that the quorum has confirmed, with the index that must be applied before they complete.
     confirmed: VecDeque<(u64, Vec<D>)>,
-    next_question: u64,
+    next_request: u64,
     open: usize,
 }
 
@@ -22,9 +23,9 @@ impl<D> Default for Barriers<D> {
     fn default() -> Self {
         Self {
             waiting: Vec::new(),
-            asked: None,
+            in_flight: None,
             confirmed: VecDeque::new(),
-            next_question: 1,
+            next_request: 1,
             open: 0,
         }
     }
@@ -40,45 +41,45 @@ impl<D> Barriers<D> {
         Ok(())
     }
 
-    /// Whether a question should be asked now.
-    pub(crate) fn wants_question(&self) -> bool {
-        !self.waiting.is_empty() && self.asked.is_none()
+    /// Whether a ReadIndex request should be sent now.
+    pub(crate) fn needs_request(&self) -> bool {
+        !self.waiting.is_empty() && self.in_flight.is_none()
     }
 
-    /// The question to hand to Raft, for all barriers that wait.
-    pub(crate) fn ask(&mut self) -> Vec<u8> {
-        let question = self.next_question;
-        self.next_question += 1;
-        self.asked = Some((question, std::mem::take(&mut self.waiting)));
-        question.to_be_bytes().to_vec()
+    /// Starts a ReadIndex request for all waiting barriers. Returns its id, which Raft passes to `confirm`.
+    pub(crate) fn start_request(&mut self) -> Vec<u8> {
+        let request = self.next_request;
+        self.next_request += 1;
+        self.in_flight = Some((request, std::mem::take(&mut self.waiting)));
+        request.to_be_bytes().to_vec()
     }
 
-    /// Raft confirmed a question at a commit index.
-    pub(crate) fn confirm(&mut self, question: &[u8], index: u64) {
-        if let Some((asked, replies)) = self.asked.take() {
-            if asked.to_be_bytes() == question {
+    /// Records that the quorum has confirmed a ReadIndex request at this commit index.
+    pub(crate) fn confirm(&mut self, request: &[u8], index: u64) {
+        if let Some((id, replies)) = self.in_flight.take() {
+            if id.to_be_bytes() == request {
                 self.confirmed.push_back((index, replies));
             } else {
-                self.asked = Some((asked, replies));
+                self.in_flight = Some((id, replies));
             }
         }
     }
 
-    /// Entries up to `index` are applied.
-    pub(crate) fn applied(&mut self, index: u64, mut passed: impl FnMut(D)) {
+    /// Completes the barriers that wait for entries up to `index`.
+    pub(crate) fn on_applied(&mut self, index: u64, mut complete: impl FnMut(D)) {
         while self.confirmed.front().is_some_and(|(needed, _)| *needed <= index) {
             if let Some((_, replies)) = self.confirmed.pop_front() {
                 self.open -= replies.len();
-                replies.into_iter().for_each(&mut passed);
+                replies.into_iter().for_each(&mut complete);
             }
         }
     }
 
-    /// Leadership is lost: no barrier can be passed here.
+    /// Fails all barriers, because this node no longer leads.
     pub(crate) fn refuse_all(&mut self, mut answer: impl FnMut(D)) {
         self.open = 0;
         self.waiting.drain(..).for_each(&mut answer);
-        if let Some((_, replies)) = self.asked.take() {
+        if let Some((_, replies)) = self.in_flight.take() {
             replies.into_iter().for_each(&mut answer);
         }
         for (_, replies) in self.confirmed.drain(..) {

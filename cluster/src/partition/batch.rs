@@ -1,7 +1,7 @@
-//! The bytes of one log entry: many commands.
+//! Encodes a batch of commands as the data of one log entry.
 //!
-//! `format (1) | command set version (u16 LE) | count (u32 LE) | count x { length (u32 LE) | command }`. An entry without bytes
-//! holds no command (a new leader's first entry). The first format had no version; it is read as version 1.
+//! `format (1 byte) | command set version (u16 LE) | count (u32 LE) | count x { length (u32 LE) | command }`. An empty
+//! entry, such as the first one of a new leader, has no commands.
 
 use bytes::{Buf, Bytes};
 
@@ -16,7 +16,7 @@ pub(crate) struct BatchWriter {
     count: u32,
 }
 
-/// The commands of one entry; they share its memory.
+/// The commands of one entry. They share the entry's buffer.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Batch {
     /// Version of the command set.
@@ -25,7 +25,7 @@ pub(crate) struct Batch {
 }
 
 impl BatchWriter {
-    /// Room for `commands` commands of `bytes` bytes together.
+    /// Allocates a batch for `commands` commands with a total size of `bytes`.
     pub(crate) fn with_capacity(version: u16, commands: usize, bytes: usize) -> Self {
         let mut data = Vec::with_capacity(HEAD_BYTES + commands * LENGTH_BYTES + bytes);
         data.push(FORMAT);
@@ -46,7 +46,7 @@ impl BatchWriter {
     }
 }
 
-/// Splits the data of an entry into its commands. `None` if it is not such data.
+/// Splits the data of an entry into its commands. `None` if the data is malformed.
 pub(crate) fn decode(mut data: Bytes) -> Option<Batch> {
     if data.is_empty() {
         return Some(Batch::default());
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batch_survives_its_encoding_and_every_cut_is_refused() {
+    fn batch_round_trips_and_truncated_data_is_refused() {
         let written: [&[u8]; 3] = [b"one", b"", b"three"];
         let mut batch = BatchWriter::with_capacity(513, 3, 8);
         for command in written {

@@ -12,30 +12,30 @@ pub struct EngineConfig {
     pub node: NodeId,
     /// The hub that the node belongs to. Messages of other hubs are ignored.
     pub hub: HubId,
-    /// Grows whenever the node starts with a new disk. Messages of a node's earlier incarnations are ignored.
+    /// Increases whenever the node starts with a new disk. Messages of earlier incarnations of a node are ignored.
     pub incarnation: u64,
-    /// A random number for each start.
+    /// A random number that differs at each start of the process.
     pub run: u64,
-    /// The nodes that create the groups together. They are the voters of every group that has neither log nor state
-    /// here yet. All founders must have the same list. `None` on a node that joins later; its replicas are made with
-    /// [`Engine::create`](super::Engine::create).
+    /// The nodes that bootstrap the groups together. They are the initial voters of every group that has neither log
+    /// nor state on this node. All founders must have the same list. `None` on a node that joins later and gets its
+    /// replicas with [`Engine::create`](super::Engine::create).
     pub founders: Option<Vec<NodeId>>,
-    /// Groups whose other replicas are lost for good. The replica on this node becomes their only voter, and membership changes in its
-    /// log have no effect. Writes that only the lost replicas had are lost. Only for an operator who decided this, and until these groups
-    /// have a leader.
+    /// Groups whose other replicas are permanently lost. The replica on this node becomes their only voter and ignores
+    /// the membership changes in its log. Writes that only the lost replicas had are lost. Set this only on the
+    /// decision of an operator, and only until these groups have a leader.
     pub orphaned: Vec<GroupId>,
-    /// The leader of group 0 leads all groups. Otherwise each group elects its own.
+    /// Whether the leader of group 0 should lead all groups. Otherwise each group elects its own leader.
     pub leaders_together: bool,
-    /// Version of the command set that this node writes; at most [`StateMachine::COMMANDS_VERSION`]. `None` is the newest. In a
-    /// rolling upgrade the nodes keep the old version until all of them know the new one.
+    /// Version of the command set that this node writes; at most [`StateMachine::COMMANDS_VERSION`]. `None` is the
+    /// newest. In a rolling upgrade the nodes keep the old version until all of them know the new one.
     ///
     /// [`StateMachine::COMMANDS_VERSION`]: crate::StateMachine::COMMANDS_VERSION
     pub commands_version: Option<u16>,
-    /// Log bytes after which applied state is flushed and the log cut.
+    /// Log bytes after which applied state is flushed and the log is compacted.
     pub flush_bytes: u64,
-    /// Ticks after which applied state is flushed whatever its size.
+    /// Ticks after which applied state is flushed, even if fewer than `flush_bytes` were written.
     pub flush_ticks: u64,
-    /// Newest log bytes that stay on disk for followers that lag. Groups without other replicas keep none.
+    /// Bytes of the newest log entries that are kept for lagging followers. Groups with only one replica keep none.
     pub log_bytes_kept: u64,
     /// Deliberate defects; none outside tests.
     pub defects: Defects,

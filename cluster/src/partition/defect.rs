@@ -1,6 +1,6 @@
 //! Defects that can be switched on, so that tests prove that the simulator notices them.
 //!
-//! Without the feature `testing` none can be switched on and every question is a constant `false`.
+//! Without the feature `testing`, no defect can be switched on and [`Defects::has`] is the constant `false`.
 
 /// One deliberate defect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum Defect {
     ApplyTwice,
     /// Answers are matched by index only, and not by term.
     IgnoreTerm,
-    /// Entries that a finished log write commits are sometimes not applied.
+    /// Entries that become committed when a log write finishes are sometimes not applied.
     DropAfterPersist,
     /// After a restart the state machine assigns sequence numbers again. (A defect of the state machine.)
     ReuseSequence,
@@ -23,44 +23,44 @@ pub enum Defect {
     ForgetVote,
     /// After a snapshot the log is reset before the state is flushed.
     LogBeforeState,
-    /// The log is cut behind applied state that is not flushed.
+    /// The log is compacted up to applied state that is not flushed yet.
     CompactAhead,
     /// A node reports that it leads before it has applied the entries of earlier leaders.
     LeadBeforeApplied,
     /// Commands that were queued when leadership was lost are proposed in a later term.
     QueueSurvives,
-    /// Appends with a gap are sent and accepted, as `batch_append` of raft 0.7.0 makes them.
+    /// Appends with a gap are sent and accepted. `batch_append` of raft 0.7.0 creates such appends.
     AppendWithGap,
     /// The leader answers reads without asking a quorum.
     ReadWithoutQuorum,
-    /// The leader answers reads for as long as it believes that nobody else was elected. A pause makes that wrong.
+    /// The leader answers reads without a quorum while its lease lasts. This is wrong after a pause of the process.
     LeaseRead,
     /// A leader that was paused goes on as if no time had passed.
     LeadAfterPause,
-    /// A proposal is accepted although another leadership decided it.
+    /// A proposal is accepted although it was made for an earlier term.
     AcceptOldTerm,
-    /// A node that lost its disk goes on under its old replica id. (A defect of the simulated operator.)
+    /// A node that lost its disk continues with its old replica id. (A defect of the simulated operator.)
     TrustNewDisk,
     /// Each part of a snapshot comes from another view of the state.
     MixedSnapshot,
-    /// Rows that the sender of a snapshot no longer has stay.
+    /// A snapshot does not delete the rows that its sender no longer has.
     KeepOldRows,
     /// An unfinished snapshot counts as complete after a restart.
     TrustPartialState,
     /// A heartbeat commits entries of a follower that may differ from those of the leader.
     CommitUnmatched,
-    /// A former leader that hears nothing of its last entries for a while reports that they were dropped.
+    /// A former leader reports its last entries as dropped if their outcome is still unknown after a timeout.
     GuessDropped,
     /// The leader offers a snapshot once, and not again if the offer or its answer is lost.
     OfferOnce,
-    /// The end of a membership change becomes durable with the next entries, and counts as finished before.
+    /// A membership change counts as finished before its commit index is durable.
     ForgetMembers,
-    /// A node continues with a disk that was set back to an older copy.
+    /// A node continues with a disk that was rolled back to an older copy.
     TrustOldDisk,
 }
 
 impl Defect {
-    /// All of them.
+    /// All defects.
     pub const ALL: [Defect; 26] = [
         Defect::AckBeforeSync,
         Defect::ApplyTwice,

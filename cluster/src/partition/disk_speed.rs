@@ -3,7 +3,7 @@
 use super::engine::InFlight;
 use super::limits::{HANGING_WRITE_TICKS, SLOW_DISK_SCORE, SLOW_DISK_SCORE_MAX, SLOW_WRITE_TICKS};
 
-/// Rises while writes are slow and falls while they are not.
+/// Classifies the disk as slow or fast, with a score that rises while writes are slow and falls otherwise.
 #[derive(Debug, Default)]
 pub(super) struct DiskSpeed {
     score: u32,
@@ -18,13 +18,14 @@ impl DiskSpeed {
             write.ticks
         });
         self.is_hanging = ticks >= HANGING_WRITE_TICKS;
-        self.note(ticks >= SLOW_WRITE_TICKS);
+        self.record(ticks >= SLOW_WRITE_TICKS);
     }
 
-    fn note(&mut self, is_late: bool) {
-        self.score = match is_late {
-            true => (self.score + 3).min(SLOW_DISK_SCORE_MAX),
-            false => self.score.saturating_sub(1),
+    fn record(&mut self, is_late: bool) {
+        self.score = if is_late {
+            (self.score + 3).min(SLOW_DISK_SCORE_MAX)
+        } else {
+            self.score.saturating_sub(1)
         };
         // The node leads again only after the disk has been fast for a while.
         self.is_slow = self.score >= SLOW_DISK_SCORE || (self.is_slow && self.score > 0);
@@ -47,13 +48,13 @@ mod tests {
     #[test]
     fn disk_is_slow_after_two_seconds_of_late_writes_and_fast_again_much_later() {
         let mut disk = DiskSpeed::default();
-        (0..39).for_each(|_| disk.note(true));
+        (0..39).for_each(|_| disk.record(true));
         assert!(!disk.is_slow());
-        disk.note(true);
+        disk.record(true);
         assert!(disk.is_slow());
-        (0..119).for_each(|_| disk.note(false));
+        (0..119).for_each(|_| disk.record(false));
         assert!(disk.is_slow());
-        disk.note(false);
+        disk.record(false);
         assert!(!disk.is_slow());
     }
 
@@ -61,7 +62,7 @@ mod tests {
     fn rare_late_writes_do_not_make_a_disk_slow() {
         let mut disk = DiskSpeed::default();
         for tick in 0..10_000 {
-            disk.note(tick % 5 == 0);
+            disk.record(tick % 5 == 0);
             assert!(!disk.is_slow());
         }
     }

@@ -12,21 +12,21 @@ use tokio::sync::oneshot;
 use super::engine::Engine;
 use super::error::{NodeError, ProposeError};
 use super::handle::{Inbox, Views, uptime};
-use super::limits::{TICK, TURN_INPUTS_MAX};
+use super::limits::{POLL_INPUTS_MAX, TICK};
 use super::membership::MemberChange;
 use super::output::{Output, WriteRequest, WriteToken};
 use super::snapshot::SnapshotOutput;
 use super::transport::{Envelope, PeerMessage, Transport};
 use super::views::ViewReply;
-use super::workers::{Background, SnapshotOrder};
+use super::workers::{FlushJob, SnapshotCommand};
 use crate::log::LogError;
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
 use crate::storage::{StateStore, StorageError};
 
-/// Ticks that a stop waits for new leaders and answers.
+/// Ticks that a stopping node waits for leadership transfers and for the results of proposals.
 const STOP_TICKS_MAX: u32 = 60;
-/// Time between two attempts to apply while the state store has no room.
-const ROOM_PAUSE: Duration = Duration::from_millis(1);
+/// Time between two attempts to apply entries while the state store applies backpressure.
+const BACKPRESSURE_PAUSE: Duration = Duration::from_millis(1);
 
 pub(super) type DoneReply = oneshot::Sender<Result<(), ProposeError>>;
 
@@ -48,7 +48,7 @@ impl<O> ProposalReply<O> {
     }
 }
 
-/// One command on its way to the engine.
+/// A command in the inbox of the engine thread.
 pub(super) struct Proposal<O> {
     pub(super) group: GroupId,
     pub(super) term: Option<u64>,
@@ -64,7 +64,7 @@ pub(super) enum Event<M> {
     View(GroupId, u64, ViewReply),
     Create(GroupId, ReplicaId, Box<M>),
     Destroy(GroupId, ReplicaId),
-    /// An envelope and its bytes.
+    /// An envelope, and the bytes that it counts in [`Inbox::peer_bytes`].
     Messages(Envelope, usize),
     Unreachable(NodeId),
     Disconnected(NodeId),
@@ -86,8 +86,8 @@ pub(super) struct Driver<M: StateMachine, T> {
     pub(super) events: Receiver<Event<M>>,
     pub(super) inbox: Arc<Inbox<M>>,
     pub(super) writer: Sender<WriteRequest>,
-    pub(super) background: Sender<Background>,
-    pub(super) snapshots: Sender<SnapshotOrder>,
+    pub(super) flush_jobs: Sender<FlushJob>,
+    pub(super) snapshots: Sender<SnapshotCommand>,
     pub(super) transport: T,
     pub(super) views: Arc<Views>,
     pub(super) state: Arc<dyn StateStore>,
@@ -122,9 +122,9 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             }
             let out = self.engine.poll()?;
             let applied = out.applied;
-            more = self.carry_out(out)?;
+            more = self.execute(out)?;
             if applied > 0 {
-                crate::metrics::apply_round(now.elapsed().as_secs_f64() / applied as f64);
+                crate::metrics::record_apply_round(now.elapsed().as_secs_f64() / applied as f64);
             }
             if let Some(ticks) = stopping
                 && !more
@@ -134,19 +134,20 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             }
         }
         let out = self.engine.refuse_all();
-        self.carry_out(out)?;
+        self.execute(out)?;
         for proposal in self.proposals.try_iter() {
             proposal.reply.answer(Err(ProposeError::Stopped));
         }
         self.state.flush().map_err(NodeError::Storage)
     }
 
-    /// Sleeps until the next input or tick. While the log writes, proposals do not wake this thread: they could only queue, and
-    /// waking for each of them is most of its cost.
+    /// Sleeps until the next input or tick. During a log write, proposals do not wake this thread: they could only be
+    /// queued, and a wakeup for each of them would be most of the thread's cost.
     fn wait(&mut self, next_tick: Instant, stopping: &mut Option<u32>) -> Result<(), NodeError> {
-        let deadline = match self.engine.is_crowded() {
-            true => next_tick.min(Instant::now() + ROOM_PAUSE),
-            false => next_tick,
+        let deadline = if self.engine.waits_for_storage() {
+            next_tick.min(Instant::now() + BACKPRESSURE_PAUSE)
+        } else {
+            next_tick
         };
         if self.takes_proposals() {
             let timeout = deadline.saturating_duration_since(Instant::now());
@@ -173,12 +174,12 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
     }
 
     fn take_inputs(&mut self, stopping: &mut Option<u32>) -> Result<(), NodeError> {
-        for _ in 0..TURN_INPUTS_MAX {
+        for _ in 0..POLL_INPUTS_MAX {
             let Ok(event) = self.events.try_recv() else { break };
             self.take_event(event, stopping)?;
         }
         if self.takes_proposals() {
-            for _ in 0..TURN_INPUTS_MAX {
+            for _ in 0..POLL_INPUTS_MAX {
                 let Ok(proposal) = self.proposals.try_recv() else { break };
                 self.take_proposal(proposal);
             }
@@ -212,9 +213,9 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
                 }
                 self.engine.receive(envelope);
             }
-            Event::Unreachable(node) => self.engine.unreachable(node),
-            Event::Disconnected(node) => self.engine.disconnected(node),
-            Event::Written(token, Ok(())) => self.engine.persisted(token),
+            Event::Unreachable(node) => self.engine.on_unreachable(node),
+            Event::Disconnected(node) => self.engine.on_disconnected(node),
+            Event::Written(token, Ok(())) => self.engine.on_persisted(token),
             Event::Written(
                 token,
                 Err(
@@ -223,10 +224,10 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
                 ),
             ) => {
                 tracing::error!(%error, "no room for the log, will try again");
-                self.engine.write_refused(token);
+                self.engine.on_write_refused(token);
             }
             Event::Written(_, Err(error)) => return Err(error),
-            Event::Flushed(result) => self.engine.flushed(result),
+            Event::Flushed(result) => self.engine.on_flushed(result),
             Event::Snapshots(out) => self.take_snapshots(out),
             Event::StorageFull(full) => self.engine.set_storage_full(full),
             Event::Draining(draining) => self.engine.set_draining(draining),
@@ -240,20 +241,20 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
 
     fn take_snapshots(&mut self, out: SnapshotOutput) {
         for (group, replica, result) in out.fetched {
-            self.engine.fetched(group, replica, result);
+            self.engine.on_fetched(group, replica, result);
         }
         for group in out.deleted {
-            self.engine.deleted(group);
+            self.engine.on_deleted(group);
         }
         for (group, index) in out.serving {
-            self.engine.serving(group, index);
+            self.engine.on_serving(group, index);
         }
         self.send(out.messages);
     }
 
     /// Whether no proposer waits and no group needs this node as its leader.
     fn may_stop(&self) -> bool {
-        self.engine.is_idle() && !self.engine.leads_others()
+        self.engine.is_idle() && !self.engine.leads_replicated_group()
     }
 
     fn send(&mut self, messages: Vec<(NodeId, PeerMessage)>) {
@@ -270,11 +271,11 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         }
     }
 
-    /// Carries an output out. `true` if the engine has more to do at once.
-    fn carry_out(&mut self, out: OutputOf<M>) -> Result<bool, NodeError> {
+    /// Executes an output of the engine. Returns whether the engine must be polled again immediately.
+    fn execute(&mut self, out: OutputOf<M>) -> Result<bool, NodeError> {
         if let Some(request) = out.write {
-            // The writer takes one request at a time and the engine gives no second one before the answer.
-            self.writer.send(request).map_err(|_| gone("log writer"))?;
+            // Does not block: the engine issues the next write only after the result of the previous one.
+            self.writer.send(request).map_err(|_| thread_ended_error("log writer"))?;
         }
         self.send(out.messages);
         for (reply, result) in out.completions {
@@ -297,14 +298,16 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             view.leadership.send_replace(leadership);
         }
         if out.flush {
-            self.background.send(Background::Flush).map_err(|_| gone("flush"))?;
+            self.flush_jobs.send(FlushJob::Flush).map_err(|_| thread_ended_error("flush"))?;
         }
         if !out.compact.is_empty() {
-            self.background.send(Background::Compact(out.compact)).map_err(|_| gone("flush"))?;
+            self.flush_jobs
+                .send(FlushJob::Compact(out.compact))
+                .map_err(|_| thread_ended_error("flush"))?;
         }
-        let fetches = out.fetch.into_iter().map(SnapshotOrder::Fetch);
-        for order in fetches.chain(out.delete.into_iter().map(SnapshotOrder::Delete)) {
-            self.snapshots.send(order).map_err(|_| gone("snapshot"))?;
+        let fetches = out.fetch.into_iter().map(SnapshotCommand::Fetch);
+        for command in fetches.chain(out.delete.into_iter().map(SnapshotCommand::Delete)) {
+            self.snapshots.send(command).map_err(|_| thread_ended_error("snapshot"))?;
         }
         Ok(out.more)
     }
@@ -315,10 +318,10 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             lag = status.lag.iter().filter_map(|(_, lag)| *lag).fold(lag, u64::max);
             *self.views.of(group).status.lock() = status;
         }
-        crate::metrics::lag(lag);
+        crate::metrics::set_lag(lag);
     }
 }
 
-fn gone(thread: &'static str) -> NodeError {
+fn thread_ended_error(thread: &'static str) -> NodeError {
     NodeError::Thread { thread, message: "it has ended".into() }
 }

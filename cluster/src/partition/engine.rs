@@ -1,18 +1,21 @@
-//! All replicas of a node: inputs go in, [`poll`](Engine::poll) returns the work to do.
+//! The state machine that runs all replicas of a node. It takes inputs, and [`poll`](Engine::poll) returns the work to
+//! do.
 //!
 //! The engine has no thread, clock, socket or random source. Its driver calls [`tick`](Engine::tick) every
-//! [`TICK`](super::limits::TICK), carries out each [`Output`] and reports back.
+//! [`TICK`](super::limits::TICK), executes each [`Output`] and reports the results.
 //!
-//! One log write is under way at a time. Meanwhile commands gather; when it returns, each group's commands become one
-//! log entry and one write carries all groups. So a lone command on an idle engine is written at once.
+//! Group commit: only one log write is in flight at a time, and commands are queued meanwhile. When the write finishes,
+//! the queued commands of each group become one log entry, and one write contains the entries of all groups. An idle
+//! engine writes a single command immediately.
 //!
-//! [`turn`](super::turn) does the work of a poll, [`replicas`](super::replicas) creates, removes and isolates replicas.
+//! [`poll`](super::poll) implements polling. [`replicas`](super::replicas) creates, removes and isolates replicas.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::compaction::Compaction;
 use super::disk_speed::DiskSpeed;
 use super::error::{NodeError, ProposeError};
 use super::group::Shared;
@@ -23,43 +26,42 @@ use super::peers::Peers;
 use super::replicas::Slot;
 use super::rollback::LogPosition;
 use super::transport::NodeReport;
-use super::upkeep::Upkeep;
 use super::views::ViewReply;
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
 use crate::storage::StorageError;
 
-/// The log write that is under way.
+/// The log write that is in flight.
 pub(super) struct InFlight {
     pub(super) request: WriteRequest,
-    /// The replicas that take part: place and id.
+    /// Slot and id of the replicas that have changes in the write.
     pub(super) replicas: Vec<(usize, ReplicaId)>,
-    /// Groups whose log it removes.
+    /// Slots of the groups whose log the write removes.
     pub(super) removed: Vec<usize>,
-    /// The log was full; the same write is repeated with the next tick.
+    /// The disk was full. The write is retried with the next tick.
     pub(super) refused: bool,
     pub(super) ticks: u32,
 }
 
-/// The engine of one node. `P` identifies a proposal in its answer, `D` a barrier or membership change.
+/// The engine of one node. `P` is the reply handle of a proposal, `D` that of a read barrier or membership change.
 pub struct Engine<M: StateMachine, P, D> {
     pub(super) shared: Arc<Shared>,
-    /// A group keeps its place for as long as the engine runs.
+    /// A group keeps its index in this list for as long as the engine runs.
     pub(super) slots: Vec<Slot<M, P, D>>,
-    pub(super) places: HashMap<GroupId, usize>,
-    /// Groups with inputs since the last poll.
+    pub(super) slot_of_group: HashMap<GroupId, usize>,
+    /// Slots with inputs since the last poll.
     pub(super) dirty: Vec<usize>,
-    /// Groups that wait until the state store has room.
-    pub(super) crowded: Vec<usize>,
+    /// Slots whose committed entries wait until the state store accepts writes again.
+    pub(super) waiting_for_storage: Vec<usize>,
     pub(super) out: Output<M::Outcome, P, D>,
     pub(super) in_flight: Option<InFlight>,
     pub(super) next_token: u64,
-    /// Groups whose log the next write removes.
+    /// Slots whose log the next write removes.
     pub(super) removals: Vec<usize>,
-    /// The node must stop; the next poll says why.
+    /// An error that stops the node. The next poll returns it.
     pub(super) fatal: Option<NodeError>,
-    /// A tick has passed since state that had no room was last tried.
+    /// Set by each tick: the next poll retries state writes that failed on a full disk.
     pub(super) retry_stalled: bool,
-    pub(super) upkeep: Upkeep,
+    pub(super) compaction: Compaction,
     is_storage_full: bool,
     pub(super) is_draining: bool,
     pub(super) disk_speed: DiskSpeed,
@@ -67,34 +69,34 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) report: NodeReport,
     /// Number of the last log write.
     pub(super) written: u64,
-    /// The position of the log, for other nodes.
+    /// The position of the log, as it is reported to other nodes.
     pub(super) log: LogPosition,
-    /// The disk was set back, and some replicas on it are not replaced yet.
-    pub(super) is_set_back: bool,
-    /// The disk does not say yet which replicas these are.
-    pub(super) must_mark_old: bool,
-    /// Replicas that were on the disk when it was set back, as the disk said at the start.
-    pub(super) old_replicas: HashMap<GroupId, ReplicaId>,
-    pub(super) greeting_ticks: u32,
+    /// The disk was rolled back, and some replicas on it are not replaced yet.
+    pub(super) is_rolled_back: bool,
+    /// The list of the rolled-back replicas is not stored yet.
+    pub(super) must_store_rollback: bool,
+    /// The stored list of rolled-back replicas, as it was read at the start.
+    pub(super) rolled_back_replicas: HashMap<GroupId, ReplicaId>,
+    pub(super) position_message_ticks: u32,
 }
 
 impl<M: StateMachine, P, D> Engine<M, P, D> {
     pub(super) fn with_shared(shared: Shared) -> Self {
-        let upkeep = Upkeep::new(&shared.config);
+        let compaction = Compaction::new(&shared.config);
         let written = shared.log.writes();
         Self {
             shared: Arc::new(shared),
             slots: Vec::new(),
-            places: HashMap::new(),
+            slot_of_group: HashMap::new(),
             dirty: Vec::new(),
-            crowded: Vec::new(),
+            waiting_for_storage: Vec::new(),
             out: Output::default(),
             in_flight: None,
             next_token: 1,
             removals: Vec::new(),
             fatal: None,
             retry_stalled: false,
-            upkeep,
+            compaction,
             is_storage_full: false,
             is_draining: false,
             disk_speed: DiskSpeed::default(),
@@ -102,50 +104,50 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             report: NodeReport::default(),
             written,
             log: LogPosition::default(),
-            is_set_back: false,
-            must_mark_old: false,
-            old_replicas: HashMap::new(),
-            greeting_ticks: 0,
+            is_rolled_back: false,
+            must_store_rollback: false,
+            rolled_back_replicas: HashMap::new(),
+            position_message_ticks: 0,
         }
     }
 
-    /// `passed` [`TICK`](super::limits::TICK)s have passed since the last call, usually one. A node that was paused for longer
-    /// does not make up for lost time, but it gives up its leaderships: others may lead by now.
+    /// Advances time by `passed` [`TICK`](super::limits::TICK)s, usually one. After a longer pause, the node does not
+    /// replay the missed ticks. It steps down as leader, because other nodes may have been elected meanwhile.
     pub fn tick(&mut self, passed: u32) {
         self.disk_speed.tick(self.in_flight.as_mut());
-        self.note_damage();
+        self.check_damage();
         self.peers.tick();
-        let why = self.transfer_reason();
+        let reason = self.transfer_reason();
         let mut leaders = 0;
         for slot in 0..self.slots.len() {
             let preferred = self.common_leader().filter(|_| self.slots[slot].id != GroupId(0));
             let peers = std::mem::take(&mut self.peers);
             let leads = self.with(slot, |group, out| {
                 if passed as usize >= LEASE_TICKS {
-                    group.resign();
+                    group.step_down();
                 }
-                group.tick(why.any(), out);
-                group.transfer_if_needed(why, preferred, &peers);
+                group.tick(reason.any(), out);
+                group.transfer_if_needed(reason, preferred, &peers);
                 Ok(group.leads())
             });
             self.peers = peers;
             leaders += u32::from(leads == Some(true));
-            self.touch(slot);
+            self.mark_dirty(slot);
         }
-        self.report = why.report(leaders);
+        self.report = reason.report(leaders);
         if let Some(in_flight) = &mut self.in_flight
             && in_flight.refused
         {
             in_flight.refused = false;
             self.out.write = Some(in_flight.request.clone());
         }
-        self.upkeep.tick();
-        self.follow_position();
+        self.compaction.tick();
+        self.update_position();
         self.retry_stalled = true;
     }
 
-    /// Proposes a command; the answer comes with an output, a refusal too. `term` is the leadership that decided the command: in
-    /// another term it is refused. `None` accepts any.
+    /// Proposes a command. Its result, or the refusal, is part of a later output. With `term`, the command is refused
+    /// unless this node leads in that term.
     pub fn propose(&mut self, group: GroupId, command: Bytes, term: Option<u64>, reply: P) {
         let is_full = self.is_log_full() || (self.is_storage_full && !M::frees_space(&command));
         let result = match self.running(group) {
@@ -153,18 +155,18 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             Some(_) if is_full => Err((reply, ProposeError::StorageFull)),
             Some((slot, group)) => {
                 let result = group.propose(command, term, reply);
-                self.touch(slot);
+                self.mark_dirty(slot);
                 result
             }
         };
         if let Err((reply, error)) = result {
-            crate::metrics::refused(&error);
+            crate::metrics::count_refusal(&error);
             self.out.completions.push((reply, Err(error)));
         }
     }
 
-    /// Messages to a node were dropped. Its followers get the next entries one message at a time, until they answer.
-    pub fn unreachable(&mut self, node: NodeId) {
+    /// Reports that messages to a node were dropped. Raft then probes its replicas with one append at a time.
+    pub fn on_unreachable(&mut self, node: NodeId) {
         for slot in 0..self.slots.len() {
             self.with(slot, |group, _| {
                 if group.leads() {
@@ -177,11 +179,11 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
     }
 
-    /// The connection to a node broke. Its groups elect new leaders sooner.
-    pub fn disconnected(&mut self, node: NodeId) {
+    /// Reports that the connection to a node broke. The groups that it leads start their elections sooner.
+    pub fn on_disconnected(&mut self, node: NodeId) {
         for slot in 0..self.slots.len() {
             self.with(slot, |group, _| {
-                group.disconnected(node);
+                group.on_disconnected(node);
                 Ok(())
             });
         }
@@ -197,15 +199,15 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             None => Err((reply, ProposeError::UnknownGroup)),
             Some((slot, group)) => {
                 let result = group.read_barrier(reply);
-                self.touch(slot);
+                self.mark_dirty(slot);
                 result
             }
         };
         self.refuse(result);
     }
 
-    /// Proposes a membership change; answered when it is applied here. The engine ends the joint state by itself.
-    /// The leader cannot remove itself: transfer leadership first.
+    /// Proposes a membership change, and answers when it is applied here. The engine leaves the joint configuration
+    /// automatically. The leader cannot remove itself: transfer the leadership first.
     pub fn change_membership(&mut self, group: GroupId, changes: &[MemberChange], reply: D) {
         let is_full = self.is_storage_full();
         let result = match self.running(group) {
@@ -213,7 +215,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             Some(_) if is_full => Err((reply, ProposeError::StorageFull)),
             Some((slot, group)) => {
                 let result = group.change_membership(changes, reply);
-                self.touch(slot);
+                self.mark_dirty(slot);
                 result
             }
         };
@@ -222,14 +224,14 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
 
     fn refuse(&mut self, result: Result<(), (D, ProposeError)>) {
         if let Err((reply, error)) = result {
-            crate::metrics::refused(&error);
+            crate::metrics::count_refusal(&error);
             self.out.done.push((reply, Err(error)));
         }
     }
 
-    /// Shows the state of a replica at a log index; see [`PartitionHandle::view_at`](super::PartitionHandle::view_at).
+    /// Requests a view of a replica at a log index; see [`PartitionHandle::view_at`](super::PartitionHandle::view_at).
     pub(super) fn view_at(&mut self, group: GroupId, index: u64, reply: ViewReply) {
-        if let Some(&slot) = self.places.get(&group) {
+        if let Some(&slot) = self.slot_of_group.get(&group) {
             self.with(slot, |group, _| Ok(group.view_at(index, reply)?));
         }
     }
@@ -238,22 +240,22 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     pub fn transfer_leader(&mut self, group: GroupId, to: NodeId) {
         if let Some((slot, group)) = self.running(group) {
             group.transfer_leader(to);
-            self.touch(slot);
+            self.mark_dirty(slot);
         }
     }
 
-    /// Refuses proposals from now on, except those that free space, or accepts them again. Called by a guard that watches the free
-    /// space of the disk. Groups with other replicas get other leaders.
+    /// Sets whether the disk is nearly full. While it is, the engine accepts only proposals that free space, and
+    /// transfers the leadership of groups that have other replicas.
     pub fn set_storage_full(&mut self, full: bool) {
         self.is_storage_full = full;
     }
 
-    /// Hands all leaderships over and takes no new ones, before the node stops; or ends that.
+    /// Sets whether the node is draining. A draining node transfers its leaderships and avoids new ones.
     pub fn set_draining(&mut self, draining: bool) {
         self.is_draining = draining;
     }
 
-    /// Whether a log write is under way, so that further commands can only wait.
+    /// Whether a log write is in flight, so that new commands can only be queued.
     pub fn is_writing(&self) -> bool {
         self.in_flight.is_some()
     }
@@ -263,7 +265,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.in_flight.is_none() && self.groups().all(|group| group.is_idle())
     }
 
-    /// Whether proposals are refused for want of room.
+    /// Whether proposals are refused because the disk is full.
     pub fn is_storage_full(&self) -> bool {
         self.is_storage_full || self.is_log_full()
     }
@@ -272,8 +274,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.in_flight.as_ref().is_some_and(|in_flight| in_flight.refused)
     }
 
-    /// The log write is durable.
-    pub fn persisted(&mut self, token: WriteToken) {
+    /// Reports that a log write is durable.
+    pub fn on_persisted(&mut self, token: WriteToken) {
         match self.in_flight.take() {
             Some(in_flight) if in_flight.request.token == token => {
                 self.written = self.shared.log.writes();
@@ -287,15 +289,15 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                         }
                         Ok(())
                     });
-                    self.touch(slot);
+                    self.mark_dirty(slot);
                 }
                 for slot in in_flight.removed {
                     self.out.delete.push(self.slots[slot].id);
                 }
                 // Commands may wait in groups that were not part of this write.
                 for slot in 0..self.slots.len() {
-                    if self.at(slot).is_some_and(|group| group.has_gathered()) {
-                        self.touch(slot);
+                    if self.at(slot).is_some_and(|group| group.has_queued_changes()) {
+                        self.mark_dirty(slot);
                     }
                 }
             }
@@ -303,9 +305,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
     }
 
-    /// The log had no room for the write and holds nothing of it. It is repeated with the next tick; the proposers
-    /// are answered now.
-    pub fn write_refused(&mut self, token: WriteToken) {
+    /// Reports that a log write failed on a full disk and left nothing behind. The proposers get an error now, and the
+    /// write is retried with the next tick.
+    pub fn on_write_refused(&mut self, token: WriteToken) {
         let Some(in_flight) = self.in_flight.as_mut().filter(|write| write.request.token == token)
         else {
             return;
@@ -315,16 +317,16 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         for slot in 0..self.slots.len() {
             self.with(slot, |group, out| {
                 if written.contains(&slot) {
-                    group.give_up_waiting(out);
+                    group.abandon_waiters(out);
                 }
-                group.refuse_queued_for_room(out);
+                group.refuse_queued_as_full(out);
                 Ok(())
             });
         }
     }
 
-    /// The flush of an output has ended.
-    pub fn flushed(&mut self, result: Result<(), StorageError>) {
+    /// Reports the result of the flush that [`Output::flush`] requested.
+    pub fn on_flushed(&mut self, result: Result<(), StorageError>) {
         let is_flushed = match result {
             Ok(()) => true,
             Err(StorageError::Engine { full: true, message }) => {
@@ -336,9 +338,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 false
             }
         };
-        let Some((flushed, old)) = self.upkeep.end_flush(is_flushed) else { return };
+        let Some((flushed, old)) = self.compaction.end_flush(is_flushed) else { return };
         for (id, flushed) in flushed {
-            let Some(&slot) = self.places.get(&id) else { continue };
+            let Some(&slot) = self.slot_of_group.get(&id) else { continue };
             let old = old.get(&id).copied().unwrap_or(0);
             if let Some(Some(index)) = self.with(slot, |group, _| group.compact(flushed, old)) {
                 self.out.compact.push((id, index));
@@ -346,26 +348,26 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
     }
 
-    /// The fetch of a snapshot has ended.
-    pub fn fetched(&mut self, group: GroupId, replica: ReplicaId, result: FetchResult) {
+    /// Reports the result of a fetch that [`Output::fetch`] requested.
+    pub fn on_fetched(&mut self, group: GroupId, replica: ReplicaId, result: FetchResult) {
         if let Some((slot, group)) = self.running(group)
             && group.replica == replica
         {
-            if let Err(error) = group.fetched(result) {
+            if let Err(error) = group.on_fetched(result) {
                 self.fatal.get_or_insert(error);
             }
-            self.touch(slot);
+            self.mark_dirty(slot);
         }
     }
 
-    /// Another node fetches the state of a group at `index` from this one, which keeps the log behind it for a while.
-    pub fn serving(&mut self, group: GroupId, index: u64) {
+    /// Keeps the log entries after `index` for a while, because another node fetches a snapshot at this index.
+    pub fn on_serving(&mut self, group: GroupId, index: u64) {
         if let Some((_, group)) = self.running(group) {
             group.retain(index);
         }
     }
 
-    pub(super) fn touch(&mut self, slot: usize) {
+    pub(super) fn mark_dirty(&mut self, slot: usize) {
         let is_dirty = &mut self.slots[slot].is_dirty;
         if !std::mem::replace(is_dirty, true) {
             self.dirty.push(slot);

@@ -7,7 +7,7 @@ use crate::storage::StorageError;
 /// Why a proposal, read barrier or membership change was not carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// A queue is full; try again after others were answered. Nothing was proposed.
+    /// A queue is full. Nothing was proposed; retry later.
     #[error("the partition's queue is full")]
     Busy,
     /// This node does not lead the group, or no longer in the term that the proposal names. Nothing was proposed.
@@ -22,9 +22,9 @@ pub enum ProposeError {
     /// The command is larger than `max` bytes. Nothing was proposed.
     #[error("command of {bytes} bytes is larger than {max}")]
     TooLarge {
-        /// Its size.
+        /// Size of the command.
         bytes: usize,
-        /// The bound.
+        /// The limit.
         max: usize,
     },
     /// Another leader's entry replaced this one: it was not and never will be applied.
@@ -61,7 +61,7 @@ impl ProposeError {
     }
 }
 
-/// Why one replica stopped. The node and its other replicas go on.
+/// Why a replica stopped. The node and its other replicas continue.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplicaError {
     /// Its log cannot be read, or votes or entries are lost.
@@ -73,9 +73,9 @@ pub enum ReplicaError {
     /// Its stored data contradicts itself.
     #[error("{0}")]
     Inconsistent(String),
-    /// The disk of the node was set back to an older copy, which lacks votes or entries that the replica had confirmed.
+    /// The disk of the node was rolled back to a copy that lacks votes or entries that the replica had acknowledged.
     #[error("the data directory was set back to an older copy, which lacks confirmed writes")]
-    SetBack,
+    RolledBack,
     /// A committed command that this version does not know. The replica continues after an upgrade.
     #[error(
         "log entry {index} has a command that this version of Ironhub does not know ({message}); upgrade this node"
@@ -101,7 +101,7 @@ pub enum ReplicaError {
     /// The Raft library refused its configuration or the stored state.
     #[error("raft: {0}")]
     Raft(String),
-    /// A defect of the program.
+    /// The replica panicked because of a bug.
     #[error("panicked: {0}")]
     Panicked(String),
 }
@@ -110,7 +110,7 @@ impl ReplicaError {
     /// Whether the data of the replica is lost, so that it must be removed from its group and replaced by a new one.
     pub fn needs_replacement(&self) -> bool {
         match self {
-            Self::Log(_) | Self::Storage(_) | Self::Inconsistent(_) | Self::SetBack => true,
+            Self::Log(_) | Self::Storage(_) | Self::Inconsistent(_) | Self::RolledBack => true,
             Self::UnknownCommand { .. } | Self::NewerCommands { .. } => false,
             Self::Raft(_) | Self::Panicked(_) => false,
         }
@@ -146,12 +146,12 @@ pub enum NodeError {
     },
 }
 
-/// The extent of a failure.
+/// An error, classified by what it stops.
 #[derive(Debug)]
 pub(crate) enum Fault {
-    /// That replica.
+    /// Stops one replica.
     Replica(ReplicaError),
-    /// The node: the shared log or store cannot be written.
+    /// Stops the node, because the shared log or store cannot be written.
     Node(NodeError),
 }
 

@@ -1,4 +1,4 @@
-//! A replica whose state is incomplete until it has fetched a snapshot.
+//! Follows the fetch of a snapshot, during which the state of a replica is incomplete.
 
 use super::error::{Fault, NodeError};
 use super::group::Group;
@@ -11,56 +11,53 @@ const RETRY_TICKS: u64 = 10;
 /// Progress of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fetching {
-    /// Rows of the state were replaced, so that the old state is gone.
+    /// Some rows were already replaced, so the old state is no longer usable.
     is_partial: bool,
-    is_under_way: bool,
-    /// The state is complete; the replica starts again as soon as its log is not being written.
+    is_in_progress: bool,
+    /// The snapshot is complete. The replica is reopened as soon as it has no log write in flight.
     is_complete: bool,
     retry_at: u64,
 }
 
 impl Fetching {
-    /// The leader offered a snapshot.
-    pub(super) fn offered() -> Self {
-        Self { is_partial: false, is_under_way: false, is_complete: false, retry_at: 0 }
+    /// A fetch that has not changed any row yet.
+    pub(super) fn new() -> Self {
+        Self { is_partial: false, is_in_progress: false, is_complete: false, retry_at: 0 }
     }
 
-    /// An earlier fetch was interrupted.
+    /// A fetch that continues an interrupted one.
     pub(super) fn partial() -> Self {
-        Self { is_partial: true, ..Self::offered() }
+        Self { is_partial: true, ..Self::new() }
     }
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    /// Asks for the next fetch, or starts the replica again after the last one.
+    /// Requests the next fetch, or reopens the replica if the snapshot is complete.
     pub(super) fn continue_fetch(
         &mut self,
         out: &mut Output<M::Outcome, P, D>,
     ) -> Result<(), Fault> {
         let Some(fetching) = &mut self.fetching else { return Ok(()) };
         if fetching.is_complete {
-            return match self.persistence.is_writing() {
-                true => Ok(()),
-                false => self.reopen(out),
-            };
+            return if self.persistence.is_writing() { Ok(()) } else { self.reopen(out) };
         }
         let source = Some(self.raft.raft.leader_id).filter(|id| *id != 0 && *id != self.replica.0);
         if let Some(source) = source
-            && !fetching.is_under_way
+            && !fetching.is_in_progress
             && fetching.retry_at <= self.ticks
             && self.stalled.is_none()
         {
-            fetching.is_under_way = true;
+            fetching.is_in_progress = true;
             let source = ReplicaId(source).node();
             out.fetch.push(FetchRequest { group: self.id, replica: self.replica, source });
         }
         Ok(())
     }
 
-    /// A fetch has ended.
-    pub(super) fn fetched(&mut self, result: FetchResult) -> Result<(), NodeError> {
+    /// Handles the result of a fetch.
+    pub(super) fn on_fetched(&mut self, result: FetchResult) -> Result<(), NodeError> {
         let Some(fetching) = &mut self.fetching else { return Ok(()) };
-        fetching.is_under_way = false;
+        fetching.is_in_progress = false;
         fetching.retry_at = self.ticks + RETRY_TICKS;
         match result {
             FetchResult::Complete => fetching.is_complete = true,
@@ -73,7 +70,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         Ok(())
     }
 
-    /// Keeps the log behind `index` for a while: another replica fetches the state of this position.
+    /// Keeps the log entries after `index` for a while, because another replica fetches a snapshot at this index.
     pub(super) fn retain(&mut self, index: u64) {
         let until = self.ticks + super::limits::SNAPSHOT_LOG_TICKS;
         let from = match self.retained {

@@ -1,8 +1,8 @@
-//! One replica of this node: its parts, its inputs, and its figures.
+//! One replica on this node: its fields, proposals, reads and status.
 //!
-//! [`inbound`](super::inbound) takes messages, [`ready`](super::ready) carries out the requests of Raft,
-//! [`apply`](super::apply) runs committed entries, [`leadership`](super::leadership) and
-//! [`leader_transfer`](super::leader_transfer) decide who leads.
+//! [`inbound`](super::inbound) receives messages, [`ready`](super::ready) processes Raft's `Ready`, and
+//! [`apply`](super::apply) applies committed entries. [`leadership`](super::leadership) and
+//! [`leader_transfer`](super::leader_transfer) control elections and leadership transfers.
 
 use std::sync::Arc;
 
@@ -65,32 +65,33 @@ pub(crate) struct Group<M: StateMachine, P, D> {
     pub(super) views: ViewRequests,
     pub(super) member_waiter: Option<MemberWaiter<D>>,
     pub(super) persistence: Persistence,
-    /// The content of the state store.
+    /// Index, term and members of the state in the state store.
     pub(super) applied: Applied,
     pub(super) members: Arc<Membership>,
-    /// Log index of the change that led to `members`, or a later one.
+    /// Log index of the membership change that produced `members`, or a later index.
     pub(super) members_index: u64,
-    /// Raft handed out committed entries up to here.
+    /// Index of the last committed entry that Raft has delivered.
     pub(super) committed: u64,
-    /// The store had no room for this batch; it is tried again.
+    /// A batch that could not be written because the disk is full. It is retried with each tick.
     pub(super) stalled: Option<Batch<M::Outcome, P>>,
     /// A part of the state is damaged; see [`damage`](super::damage).
     pub(super) is_damaged: bool,
     /// Set while the state is incomplete. Nothing is applied then, and the replica does not campaign.
     pub(super) fetching: Option<Fetching>,
-    /// Deliberate defect of tests: entries up to here are not applied.
+    /// For [`Defect::DropAfterPersist`]: entries up to this index are not applied.
     pub(super) skipped_to: u64,
-    pub(super) persisted_just_now: bool,
-    /// Tick at which a snapshot was installed, until the leader knows of it.
+    /// For [`Defect::DropAfterPersist`]: a log write has finished since the last `Ready`.
+    pub(super) has_just_persisted: bool,
+    /// Tick at which a snapshot was installed. Cleared when the leader has been informed.
     pub(super) installed_at: Option<u64>,
     /// Snapshots offered to followers: receiver and tick.
     pub(super) offers: Vec<(u64, u64)>,
-    /// Another replica fetches the state at this index; the log behind it stays until this tick.
+    /// Index of a snapshot that another replica fetches, and the tick until which the entries after it are kept.
     pub(super) retained: Option<(u64, u64)>,
     pub(super) ticks: u64,
-    /// Since when entries of a lost leadership are unresolved.
+    /// Tick at which this replica lost the leadership, if proposals of that term still wait for their outcome.
     pub(super) unresolved_since: Option<u64>,
-    /// Term in which Raft has this replica as the leader.
+    /// The term in which this replica is Raft's leader, if it is.
     pub(super) led_term: Option<u64>,
     /// The leadership that was published last.
     pub(super) published: Leadership,
@@ -100,7 +101,7 @@ pub(crate) struct Group<M: StateMachine, P, D> {
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    /// A replica that continues with `plan`. `is_new` if the log does not know it yet.
+    /// Opens a replica as `plan` describes. `is_new` says that the log has no record of it yet.
     pub(crate) fn new(
         id: GroupId,
         replica: ReplicaId,
@@ -136,7 +137,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             stalled: None,
             is_damaged: false,
             skipped_to: 0,
-            persisted_just_now: false,
+            has_just_persisted: false,
             installed_at: None,
             offers: Vec::new(),
             retained: None,
@@ -164,7 +165,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.replica.node()
     }
 
-    /// Queues a command, or gives its reply back. `term` is the leadership that decided it; `None` is the present one.
+    /// Queues a command, or returns its reply handle with an error. With `term`, this replica must lead in that term.
     pub(crate) fn propose(
         &mut self,
         command: Bytes,
@@ -190,7 +191,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.barriers.push(reply)
     }
 
-    /// Whether a deliberate defect answers reads at once.
+    /// Whether a deliberate defect answers reads without a quorum.
     pub(super) fn reads_without_quorum(&self) -> bool {
         let has_lease = self.raft.raft.election_elapsed < LEASE_TICKS;
         self.published.leading
@@ -199,14 +200,14 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 || (self.defects().has(Defect::LeaseRead) && has_lease))
     }
 
-    /// Puts the waiting work into Raft: one entry of commands, the end of a joint change. Called when no log
-    /// write is under way, so that commands gather while the disk works.
-    pub(super) fn propose_gathered(&mut self, has_room: bool, out: &mut Output<M::Outcome, P, D>) {
+    /// Proposes the queued commands as one entry, and the exit from a joint configuration if there is one. Called only
+    /// while no log write is in flight, so that commands are batched during a write.
+    pub(super) fn propose_queued(&mut self, has_room: bool, out: &mut Output<M::Outcome, P, D>) {
         if !self.leads() {
             return;
         }
         if self.stalled.is_some() {
-            self.refuse_queued_for_room(out);
+            self.refuse_queued_as_full(out);
             return;
         }
         let term = self.raft.raft.term;
@@ -214,7 +215,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             let refused = self.not_leader();
             self.proposals.refuse_older(term, |reply| out.completions.push((reply, Err(refused))));
         }
-        if self.proposals.queued() > 0
+        if self.proposals.queue_len() > 0
             && has_room
             && self.raft.raft.lead_transferee.is_none()
             && self.proposals.unapplied_bytes() < UNAPPLIED_BYTES_MAX
@@ -222,7 +223,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             let version = self.shared.config.commands_version;
             let version = version.unwrap_or(M::COMMANDS_VERSION).min(M::COMMANDS_VERSION);
             let entry = self.proposals.next_entry(version);
-            crate::metrics::entry(entry.replies.len());
+            crate::metrics::count_entry(entry.replies.len());
             let bytes = entry.data.len();
             match self.raft.propose(Vec::new(), entry.data) {
                 Ok(()) => {
@@ -232,8 +233,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                     });
                 }
                 Err(_) => {
-                    let busy = |reply| (reply, Err(ProposeError::Busy));
-                    out.completions.extend(entry.replies.into_iter().map(busy));
+                    let replies = entry.replies.into_iter();
+                    out.completions.extend(replies.map(|reply| (reply, Err(ProposeError::Busy))));
                 }
             }
         }
@@ -241,18 +242,18 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             && !self.raft.raft.has_pending_conf()
             && self.raft.raft.lead_transferee.is_none()
         {
-            // A refusal is not final: the next turn asks again.
+            // If Raft refuses, the next poll tries again.
             let _ = self.raft.propose_conf_change(Vec::new(), ConfChangeV2::default());
         }
     }
 
-    /// Asks the quorum for the read barriers that wait. A leader that has not committed anything in its own term
-    /// would drop the question, so it is not asked before.
-    pub(super) fn ask_barriers(&mut self) {
-        if self.barriers.wants_question() && self.leads() && self.raft.raft.commit_to_current_term()
+    /// Sends a ReadIndex request for the waiting read barriers. It waits until the leader has committed an entry of its
+    /// own term, because Raft would drop the request before.
+    pub(super) fn request_read_index(&mut self) {
+        if self.barriers.needs_request() && self.leads() && self.raft.raft.commit_to_current_term()
         {
-            let question = self.barriers.ask();
-            self.raft.read_index(question);
+            let request = self.barriers.start_request();
+            self.raft.read_index(request);
         }
     }
 
@@ -273,11 +274,10 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         let last = raft.raft_log.last_index();
         let lag = if self.leads() && self.members.has_peers(self.replica) {
             let others = raft.prs().iter().filter(|(id, _)| **id != self.replica.0);
-            let lag = |matched: u64| last.saturating_sub(matched);
             others
                 .map(|(id, peer)| {
                     let is_active = self.activity.is_active(*id, self.ticks);
-                    (ReplicaId(*id), is_active.then(|| lag(peer.matched)))
+                    (ReplicaId(*id), is_active.then(|| last.saturating_sub(peer.matched)))
                 })
                 .collect()
         } else {
@@ -292,8 +292,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             last_index: last,
             members: Arc::clone(&self.members),
             lag,
-            unsettled: self.unsettled(),
-            queued: self.proposals.queued(),
+            unsettled: self.unsettled_voters(),
+            queued: self.proposals.queue_len(),
             stalled: self.stalled.is_some(),
             fetching: self.fetching.is_some(),
             damaged: self.is_damaged,
@@ -301,16 +301,16 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
-    /// Starts the replica again from its log and state, after a snapshot has replaced the state. Raft keeps no promise in memory
-    /// that is not on disk.
+    /// Reopens the replica from its log and state, after a snapshot has replaced the state. The old Raft node can be
+    /// discarded, because every vote and acknowledgement that it has sent is on disk.
     pub(super) fn reopen(&mut self, out: &mut Output<M::Outcome, P, D>) -> Result<(), Fault> {
         let state = Arc::clone(&self.shared.state);
         let applied = Applied::load(self.id, &*state)?;
         let known = self.shared.log.group(self.id).unwrap_or_default();
         let plan = super::recovery::restore(self.id, known, applied, &*self.shared.log)?;
         tracing::info!(group = self.id.0, index = plan.applied.index, "snapshot installed");
-        crate::metrics::snapshot_installed();
-        self.give_up_waiting(out);
+        crate::metrics::count_snapshot();
+        self.abandon_waiters(out);
         self.machine.reload(self.id, &*state)?;
         self.raft = raft_node(self.id, self.replica, &plan, &self.shared)?;
         self.persistence = Persistence::new(&plan);
@@ -345,7 +345,7 @@ fn raft_node(
         max_committed_size_per_ready: APPLY_BYTES_MAX,
         check_quorum: true,
         pre_vote: true,
-        // Raft 0.7.0 would join appends that do not follow each other.
+        // With `batch_append`, raft 0.7.0 merges appends that are not contiguous.
         batch_append: shared.config.defects.has(Defect::AppendWithGap),
         ..Config::default()
     };

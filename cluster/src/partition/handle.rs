@@ -19,14 +19,14 @@ use super::views::ViewResult;
 use super::workers::SnapshotMessage;
 use crate::machine::{GroupId, NodeId, StateMachine};
 
-/// The published figures of one group, shared by all its handles.
+/// The published leadership and status of one group, shared by all its handles.
 #[derive(Default)]
 pub(super) struct GroupView {
     pub(super) leadership: watch::Sender<Leadership>,
     pub(super) status: Mutex<GroupStatus>,
 }
 
-/// The views of all groups; they are made on demand and stay.
+/// The views of all groups. They are created on demand and never removed.
 #[derive(Default)]
 pub(super) struct Views(Mutex<HashMap<GroupId, Arc<GroupView>>>);
 
@@ -49,7 +49,7 @@ pub(super) struct Inbox<M: StateMachine> {
     pub(super) ticked_at: AtomicU64,
 }
 
-/// Time since the machine started. Unlike `Instant` it goes on while the machine sleeps.
+/// Time since the machine started. Unlike `Instant`, it includes the time in which the machine was suspended.
 pub(super) fn uptime() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     #[cfg(target_os = "linux")]
@@ -80,11 +80,11 @@ impl<M: StateMachine> PartitionHandle<M> {
         self.group
     }
 
-    /// Proposes a command. The answer comes when the command is durable on a quorum and applied here, or with the
-    /// reason why not. A channel closed without an answer means the same as [`ProposeError::Stopped`].
+    /// Proposes a command. The receiver gets the outcome when the command is durable on a quorum and applied here, or
+    /// an error. A channel that closes without a result means the same as [`ProposeError::Stopped`].
     ///
     /// # Errors
-    /// `Busy` when too much waits for the engine, `Stopped` when the node does not run.
+    /// `Busy` if the inbox of the engine is full, `Stopped` if the node does not run.
     #[allow(clippy::type_complexity)]
     pub fn propose(
         &self,
@@ -95,8 +95,8 @@ impl<M: StateMachine> PartitionHandle<M> {
         Ok(answer)
     }
 
-    /// Like [`propose`](Self::propose), with a function that is called once with the answer: on the engine
-    /// thread, or at once and on this one if the command is refused here. It must be quick and must not block.
+    /// Like [`propose`](Self::propose), but calls `reply` once with the result. It runs on the engine thread, or on
+    /// this thread if the inbox refuses the command, so it must be quick and must not block.
     pub fn propose_with(
         &self,
         command: Bytes,
@@ -105,8 +105,8 @@ impl<M: StateMachine> PartitionHandle<M> {
         self.propose_in(None, command, reply);
     }
 
-    /// Like [`propose_with`](Self::propose_with), for a command that was decided while this node led in `term`. After a change of
-    /// leadership it is refused with `NotLeader`, also if this node leads again.
+    /// Like [`propose_with`](Self::propose_with), for a command that is valid only while this node leads in `term`.
+    /// After a change of leadership it is refused with `NotLeader`, even if this node leads again.
     pub fn propose_in(
         &self,
         term: Option<u64>,
@@ -118,11 +118,11 @@ impl<M: StateMachine> PartitionHandle<M> {
         }
     }
 
-    /// Answers when this node leads and has applied everything that was acknowledged before this call. Reads from the store are
-    /// linearizable then.
+    /// Answers when this node leads and has applied everything that was acknowledged before this call. Reads from the
+    /// store are linearizable then.
     ///
     /// # Errors
-    /// `Busy` when too much waits for the engine, `Stopped` when the node does not run.
+    /// `Busy` if the inbox of the engine is full, `Stopped` if the node does not run.
     pub fn read_barrier(
         &self,
     ) -> Result<oneshot::Receiver<Result<(), ProposeError>>, ProposeError> {
@@ -152,9 +152,10 @@ impl<M: StateMachine> PartitionHandle<M> {
         self.send(Event::Transfer(self.group, to))
     }
 
-    /// The state of this replica right after the log entry at `index`, so that replicas can be compared. The answer is the applied
-    /// index if the replica is beyond it. It comes when the entry is applied, which may be never; the channel closes if there is no
-    /// replica here, or if too many views are asked for.
+    /// Requests the state of this replica right after the log entry at `index`, so that replicas can be compared. If
+    /// the replica has already applied later entries, the result is its applied index. The result arrives when the
+    /// entry is applied, which may be never. The channel closes if this node has no replica, or if too many requests
+    /// wait.
     ///
     /// # Errors
     /// As [`read_barrier`](Self::read_barrier).
@@ -164,13 +165,13 @@ impl<M: StateMachine> PartitionHandle<M> {
         Ok(answer)
     }
 
-    /// The leadership, and every change of it.
+    /// Subscribes to changes of the leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.view.leadership.subscribe()
     }
 
-    /// Whether this node may act as the leader at this moment, for work that no log entry protects, such as a call of a webhook.
-    /// After a pause of the process this is `false` before the engine has noticed the pause.
+    /// Whether this node may act as the leader at this moment, for work that no log entry protects, such as a call of a
+    /// webhook. After a pause of the process this is `false` before the engine has noticed the pause.
     pub fn is_leading(&self) -> bool {
         let ticked_at = Duration::from_millis(self.inbox.ticked_at.load(Ordering::Acquire));
         let lease = TICK * LEASE_TICKS as u32;
@@ -183,7 +184,7 @@ impl<M: StateMachine> PartitionHandle<M> {
         leadership.leading.then_some(leadership.term)
     }
 
-    /// Figures of this partition, at most one tick old.
+    /// The status of this partition, at most one tick old.
     pub fn status(&self) -> GroupStatus {
         self.view.status.lock().clone()
     }
@@ -207,7 +208,7 @@ impl<M: StateMachine> PartitionHandle<M> {
         };
         if let Err((_, error)) = &result {
             self.inbox.bytes.fetch_sub(bytes, Ordering::Relaxed);
-            crate::metrics::refused(error);
+            crate::metrics::count_refusal(error);
         }
         result
     }

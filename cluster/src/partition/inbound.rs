@@ -1,7 +1,7 @@
 //! Messages of other nodes, checked before Raft sees them.
 //!
-//! The Raft library ends the program when a message contradicts its own log. A peer with a lost disk or a defect would stop every
-//! node that it talks to, so such messages are dropped here, as a network may drop any message.
+//! The Raft library panics if a message contradicts its log. A peer with a lost disk or a bug could then stop the
+//! replicas of all other nodes. Such messages are dropped here, which is safe because the network may drop any message.
 
 use prost11::Message as _;
 use raft::eraftpb::{Message, MessageType};
@@ -12,14 +12,13 @@ use super::fetching::Fetching;
 use super::group::Group;
 use super::limits::SNAPSHOT_OFFER_TICKS;
 use super::rollback::NODES;
-use super::transport::{Envelope, MessageKind, PeerMessage, Sender};
+use super::transport::{Envelope, MessageKind, Sender};
 use crate::machine::{NodeId, ReplicaId, StateMachine};
 
 impl<M: StateMachine, P, D> Engine<M, P, D> {
-    /// Messages of another node. Parts of snapshots are for [`Snapshots`](super::Snapshots) and ignored here.
+    /// Processes messages of another node. Ignores snapshot messages, which are for [`Snapshots`](super::Snapshots).
     pub fn receive(&mut self, envelope: Envelope) {
         let Envelope { sender, messages } = envelope;
-        let is_greeting = |message: &PeerMessage| message.group == NODES;
         if sender.node == self.shared.config.node
             || !self.peers.accept(self.shared.config.hub, &sender)
         {
@@ -28,31 +27,30 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 "ignored messages of another hub, of a replaced node, or of one with an old disk"
             );
             if sender.hub == self.shared.config.hub && sender.node != self.shared.config.node {
-                // Two nodes with old disks ignore each other, and must learn it all the same.
-                messages
-                    .iter()
-                    .filter(|it| is_greeting(it))
-                    .for_each(|it| self.greeted(&it.payload));
-                if !messages.iter().all(is_greeting) {
-                    self.greet(sender.node);
+                // Two nodes with rolled-back disks ignore each other's messages, but must still learn of the rollback.
+                for message in messages.iter().filter(|message| message.group == NODES) {
+                    self.on_position_message(&message.payload);
+                }
+                if messages.iter().any(|message| message.group != NODES) {
+                    self.send_position(sender.node);
                 }
             }
             return;
         }
         for message in messages {
-            if is_greeting(&message) {
-                self.greeted(&message.payload);
+            if message.group == NODES {
+                self.on_position_message(&message.payload);
                 continue;
             }
             let refuses_lead = self.refuses_lead(message.group, sender.report);
             if message.kind != MessageKind::Snapshot
-                && let Some(&slot) = self.places.get(&message.group)
+                && let Some(&slot) = self.slot_of_group.get(&message.group)
             {
                 self.with(slot, |group, _| {
                     group.step(sender.node, &message.payload, refuses_lead);
                     Ok(())
                 });
-                self.touch(slot);
+                self.mark_dirty(slot);
             }
         }
     }
@@ -68,7 +66,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    /// One message. With `refuses_lead`, the replica ignores a request to take over the leadership.
+    /// Passes a message to Raft. With `refuses_lead`, the replica ignores a request to take over the leadership.
     pub(crate) fn step(&mut self, from: NodeId, payload: &[u8], refuses_lead: bool) {
         let Ok(mut message) = Message::decode(payload) else {
             tracing::warn!(group = self.id.0, from = from.0, "cannot decode a message");
@@ -84,8 +82,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             return;
         }
         match message.get_msg_type() {
-            MessageType::MsgSnapshot if !self.has_state_of(&message) => {
-                // An offer that the leader made before it knew of the state that is installed now.
+            MessageType::MsgSnapshot if !self.is_offer_unnecessary(&message) => {
+                // If a snapshot was just installed, the leader made this offer before it learned of that.
                 if !self.announce_state(message.from) {
                     self.accept_offer(&message);
                 }
@@ -116,17 +114,17 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         if ReplicaId(message.from).node() != from || message.from == message.to {
             return Err("its sender is another node");
         }
-        // Term 0 marks messages that Raft sends to itself. Terms in the upper half of the range do not occur without a
-        // defect.
+        // Term 0 marks local messages of Raft. Terms in the upper half of the range occur only because of a bug.
         if message.term == 0 || message.term > u64::MAX / 2 {
             return Err("impossible term");
         }
         match message.get_msg_type() {
             MessageType::MsgAppend => {
                 let has_gap = message.log_term == 0 || !is_contiguous(message);
-                match has_gap && !self.defects().has(Defect::AppendWithGap) {
-                    true => Err("an append with a gap"),
-                    false => Ok(()),
+                if has_gap && !self.defects().has(Defect::AppendWithGap) {
+                    Err("an append with a gap")
+                } else {
+                    Ok(())
                 }
             }
             MessageType::MsgHeartbeat if message.commit > log.last_index() => {
@@ -137,9 +135,10 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             }
             MessageType::MsgSnapshot => {
                 let metadata = message.get_snapshot().get_metadata();
-                match metadata.index == 0 || metadata.term == 0 {
-                    true => Err("an empty snapshot"),
-                    false => Ok(()),
+                if metadata.index == 0 || metadata.term == 0 {
+                    Err("an empty snapshot")
+                } else {
+                    Ok(())
                 }
             }
             MessageType::MsgHeartbeat
@@ -150,7 +149,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             | MessageType::MsgRequestPreVote
             | MessageType::MsgRequestPreVoteResponse
             | MessageType::MsgTimeoutNow => Ok(()),
-            // Followers refuse proposals and reads instead of forwarding them. The rest never leaves a node.
+            // Followers refuse proposals and reads instead of forwarding them. The other types are local to a node.
             MessageType::MsgPropose
             | MessageType::MsgReadIndex
             | MessageType::MsgReadIndexResp
@@ -163,8 +162,9 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
-    /// Whether the log already reaches the position of an offered snapshot. Raft only answers then.
-    fn has_state_of(&self, message: &Message) -> bool {
+    /// Whether an offered snapshot is unnecessary, because its term is stale or the log already contains its index. The
+    /// Raft library installs nothing for such an offer, so the message can be passed to it.
+    fn is_offer_unnecessary(&self, message: &Message) -> bool {
         let metadata = message.get_snapshot().get_metadata();
         let log = &self.raft.raft.raft_log;
         message.term < self.raft.raft.term
@@ -172,11 +172,12 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             || log.match_term(metadata.index, metadata.term)
     }
 
-    /// After a snapshot was installed: tells the leader which entries this replica has, so that it continues with the log and does
-    /// not offer newer snapshots for ever. `false` if there is nothing to tell.
+    /// Tells the leader the commit index of this replica if a snapshot was installed recently, so that the leader
+    /// continues with log entries instead of offering newer snapshots. Returns whether it did.
     fn announce_state(&mut self, leader: u64) -> bool {
-        let is_new = |tick: u64| self.ticks < tick + 2 * SNAPSHOT_OFFER_TICKS;
-        if !self.installed_at.is_some_and(is_new) || self.fetching.is_some() {
+        let is_recent =
+            self.installed_at.is_some_and(|tick| self.ticks < tick + 2 * SNAPSHOT_OFFER_TICKS);
+        if !is_recent || self.fetching.is_some() {
             return false;
         }
         let raft = &mut self.raft.raft;
@@ -191,23 +192,23 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         true
     }
 
-    /// The leader no longer has the log entries that this replica lacks, and offers its state.
+    /// Starts to fetch a snapshot that the leader offers because it has compacted entries that this replica lacks.
     fn accept_offer(&mut self, message: &Message) {
-        // Raft learns of the leader as from a heartbeat, and never sees the snapshot: the replica starts again when the
-        // state is complete.
+        // Raft gets a heartbeat instead of the snapshot, so that it learns who leads. It never sees the snapshot: the
+        // replica is reopened when the fetch is complete.
         let mut heartbeat = Message::default();
         heartbeat.set_msg_type(MessageType::MsgHeartbeat);
         heartbeat.from = message.from;
         heartbeat.to = message.to;
         heartbeat.term = message.term;
         if self.raft.step(heartbeat).is_ok() && !self.leads() && self.fetching.is_none() {
-            self.fetching = Some(Fetching::offered());
+            self.fetching = Some(Fetching::new());
         }
         self.pin_election_timeout();
     }
 }
 
-/// Whether the entries of a message follow each other and the position that it names.
+/// Whether the entries of an append have consecutive indexes that start right after `message.index`.
 fn is_contiguous(message: &Message) -> bool {
     let mut last = message.index;
     message.entries.iter().all(|entry| {
@@ -224,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn append_whose_entries_do_not_follow_its_position_is_noticed() {
+    fn append_with_a_gap_is_detected() {
         let check = |position, indexes: &[u64], expected| {
             let entry = |index: &u64| Entry { index: *index, ..Entry::default() };
             let entries = indexes.iter().map(entry).collect();

@@ -21,8 +21,8 @@ pub(super) struct ElectionTimeout {
 }
 
 impl ElectionTimeout {
-    /// The voters changed, and with them the order in which they campaign.
-    pub(super) fn renew(&mut self) {
+    /// Discards the timeout, so that it is calculated again. Needed when the voters change.
+    pub(super) fn reset(&mut self) {
         self.ticks = 0;
     }
 }
@@ -51,16 +51,17 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.timeout.is_reluctant = is_reluctant;
         self.pin_election_timeout();
         if self.fetching.is_some() {
-            // A leader must be able to apply. This replica still votes, which it could not do while its lease lasts.
+            // A replica that fetches a snapshot cannot apply entries, so it must not campaign. It must still vote, so
+            // the timer stops at the end of the leader's lease.
             let raft = &mut self.raft.raft;
             raft.election_elapsed = raft.election_elapsed.min(LEASE_TICKS);
         }
         self.raft.tick();
         if self.leads() {
-            self.activity.note(&self.raft, self.ticks);
+            self.activity.record(&self.raft, self.ticks);
         }
         self.pin_election_timeout();
-        // After a crash without a leader, nodes find each other with the list of members as of this index.
+        // Syncs the commit index regularly. After a crash, the nodes find each other with the members as of this index.
         if self.ticks.is_multiple_of(COMMIT_TICKS) && self.members.has_peers(self.replica) {
             self.persistence.sync_commit();
         }
@@ -68,15 +69,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         if self.unresolved_since.is_some_and(|since| since + UNRESOLVED_TICKS_MAX <= self.ticks) {
             self.unresolved_since = None;
             if self.defects().has(Defect::GuessDropped) {
-                let dropped = |reply| out.completions.push((reply, Err(ProposeError::Dropped)));
-                self.proposals.give_up(dropped);
+                self.proposals
+                    .abandon_all(|reply| out.completions.push((reply, Err(ProposeError::Dropped))));
             }
-            self.give_up_waiting(out);
+            self.abandon_waiters(out);
         }
     }
 
-    /// The node was paused for longer than a lease: others may have elected a new leader meanwhile.
-    pub(crate) fn resign(&mut self) {
+    /// Steps down after a pause that was longer than a lease, because another leader may have been elected meanwhile.
+    pub(crate) fn step_down(&mut self) {
         // Nobody else can lead while this replica is the only voter.
         if self.leads()
             && !self.members.is_alone(self.replica)
@@ -88,15 +89,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
-    /// The connection to a node broke. If the node leads, its process has probably ended, and the election may begin at once.
-    pub(crate) fn disconnected(&mut self, node: NodeId) {
+    /// Ends the leader's lease early if `node` is the leader: a broken connection usually means that its process ended.
+    pub(crate) fn on_disconnected(&mut self, node: NodeId) {
         if !self.leads() && self.leader() == Some(node) {
             let raft = &mut self.raft.raft;
             raft.election_elapsed = raft.election_elapsed.max(LEASE_TICKS);
         }
     }
 
-    /// Notices that leadership came or went, and answers proposers who cannot be served here any more.
+    /// Publishes a change of the leadership, and fails the requests that this replica can no longer complete.
     pub(super) fn observe_leadership(&mut self, out: &mut Output<M::Outcome, P, D>) {
         let term = self.raft.raft.term;
         let led = self.leads().then_some(term);
@@ -115,15 +116,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 self.offers.clear();
             }
             if led.is_some() {
-                // Entries of an earlier leadership are applied if they are still in the log. The proposers of all
-                // others get an answer now.
+                // Entries of an earlier term are applied if they are still in the log. The proposers of all other
+                // entries get `OutcomeUnknown` now.
                 self.unresolved_since = None;
                 let log = &self.raft.raft.raft_log;
-                self.proposals.give_up_missing(
+                self.proposals.abandon_missing(
                     |index, term| log.match_term(index, term),
                     |reply| out.completions.push((reply, Err(ProposeError::OutcomeUnknown))),
                 );
-                crate::metrics::elected();
+                crate::metrics::count_election();
             }
             self.led_term = led;
         }
@@ -142,41 +143,41 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
-    /// The disk has no room for commands that were proposed: nobody knows when they take effect, and their proposers must not
-    /// wait for a disk to be cleaned up.
-    pub(super) fn give_up_waiting(&mut self, out: &mut Output<M::Outcome, P, D>) {
-        self.proposals.give_up(|reply| {
+    /// Answers `OutcomeUnknown` to the proposers of all entries that are not applied yet. Used when it is unknown how
+    /// long they would have to wait, for example on a full disk.
+    pub(super) fn abandon_waiters(&mut self, out: &mut Output<M::Outcome, P, D>) {
+        self.proposals.abandon_all(|reply| {
             out.completions.push((reply, Err(ProposeError::OutcomeUnknown)));
         });
     }
 
-    /// Refuses queued commands, for want of room.
-    pub(super) fn refuse_queued_for_room(&mut self, out: &mut Output<M::Outcome, P, D>) {
+    /// Refuses the queued commands with `StorageFull`.
+    pub(super) fn refuse_queued_as_full(&mut self, out: &mut Output<M::Outcome, P, D>) {
         self.proposals
             .refuse_queued(|reply| out.completions.push((reply, Err(ProposeError::StorageFull))));
     }
 
-    /// Answers everything that waits, because the node or the replica stops.
+    /// Fails all waiting requests, because the node or the replica stops.
     pub(crate) fn refuse_all(&mut self, error: ProposeError, out: &mut Output<M::Outcome, P, D>) {
         let unknown = match error {
             ProposeError::Stopped => ProposeError::Stopped,
             _ => ProposeError::OutcomeUnknown,
         };
         self.proposals.refuse_queued(|reply| out.completions.push((reply, Err(error))));
-        self.proposals.give_up(|reply| out.completions.push((reply, Err(unknown))));
+        self.proposals.abandon_all(|reply| out.completions.push((reply, Err(unknown))));
         self.barriers.refuse_all(|reply| out.done.push((reply, Err(error))));
         if let Some(waiter) = self.member_waiter.take() {
             out.done.push((waiter.reply, Err(unknown)));
         }
     }
 
-    /// Replaces the random election timeout of the Raft library. The voters take turns in an order that depends only on the group
-    /// and the term, so that two of them hardly ever campaign at the same time and split the votes.
+    /// Replaces the random election timeout of the Raft library. The voters take turns in an order that depends only on
+    /// the group and the term, so that two of them hardly ever campaign at the same time and split the votes.
     pub(super) fn pin_election_timeout(&mut self) {
         let term = self.raft.raft.term;
         if self.timeout.ticks == 0 || self.timeout.term != term {
             self.timeout.term = term;
-            self.timeout.ticks = ELECTION_TICKS_MIN + self.election_turn(term);
+            self.timeout.ticks = ELECTION_TICKS_MIN + self.election_delay(term);
         }
         let extra = if self.timeout.is_reluctant { RELUCTANT_TICKS } else { 0 };
         let ticks = self.timeout.ticks + extra;
@@ -185,25 +186,26 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
-    /// Ticks after the first voter at which this one campaigns.
-    fn election_turn(&self, term: u64) -> usize {
+    /// Ticks that this voter campaigns later than the first one.
+    fn election_delay(&self, term: u64) -> usize {
         let mut voters: Vec<ReplicaId> =
             self.members.voters.iter().chain(&self.members.outgoing).copied().collect();
         voters.sort_unstable();
         voters.dedup();
-        // If one node leads all groups, it should win all elections.
-        let together = self.shared.config.leaders_together;
-        let key = |replica: ReplicaId| match together {
-            true => (0, replica),
-            false => (order(self.id, term, replica), replica),
-        };
-        let own = key(self.replica);
-        let before = voters.iter().filter(|voter| key(**voter) < own).count();
+        let own = self.election_rank(term, self.replica);
+        let before = voters.iter().filter(|voter| self.election_rank(term, **voter) < own).count();
         before * ELECTION_TICKS_SPREAD / voters.len().max(1)
+    }
+
+    /// The key by which voters are ordered in an election. If one node should lead all groups, all groups use the same
+    /// order, so that this node wins all elections.
+    fn election_rank(&self, term: u64, replica: ReplicaId) -> (u64, ReplicaId) {
+        let together = self.shared.config.leaders_together;
+        (if together { 0 } else { order(self.id, term, replica) }, replica)
     }
 }
 
-/// A number that puts the voters of a group into another order in each term.
+/// A pseudo-random sort key, which shuffles the voters of a group differently in each term.
 fn order(group: GroupId, term: u64, replica: ReplicaId) -> u64 {
     mix(replica.0 ^ mix(term ^ (u64::from(group.0) << 32)))
 }

@@ -1,4 +1,4 @@
-//! Hands the Raft library's log lines to `tracing`.
+//! Forwards the log messages of the Raft library to `tracing`.
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record, o};
 

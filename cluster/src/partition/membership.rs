@@ -1,4 +1,4 @@
-//! The replicas of a group, and changes of them.
+//! The members of a group, and membership changes by joint consensus.
 
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
@@ -17,7 +17,7 @@ pub struct Membership {
     pub voters: Vec<ReplicaId>,
     /// Replicas that follow without a vote.
     pub learners: Vec<ReplicaId>,
-    /// The former voters during a joint change, which needs a quorum of them too.
+    /// The former voters during a joint configuration, in which decisions also need a majority of them.
     pub outgoing: Vec<ReplicaId>,
 }
 
@@ -34,17 +34,12 @@ pub enum MemberChange {
 
 impl Membership {
     pub(crate) fn of(state: &ConfState) -> Self {
-        let replicas = |ids: &[u64]| {
-            let mut replicas: Vec<ReplicaId> = ids.iter().copied().map(ReplicaId).collect();
-            replicas.sort_unstable();
-            replicas
-        };
-        let mut learners = replicas(&state.learners);
-        learners.extend(replicas(&state.learners_next));
+        let mut learners = sort_replicas(&state.learners);
+        learners.extend(sort_replicas(&state.learners_next));
         Self {
-            voters: replicas(&state.voters),
+            voters: sort_replicas(&state.voters),
             learners,
-            outgoing: replicas(&state.voters_outgoing),
+            outgoing: sort_replicas(&state.voters_outgoing),
         }
     }
 
@@ -92,7 +87,13 @@ impl Membership {
     }
 }
 
-/// A joint change; the engine leaves the joint state itself as soon as it is applied.
+fn sort_replicas(ids: &[u64]) -> Vec<ReplicaId> {
+    let mut replicas: Vec<ReplicaId> = ids.iter().copied().map(ReplicaId).collect();
+    replicas.sort_unstable();
+    replicas
+}
+
+/// Builds the change that enters a joint configuration. The leader proposes to leave it as soon as it is applied.
 fn joint_change(changes: &[MemberChange]) -> ConfChangeV2 {
     let mut joint = ConfChangeV2::default();
     joint.set_transition(ConfChangeTransition::Explicit);
@@ -125,13 +126,10 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             || self.raft.raft.has_pending_conf()
             || !self.members.outgoing.is_empty()
             || self.raft.raft.lead_transferee.is_some();
-        let may_vote =
-            |voter: &ReplicaId| self.members.voters.contains(voter) || self.has_caught_up(*voter);
-        if busy
-            || changes.is_empty()
-            || !after.contains(&self.replica)
-            || !after.iter().all(may_vote)
-        {
+        let all_may_vote = after
+            .iter()
+            .all(|voter| self.members.voters.contains(voter) || self.has_caught_up(*voter));
+        if busy || changes.is_empty() || !after.contains(&self.replica) || !all_may_vote {
             return Err((reply, ProposeError::MembershipBusy));
         }
         if self.raft.propose_conf_change(Vec::new(), joint_change(changes)).is_err() {
@@ -150,18 +148,20 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         })
     }
 
-    /// The voters that may continue with former members after a crash.
-    pub(super) fn unsettled(&self) -> Vec<ReplicaId> {
+    /// The voters that might restart with an older configuration; see [`GroupStatus::unsettled`](super::GroupStatus).
+    pub(super) fn unsettled_voters(&self) -> Vec<ReplicaId> {
         if !self.leads() || self.defects().has(Defect::ForgetMembers) {
             return Vec::new();
         }
-        let is_settled = |voter: &ReplicaId| {
-            let commit = match *voter == self.replica {
-                true => self.persistence.commit(),
-                false => self.raft.raft.prs().get(voter.0).map_or(0, |peer| peer.committed_index),
-            };
-            self.members.outgoing.is_empty() && commit >= self.members_index
+        self.members.voters.iter().copied().filter(|voter| !self.is_settled(*voter)).collect()
+    }
+
+    fn is_settled(&self, voter: ReplicaId) -> bool {
+        let commit = if voter == self.replica {
+            self.persistence.commit()
+        } else {
+            self.raft.raft.prs().get(voter.0).map_or(0, |peer| peer.committed_index)
         };
-        self.members.voters.iter().copied().filter(|voter| !is_settled(voter)).collect()
+        self.members.outgoing.is_empty() && commit >= self.members_index
     }
 }

@@ -2,24 +2,25 @@
 //!
 //! ```text
 //! PartitionHandle::propose -> inbox -> Engine::propose (queue of the group)
-//!   -> one log entry with all queued commands, when the log is free   (turn.rs, group.rs)
+//!   -> one log entry with all queued commands, when the log is free   (poll.rs, group.rs)
 //!   -> one log write for all groups, messages to followers meanwhile  (ready.rs, persist.rs)
 //!   -> durable on a quorum: committed                                 (Raft)
 //!   -> StateMachine::apply, state and applied index in one batch      (apply.rs)
 //!   -> the answer
 //! ```
 //!
-//! Invariants: Raft learns that data is durable only when it is; state is never written without its applied index; the log is cut
-//! only behind flushed state; a proposer gets the answer of its own entry, found by index and term; a replica id is never used for
-//! two replicas; a replica that fails does not stop the others.
+//! Invariants: Raft is told that data is durable only after the sync; state is always written together with its applied
+//! index; the log is compacted only up to flushed state; a proposer gets the result of its own entry, identified by
+//! index and term; a replica id is never reused; a replica that fails does not stop the others.
 //!
-//! [`Engine`] does this without a thread or a clock, and runs in the simulator as in production; [`Node`] gives it
-//! threads. Read `engine.rs`, `turn.rs` and `ready.rs` next.
+//! [`Engine`] does this without a thread or a clock, so the same code runs in the simulator and in production. [`Node`]
+//! runs it on threads. Read `engine.rs`, `poll.rs` and `ready.rs` next.
 
 mod activity;
 mod apply;
 mod barriers;
 pub(crate) mod batch;
+mod compaction;
 mod config;
 mod damage;
 mod defect;
@@ -40,17 +41,16 @@ mod node;
 mod output;
 mod peers;
 mod persist;
+mod poll;
 mod proposals;
 mod ready;
-pub(crate) mod record;
+mod record;
 mod recovery;
 mod replicas;
 mod rollback;
 mod snapshot;
 mod tail;
 mod transport;
-mod turn;
-mod upkeep;
 mod views;
 mod workers;
 

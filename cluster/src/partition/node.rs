@@ -1,4 +1,4 @@
-//! The replicas of one process, running.
+//! Runs the engine and its worker threads.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -22,9 +22,9 @@ use crate::log::LogStore;
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
 use crate::storage::StateStore;
 
-/// Work that waits for the flush thread: one flush and one round of compaction, and one of each in progress.
-const BACKGROUND_MAX: usize = 4;
-/// Messages that wait for the snapshot thread. Each receiver has one request under way; further messages are dropped.
+/// Jobs that wait for the flush thread: one flush and one round of compaction, and one of each in progress.
+const FLUSH_JOBS_MAX: usize = 4;
+/// Messages that wait for the snapshot thread. Further ones are dropped. Each fetch has only one request in flight.
 const SNAPSHOT_MESSAGES_MAX: usize = 64;
 
 /// Settings of a node.
@@ -40,7 +40,7 @@ impl NodeConfig {
         Self::new(node, Some(vec![node]))
     }
 
-    /// A node that founds its groups together with the others in the list, or joins later (`None`).
+    /// A node that bootstraps its groups together with the other `founders`, or joins later (`None`).
     pub fn new(node: NodeId, founders: Option<Vec<NodeId>>) -> Self {
         Self { engine: EngineConfig::new(node, founders) }
     }
@@ -50,9 +50,9 @@ type Failure = watch::Sender<Option<Arc<NodeError>>>;
 
 /// A running node.
 ///
-/// Its threads end with [`stop`](Self::stop), at the latest when the node is dropped. If the node has to stop by itself,
-/// [`wait_for_failure`](Self::wait_for_failure) returns the reason, and the process must end: a log that failed cannot be trusted
-/// before it is read again.
+/// Its threads end with [`stop`](Self::stop), or when the node is dropped. After a fatal error,
+/// [`wait_for_failure`](Self::wait_for_failure) returns the reason, and the process must exit: a log whose write failed
+/// cannot be trusted until it is recovered.
 pub struct Node<M: StateMachine> {
     inbox: Arc<Inbox<M>>,
     views: Arc<Views>,
@@ -61,8 +61,9 @@ pub struct Node<M: StateMachine> {
 }
 
 impl<M: StateMachine> Node<M> {
-    /// Recovers the groups and starts the threads. Groups whose only voter is on this node are led before this returns
-    /// their first answer. A replica that cannot continue fails alone: see [`GroupStatus::failure`](super::GroupStatus::failure).
+    /// Recovers the groups and starts the threads. Groups whose only voter is on this node elect it immediately. A
+    /// replica that cannot be recovered does not affect the others: see
+    /// [`GroupStatus::failure`](super::GroupStatus::failure).
     ///
     /// # Errors
     /// When the state store cannot be written or a thread cannot be started.
@@ -85,9 +86,9 @@ impl<M: StateMachine> Node<M> {
         let (events_in, events) = bounded(INBOX_INPUTS_MAX);
         let (messages_in, messages) = bounded(SNAPSHOT_MESSAGES_MAX);
         let (writer, requests) = bounded(1);
-        let (background, work) = bounded(BACKGROUND_MAX);
-        // At most one fetch and one deletion of each group.
-        let (orders_in, orders) = unbounded();
+        let (flush_jobs, work) = bounded(FLUSH_JOBS_MAX);
+        // Bounded in practice: each group has at most one fetch and one deletion.
+        let (commands_in, commands) = unbounded();
         let inbox = Arc::new(Inbox {
             proposals: proposals_in,
             events: events_in.clone(),
@@ -102,13 +103,14 @@ impl<M: StateMachine> Node<M> {
             events,
             inbox: Arc::clone(&inbox),
             writer,
-            background,
-            snapshots: orders_in,
+            flush_jobs,
+            snapshots: commands_in,
             transport,
             views: Arc::clone(&views),
             state: Arc::clone(&state),
         };
-        // A replica must never seem to be missing: others would replace it.
+        // Publishes before the threads start. A replica without a status would seem lost, and the leader would replace
+        // it.
         driver.publish_statuses();
         let failure: Failure = watch::Sender::new(None);
         let running = Self { inbox, views, threads: Mutex::default(), failure };
@@ -120,7 +122,7 @@ impl<M: StateMachine> Node<M> {
         })?;
         let snapshot_events = events_in.clone();
         running.spawn("snapshots", move || {
-            run_snapshots(snapshots, orders, messages, snapshot_events)
+            run_snapshots(snapshots, commands, messages, snapshot_events)
         })?;
         running.spawn("state-flush", move || flush_state(work, log, state, events_in))?;
         running.spawn("partition-engine", move || driver.run())?;
@@ -135,7 +137,7 @@ impl<M: StateMachine> Node<M> {
     /// Adds an empty replica of a group; see [`Engine::create`].
     ///
     /// # Errors
-    /// `Busy` when too much waits for the engine, `Stopped` when the node does not run.
+    /// `Busy` if the inbox of the engine is full, `Stopped` if the node does not run.
     pub fn create(
         &self,
         group: GroupId,
@@ -153,8 +155,8 @@ impl<M: StateMachine> Node<M> {
         self.inbox.send(Event::Destroy(group, replica))
     }
 
-    /// Messages of another node, which the transport must have authenticated. If too much of this node waits already, log entries
-    /// are dropped; Raft sends them again. Returns the number of dropped messages.
+    /// Queues messages of another node, which the transport must have authenticated. If the inbox for that node is
+    /// full, appends are dropped; Raft sends them again. Returns the number of dropped messages.
     pub fn receive(&self, mut envelope: Envelope) -> usize {
         let node = envelope.sender.node;
         let mut dropped = 0;
@@ -185,30 +187,29 @@ impl<M: StateMachine> Node<M> {
             }
         }
         if dropped > 0 {
-            crate::metrics::messages_dropped(dropped);
+            crate::metrics::count_dropped_messages(dropped);
         }
         dropped
     }
 
-    /// The transport dropped messages to a node, because its queue is full or there is no connection.
-    pub fn unreachable(&self, node: NodeId) {
-        // If too much waits, Raft notices by itself, only later.
+    /// Reports that the transport dropped messages to a node, because its queue is full or there is no connection.
+    pub fn on_unreachable(&self, node: NodeId) {
+        // If the inbox is full, Raft notices the loss later by itself.
         let _ = self.inbox.send(Event::Unreachable(node));
     }
 
-    /// The connection to a node broke. Its groups elect new leaders sooner than after silence.
-    pub fn disconnected(&self, node: NodeId) {
+    /// Reports that the connection to a node broke. The groups that it leads start their elections sooner.
+    pub fn on_disconnected(&self, node: NodeId) {
         let _ = self.inbox.send(Event::Disconnected(node));
     }
 
-    /// Refuses proposals with `StorageFull` from now on, except those that free space, or accepts them again. Called by a guard that
-    /// watches the disk.
+    /// Sets whether the disk is nearly full; see [`Engine::set_storage_full`].
     pub fn set_storage_full(&self, full: bool) {
         // If the engine thread has ended, nothing accepts proposals anyway.
         drop(self.inbox.events.send(Event::StorageFull(full)));
     }
 
-    /// Hands all leaderships over and takes no new ones, or ends that.
+    /// Sets whether the node is draining; see [`Engine::set_draining`].
     ///
     /// # Errors
     /// As [`create`](Self::create).
@@ -216,7 +217,7 @@ impl<M: StateMachine> Node<M> {
         self.inbox.send(Event::Draining(draining))
     }
 
-    /// Waits until the node has to stop by itself, and returns the reason. Pending for ever otherwise.
+    /// Waits until a fatal error stops the node, and returns the error.
     pub async fn wait_for_failure(&self) -> Arc<NodeError> {
         let mut failure = self.failure.subscribe();
         loop {
@@ -229,20 +230,20 @@ impl<M: StateMachine> Node<M> {
         }
     }
 
-    /// Why the node had to stop by itself, if it had to.
+    /// The fatal error that stopped the node, if any.
     pub fn failure(&self) -> Option<Arc<NodeError>> {
         self.failure.borrow().clone()
     }
 
-    /// Hands leaderships over, answers proposals that can be answered, flushes state and ends the threads. Blocks meanwhile, some
-    /// seconds at most. Calling it again does nothing.
+    /// Transfers the leaderships, completes the proposals that can be completed, flushes the state and ends the
+    /// threads. Blocks for at most a few seconds. Further calls do nothing.
     pub fn stop(&self) {
         let mut threads = self.threads.lock();
         if !threads.is_empty() {
             // Fails if the engine thread has ended already.
             drop(self.inbox.events.send(Event::Stop));
         }
-        // The engine first: its end closes the channels that the others read from.
+        // Joins the engine thread first: when it ends, it closes the channels that the other threads read.
         for thread in threads.drain(..).rev() {
             // Panics were caught and reported by `wait_for_failure`.
             drop(thread.join());
@@ -255,32 +256,34 @@ impl<M: StateMachine> Node<M> {
         work: impl FnOnce() -> Result<(), NodeError> + Send + 'static,
     ) -> Result<(), NodeError> {
         let failure = self.failure.clone();
-        let run = move || {
-            let error = match catch_unwind(AssertUnwindSafe(work)) {
-                Ok(Ok(())) => return,
-                Ok(Err(error)) => error,
-                Err(panic) => {
-                    let message = format!("panicked: {}", panic_message(&*panic));
-                    NodeError::Thread { thread: name, message }
-                }
-            };
-            tracing::error!(%error, "the node must stop");
-            // The first failure is the cause, later ones follow from it.
-            failure.send_if_modified(|first| {
-                let is_first = first.is_none();
-                if is_first {
-                    *first = Some(Arc::new(error));
-                }
-                is_first
-            });
-        };
         let thread = Builder::new()
             .name(name.into())
-            .spawn(run)
+            .spawn(move || run_thread(name, work, &failure))
             .map_err(|error| NodeError::Thread { thread: name, message: error.to_string() })?;
         self.threads.lock().push(thread);
         Ok(())
     }
+}
+
+/// Runs the work of a thread, and publishes its error or panic as the failure of the node.
+fn run_thread(name: &'static str, work: impl FnOnce() -> Result<(), NodeError>, failure: &Failure) {
+    let error = match catch_unwind(AssertUnwindSafe(work)) {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => error,
+        Err(panic) => {
+            let message = format!("panicked: {}", panic_message(&*panic));
+            NodeError::Thread { thread: name, message }
+        }
+    };
+    tracing::error!(%error, "the node must stop");
+    // Keeps the first failure, because later ones follow from it.
+    failure.send_if_modified(|first| {
+        let is_first = first.is_none();
+        if is_first {
+            *first = Some(Arc::new(error));
+        }
+        is_first
+    });
 }
 
 impl<M: StateMachine> Drop for Node<M> {

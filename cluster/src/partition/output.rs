@@ -1,4 +1,4 @@
-//! The work that the engine asks for, and its answers.
+//! The output of the engine: work for its driver, results of requests, and the status of groups.
 
 use std::sync::Arc;
 
@@ -8,16 +8,16 @@ use super::transport::PeerMessage;
 use crate::log::LogWrite;
 use crate::machine::{GroupId, NodeId, ReplicaId};
 
-/// Names one log write between [`Output::write`] and its answer.
+/// Identifies a log write from [`Output::write`] until its result is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WriteToken(pub u64);
 
-/// One log write to carry out. There is never more than one at a time.
+/// A log write for the driver to execute. Only one is in flight at a time.
 #[derive(Clone, Debug)]
 pub struct WriteRequest {
-    /// To be passed on with the answer.
+    /// Must be passed back with the result.
     pub token: WriteToken,
-    /// A log starts at a new position: the state store must be flushed before the log is written.
+    /// The state store must be flushed before this write, for example because the write resets a log to a snapshot.
     pub flush_state_first: bool,
     /// The changes.
     pub write: Arc<LogWrite>,
@@ -36,12 +36,12 @@ pub struct Leadership {
     pub failed: bool,
 }
 
-/// Figures of one group on one node.
+/// The status of one group on one node.
 #[derive(Clone, Debug, Default)]
 pub struct GroupStatus {
     /// The replica on this node, if there is one.
     pub replica: Option<ReplicaId>,
-    /// The leader.
+    /// The leader, as this node sees it.
     pub leadership: Leadership,
     /// Highest applied index.
     pub applied: u64,
@@ -53,14 +53,14 @@ pub struct GroupStatus {
     pub last_index: u64,
     /// The replicas.
     pub members: Arc<Membership>,
-    /// On the leader: entries that each other replica lacks, or `None` if it did not answer lately.
+    /// On the leader: the number of entries that each other replica lacks, or `None` if it has not responded recently.
     pub lag: Vec<(ReplicaId, Option<u64>)>,
-    /// On the leader: voters that may continue with former members after a crash, because the end of the last membership change is
-    /// not known to be on their disks.
+    /// On the leader: the voters that might restart with an older configuration, because they have not confirmed that
+    /// the commit of the last membership change is on their disks.
     pub unsettled: Vec<ReplicaId>,
-    /// Commands that wait for their entry.
+    /// Queued commands, which are not in a log entry yet.
     pub queued: usize,
-    /// The state store has no room: committed entries wait to be applied.
+    /// The disk of the state store is full, so committed entries cannot be applied.
     pub stalled: bool,
     /// The replica fetches a snapshot.
     pub fetching: bool,
@@ -75,13 +75,13 @@ pub struct GroupStatus {
 pub struct FetchRequest {
     /// The group.
     pub group: GroupId,
-    /// The replica that needs it.
+    /// The replica that needs the snapshot.
     pub replica: ReplicaId,
-    /// The node that has it.
+    /// The node to fetch the snapshot from.
     pub source: NodeId,
 }
 
-/// The end of a fetch.
+/// The result of a fetch.
 #[derive(Debug)]
 pub enum FetchResult {
     /// The state is complete.
@@ -96,21 +96,21 @@ pub enum FetchResult {
 
 /// The work from one [`poll`](super::Engine::poll).
 ///
-/// Start `write` first, then send `messages`, then pass on the answers. Nothing in `messages` depends on `write`: the engine holds
-/// back messages that must wait for the disk.
+/// Start `write` first, then send `messages`, then deliver the results. Nothing in `messages` depends on `write`: the
+/// engine holds back messages that must wait for the disk.
 #[derive(Debug)]
 pub struct Output<O, P, D> {
     /// Messages to other nodes.
     pub messages: Vec<(NodeId, PeerMessage)>,
-    /// A log write to start; answer with `persisted` or `write_refused`.
+    /// A log write to start. Report its result with `on_persisted` or `on_write_refused`.
     pub write: Option<WriteRequest>,
-    /// Flush the state store in the background and answer with `flushed`.
+    /// Whether to flush the state store in the background. Report the result with `on_flushed`.
     pub flush: bool,
     /// Log prefixes that are no longer needed, for `LogStore::compact`.
     pub compact: Vec<(GroupId, u64)>,
-    /// Snapshots to fetch; answer with `fetched`.
+    /// Snapshots to fetch. Report the results with `on_fetched`.
     pub fetch: Vec<FetchRequest>,
-    /// Groups whose state must be deleted, for [`Snapshots::delete`](super::Snapshots::delete); answer with `deleted`.
+    /// Groups whose state [`Snapshots::delete`](super::Snapshots::delete) must delete. Report it with `on_deleted`.
     pub delete: Vec<GroupId>,
     /// Answers to proposals.
     pub completions: Vec<(P, Result<O, ProposeError>)>,
@@ -122,7 +122,7 @@ pub struct Output<O, P, D> {
     pub failed: Vec<(GroupId, Arc<ReplicaError>)>,
     /// Apply rounds in this output.
     pub applied: usize,
-    /// There is more to do at once: poll again after this output is under way.
+    /// The engine has more work: poll again as soon as this output is dispatched.
     pub more: bool,
 }
 

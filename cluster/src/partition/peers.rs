@@ -1,10 +1,10 @@
-//! Facts about the other nodes, from the envelopes that they send.
+//! Tracks the incarnation, report and log position of the other nodes, as their envelopes state them.
 
 use std::collections::BTreeMap;
 
 use ironhub_proto as proto;
 
-use super::limits::CALM_TICKS;
+use super::limits::STABLE_TICKS;
 use super::rollback::LogPosition;
 use super::transport::{HubId, NodeReport, Sender};
 use crate::machine::NodeId;
@@ -23,13 +23,13 @@ struct Peer {
 pub(crate) struct Peers {
     nodes: BTreeMap<NodeId, Peer>,
     ticks: u64,
-    /// Positions have changed since they were last stored.
-    pub(super) has_news: bool,
+    /// Whether a log position has changed since the positions were last stored.
+    pub(super) has_unstored_changes: bool,
 }
 
 impl Peers {
-    /// Notes a sender. `false` if its messages must be ignored: it belongs to another hub, it is an earlier incarnation of a node
-    /// that has a new disk by now, or its disk was set back to an older copy.
+    /// Records the header of an envelope. Returns `false` if its messages must be ignored: the sender belongs to
+    /// another hub, is an earlier incarnation of its node, or has a disk that was rolled back.
     pub(crate) fn accept(&mut self, hub: HubId, sender: &Sender) -> bool {
         if sender.hub != hub {
             return false;
@@ -43,8 +43,8 @@ impl Peers {
         }
         let mut log = if incarnation == peer.incarnation { peer.log } else { new };
         log.update(new);
-        self.has_news |= log != peer.log;
-        // A node that misses a vote for a moment, for example after a pause, does not have a bad disk.
+        self.has_unstored_changes |= log != peer.log;
+        // A node that is incomplete for a moment, for example after a pause, does not have a bad disk.
         let is_reluctant = report.reluctant && !report.incomplete;
         let reluctant_at = if is_reluctant { Some(self.ticks) } else { peer.reluctant_at };
         *peer = Peer { incarnation, report, reluctant_at, log };
@@ -56,7 +56,7 @@ impl Peers {
         self.nodes.get(&node).map(|peer| peer.report).unwrap_or_default()
     }
 
-    /// A node as it was known before this start.
+    /// Adds a node whose position was stored before this process started.
     pub(super) fn insert(&mut self, node: NodeId, incarnation: u64, log: LogPosition) {
         self.nodes.insert(node, Peer { incarnation, log, ..Peer::default() });
     }
@@ -74,10 +74,10 @@ impl Peers {
         self.ticks += 1;
     }
 
-    /// Whether a node had no reason against leading for a while.
-    pub(crate) fn is_calm(&self, node: NodeId) -> bool {
+    /// Whether a node has not been reluctant for [`STABLE_TICKS`].
+    pub(crate) fn is_stable(&self, node: NodeId) -> bool {
         let reluctant_at = self.nodes.get(&node).and_then(|peer| peer.reluctant_at);
-        reluctant_at.is_none_or(|at| at + CALM_TICKS < self.ticks)
+        reluctant_at.is_none_or(|at| at + STABLE_TICKS < self.ticks)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Changes of one group's log on their way to the disk, and the messages that must wait for them.
+//! Buffers the changes of one group's log until they are durable, and holds back the messages that depend on them.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -6,18 +6,18 @@ use super::recovery::Plan;
 use crate::log::{GroupWrite, HardState, LogEntry, LogStart};
 use crate::machine::ReplicaId;
 
-/// Not handed to the log yet.
+/// Changes that are not part of a log write yet.
 #[derive(Default)]
 struct Unwritten {
     write: GroupWrite,
-    /// Something here must be durable; a commit index alone can wait for the next write.
+    /// Whether the changes need a write of their own. A new commit index alone can wait for the next write.
     must_sync: bool,
     messages: Vec<Message>,
 }
 
-/// In the log write that is under way, or finished.
+/// The part of this group in a log write that is in flight or has just finished.
 pub(super) struct Written {
-    /// The newest ready whose data is in this or an earlier write.
+    /// Number of the newest `Ready` whose data is in this or an earlier write.
     pub(super) ready: u64,
     pub(super) messages: Vec<Message>,
     hard_state: Option<HardState>,
@@ -60,7 +60,7 @@ impl Persistence {
         self.unwritten.must_sync |= self.unwritten.write.hard_state.is_some();
     }
 
-    pub(super) fn note_ready(&mut self, number: u64) {
+    pub(super) fn set_ready(&mut self, number: u64) {
         self.newest_ready = number;
     }
 
@@ -72,14 +72,14 @@ impl Persistence {
         self.unwritten.must_sync = true;
     }
 
-    /// The log begins anew, for a new replica.
+    /// Starts an empty log for a new replica.
     pub(super) fn create(&mut self, replica: ReplicaId) {
         self.unwritten.write.remove = true;
         self.unwritten.write.replica = Some(replica);
         self.unwritten.must_sync = true;
     }
 
-    /// The log is replaced by the position of the state.
+    /// Discards all entries, so that the log continues after `start`.
     fn reset(&mut self, start: LogStart, hard_state: HardState) {
         self.unwritten.write.entries.clear();
         self.unwritten.write.reset_to = Some(start);
@@ -87,7 +87,7 @@ impl Persistence {
         self.unwritten.must_sync = true;
     }
 
-    /// Appends entries; they may cut what was appended before and is not written yet.
+    /// Appends entries. They replace buffered entries with the same or higher indexes.
     pub(super) fn append(&mut self, entries: Vec<LogEntry>) {
         let Some(first) = entries.first() else { return };
         let unwritten = &mut self.unwritten.write.entries;
@@ -96,7 +96,7 @@ impl Persistence {
         unwritten.extend(entries);
     }
 
-    /// Holds messages until everything before them is durable; gives those back that need not wait.
+    /// Holds back messages until all earlier changes are durable. Returns those that can be sent now.
     pub(super) fn hold(&mut self, mut messages: Vec<Message>) -> Vec<Message> {
         let held = if self.unwritten.must_sync {
             &mut self.unwritten.messages
@@ -105,12 +105,14 @@ impl Persistence {
         } else {
             return messages;
         };
-        // The answer to a heartbeat promises nothing but the term. If it waited for a slow disk, the leader would believe
-        // that its followers are gone.
-        let is_free = |message: &Message| {
-            message.get_msg_type() == MessageType::MsgHeartbeatResponse && message.term == self.term
-        };
-        let free = messages.extract_if(.., |message| is_free(message)).collect();
+        // A heartbeat response depends only on the term. If it waited for a slow disk, the leader would lose its
+        // quorum.
+        let free = messages
+            .extract_if(.., |message| {
+                message.get_msg_type() == MessageType::MsgHeartbeatResponse
+                    && message.term == self.term
+            })
+            .collect();
         held.extend(messages);
         free
     }
@@ -137,7 +139,7 @@ impl Persistence {
         unwritten.write
     }
 
-    /// The log write is durable.
+    /// Records that the log write is durable, and returns this group's part of it.
     pub(super) fn finish(&mut self) -> Option<Written> {
         let written = self.writing.take()?;
         if let Some(HardState { term, commit, .. }) = written.hard_state {

@@ -17,10 +17,10 @@ use super::limits::{
 /// Bytes of the queued commands of all groups of a node.
 pub(crate) type QueuedBytes = Arc<AtomicUsize>;
 
-/// A command that waits for its entry.
+/// A command that is not in a log entry yet.
 struct Queued<P> {
     command: Bytes,
-    /// The leadership that decided it.
+    /// The term in which it was accepted.
     term: u64,
     reply: P,
 }
@@ -61,7 +61,7 @@ impl<P> Proposals<P> {
         }
     }
 
-    pub(crate) fn queued(&self) -> usize {
+    pub(crate) fn queue_len(&self) -> usize {
         self.queue.len()
     }
 
@@ -70,7 +70,7 @@ impl<P> Proposals<P> {
         self.unapplied_bytes
     }
 
-    /// Queues a command that was decided in `term`, or gives its reply back with the reason.
+    /// Queues a command that was accepted in `term`, or returns its reply handle with an error.
     pub(crate) fn push(
         &mut self,
         command: Bytes,
@@ -102,7 +102,7 @@ impl<P> Proposals<P> {
         self.node_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Refuses queued commands that an earlier leadership decided.
+    /// Refuses the queued commands that were accepted before `term`.
     pub(crate) fn refuse_older(&mut self, term: u64, mut answer: impl FnMut(P)) {
         while self.queue.front().is_some_and(|queued| queued.term != term) {
             if let Some(queued) = self.queue.pop_front() {
@@ -133,8 +133,8 @@ impl<P> Proposals<P> {
         ProposedEntry { data: batch.finish(), replies }
     }
 
-    /// The entry with these replies is in the log at this position. Proposers of an older entry at this place or
-    /// behind it were cut off from this log, but their entry might come back with another leader: `unknown` answers them.
+    /// Registers the replies that wait for the entry at this index and term. Older entries at this or a higher index
+    /// were truncated from this log, but another leader may still commit them, so their replies go to `unknown`.
     pub(crate) fn wait(
         &mut self,
         index: u64,
@@ -159,14 +159,14 @@ impl<P> Proposals<P> {
         self.subtract_queue_bytes(self.queue_bytes);
     }
 
-    /// Gives up on all entries that are not applied yet.
-    pub(crate) fn give_up(&mut self, answer: impl FnMut(P)) {
+    /// Passes the replies of all entries that are not applied yet to `answer`.
+    pub(crate) fn abandon_all(&mut self, answer: impl FnMut(P)) {
         self.unapplied_bytes = 0;
         self.waiters.drain(..).flat_map(|waiter| waiter.replies).for_each(answer);
     }
 
-    /// Gives up on entries that are no longer in the log.
-    pub(crate) fn give_up_missing(
+    /// Passes the replies of entries that are no longer in the log to `unknown`.
+    pub(crate) fn abandon_missing(
         &mut self,
         is_in_log: impl Fn(u64, u64) -> bool,
         mut unknown: impl FnMut(P),
@@ -181,9 +181,9 @@ impl<P> Proposals<P> {
         }
     }
 
-    /// The entry at this position is applied: returns the replies that wait for it. Proposers of another entry at this index or
-    /// below have lost their place; `dropped` answers them.
-    pub(crate) fn applied(
+    /// Returns the replies that wait for the applied entry with this index and term. Other entries at this or a lower
+    /// index can never be committed, so their replies go to `dropped`.
+    pub(crate) fn on_applied(
         &mut self,
         index: u64,
         term: u64,
@@ -230,11 +230,12 @@ mod tests {
     /// Checks the answers when an entry is applied: replies of that entry, and of entries that were dropped.
     fn check(waiters: &[(u64, u64, u32)], applied: (u64, u64), answered: &[u32], dropped: &[u32]) {
         let (mut proposals, _) = waiting(waiters);
-        let mut told = Vec::new();
-        let replies =
-            proposals.applied(applied.0, applied.1, Defects::default(), |reply| told.push(reply));
+        let mut dropped_replies = Vec::new();
+        let replies = proposals.on_applied(applied.0, applied.1, Defects::default(), |reply| {
+            dropped_replies.push(reply)
+        });
         assert_eq!(replies.unwrap_or_default(), answered, "answered at {applied:?}");
-        assert_eq!(told, dropped, "dropped at {applied:?}");
+        assert_eq!(dropped_replies, dropped, "dropped at {applied:?}");
     }
 
     #[test]
@@ -246,20 +247,20 @@ mod tests {
     }
 
     #[test]
-    fn entries_cut_off_by_an_own_later_term_are_of_unknown_outcome() {
+    fn entries_that_a_later_term_truncates_have_an_unknown_outcome() {
         let (_, unknown) = waiting(&[(7, 2, 1), (8, 2, 2), (9, 2, 3), (8, 4, 4)]);
         assert_eq!(unknown, [3, 2]);
     }
 
     #[test]
-    fn entry_closes_when_it_is_full_and_takes_one_large_command_whole() {
+    fn entry_takes_commands_until_it_is_full_and_never_splits_one() {
         let mut proposals = Proposals::new(QueuedBytes::default());
         for _ in 0..3 {
             assert!(proposals.push(Bytes::from(vec![0; ENTRY_BYTES_FULL / 2]), 1, ()).is_ok());
         }
         assert!(proposals.push(Bytes::from(vec![0; COMMAND_BYTES_MAX]), 1, ()).is_ok());
         let sizes: Vec<usize> =
-            std::iter::from_fn(|| (proposals.queued() > 0).then(|| proposals.next_entry(1)))
+            std::iter::from_fn(|| (proposals.queue_len() > 0).then(|| proposals.next_entry(1)))
                 .map(|entry| entry.replies.len())
                 .collect();
         assert_eq!(sizes, [2, 2]);

@@ -1,4 +1,4 @@
-//! Carries out the requests of Raft, in its order.
+//! Processes each `Ready` of Raft, in the order that the library requires.
 
 use prost11::Message as _;
 use raft::SnapshotStatus;
@@ -15,7 +15,7 @@ use crate::log::{GroupWrite, HardState, LogEntry};
 use crate::machine::{ReplicaId, StateMachine};
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    /// Handles every ready of Raft. Between `ready` and `advance_append_async` nothing else touches Raft.
+    /// Handles all pending `Ready`s. Raft must not be called between `ready` and `advance_append_async`.
     pub(super) fn handle_readies(
         &mut self,
         out: &mut Output<M::Outcome, P, D>,
@@ -29,15 +29,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 return Err(ReplicaError::Inconsistent(what.into()).into());
             }
 
-            // 1. A leader's messages travel while its own disk writes.
+            // 1. A leader sends its messages in parallel with its own log write.
             self.send(ready.take_messages(), out);
 
-            // 2. Entries are readable at once, and on disk when the write returns.
+            // 2. Raft can read the entries immediately. They are durable when the log write finishes.
             let entries: Vec<LogEntry> = ready.take_entries().into_iter().map(from_raft).collect();
             self.raft.mut_store().append(&entries);
             self.persistence.append(entries);
 
-            // 3. Vote and term go with the entries; a commit index alone needs no sync.
+            // 3. Vote and term are written with the entries. A new commit index alone needs no sync.
             if let Some(hard_state) = ready.hs() {
                 let forgets = self.defects().has(Defect::ForgetVote);
                 self.persistence.hard_state(HardState {
@@ -46,22 +46,22 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                     commit: hard_state.commit,
                 });
             }
-            self.persistence.note_ready(number);
+            self.persistence.set_ready(number);
             if must_sync {
                 self.persistence.must_sync();
             }
 
             // 4. Votes and acknowledgements are sent when all of the above is durable.
             let mut waiting = ready.take_persisted_messages();
-            let hasty: Vec<Message> =
-                waiting.extract_if(.., |message| self.is_hasty(message)).collect();
-            self.send(hasty, out);
+            let unsynced: Vec<Message> =
+                waiting.extract_if(.., |message| self.skips_sync(message)).collect();
+            self.send(unsynced, out);
             let free = self.persistence.hold(waiting);
             self.send(free, out);
 
-            // 5. Committed entries are applied from the log later; only their end is noted.
+            // 5. Only the last committed index is kept. The entries are read from the log when they are applied.
             if let Some(last) = ready.take_committed_entries().last() {
-                if self.persisted_just_now
+                if self.has_just_persisted
                     && self.defects().has(Defect::DropAfterPersist)
                     && (last.index + self.replica.0).is_multiple_of(5)
                 {
@@ -69,15 +69,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 }
                 self.committed = self.committed.max(last.index);
             }
-            self.persisted_just_now = false;
+            self.has_just_persisted = false;
 
             // 6. Confirmed reads wait for their index to be applied.
             for read in ready.take_read_states() {
                 self.barriers.confirm(&read.request_ctx, read.index);
             }
-            self.barriers.applied(self.applied.index, |reply| out.done.push((reply, Ok(()))));
+            self.barriers.on_applied(self.applied.index, |reply| out.done.push((reply, Ok(()))));
 
-            // 7. There is no light ready on this path: the results of a finished write come with the next ready.
+            // 7. This returns no `LightReady`: the effects of a finished write are part of the next `Ready`.
             self.raft.advance_append_async(ready);
             if !self.persistence.is_outstanding() {
                 self.raft.on_persist_ready(number);
@@ -86,8 +86,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         Ok(())
     }
 
-    /// Whether a deliberate defect sends this message before it may be sent.
-    fn is_hasty(&self, message: &Message) -> bool {
+    /// Whether a deliberate defect sends this message before the log is synced.
+    fn skips_sync(&self, message: &Message) -> bool {
         let kind = message.get_msg_type();
         (kind == MessageType::MsgRequestVoteResponse && self.defects().has(Defect::VoteBeforeSync))
             || (kind == MessageType::MsgAppendResponse
@@ -99,18 +99,18 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.persistence.wants_write().then(|| self.persistence.begin())
     }
 
-    /// The log write is durable.
+    /// Tells Raft that the log write is durable, and sends the messages that waited for it.
     pub(super) fn finish_write(&mut self, out: &mut Output<M::Outcome, P, D>) {
         let Some(written) = self.persistence.finish() else { return };
         self.raft.on_persist_ready(written.ready);
-        self.persisted_just_now = true;
+        self.has_just_persisted = true;
         self.send(written.messages, out);
-        self.note_applied();
+        self.advance_applied();
         self.trim_tail();
     }
 
     /// Tells Raft how far entries are applied.
-    pub(super) fn note_applied(&mut self) {
+    pub(super) fn advance_applied(&mut self) {
         let log = &self.raft.raft.raft_log;
         let known = self.applied.index.min(log.persisted).min(log.committed);
         if known > log.applied {
@@ -129,7 +129,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 message.get_msg_type(),
                 MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
             ) {
-                // The leader uses it only to learn which commit index survives a crash.
+                // Reports the durable commit index. The leader uses it only to find out which voters are settled.
                 message.commit = message.commit.min(self.persistence.commit());
             }
         }
@@ -140,7 +140,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 self.offers.push((message.to, self.ticks));
                 self.raft.store().offer(None);
             }
-            // An append without entries tells the commit index, and so does the next one with entries.
+            // An empty append only carries the commit index, so a later append to the same follower supersedes it.
             let is_superseded = kind == MessageType::MsgAppend
                 && message.entries.is_empty()
                 && messages[place + 1..].iter().any(|later| {
@@ -161,7 +161,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
-    /// Puts index, term and members of the applied state where Raft finds them for a replica that needs a snapshot.
+    /// Prepares a snapshot offer (index, term and members of the applied state) if Raft has asked for one.
     pub(super) fn offer_snapshot(&mut self) {
         if !self.raft.store().take_offer_wanted() || self.fetching.is_some() {
             return;
@@ -174,14 +174,13 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.raft.store().offer(Some(snapshot));
     }
 
-    /// Lets Raft offer a snapshot again that the receiver has not answered.
+    /// Reports unanswered snapshot offers as failed, so that Raft repeats them.
     pub(super) fn repeat_offers(&mut self) {
         if self.defects().has(Defect::OfferOnce) {
             return;
         }
-        let is_late = |sent: u64| sent + SNAPSHOT_OFFER_TICKS <= self.ticks;
-        let late: Vec<u64> =
-            self.offers.iter().filter(|(_, sent)| is_late(*sent)).map(|(to, _)| *to).collect();
+        let late = self.offers.iter().filter(|(_, sent)| sent + SNAPSHOT_OFFER_TICKS <= self.ticks);
+        let late: Vec<u64> = late.map(|(to, _)| *to).collect();
         self.offers.retain(|(to, _)| !late.contains(to));
         for to in late {
             self.raft.report_snapshot(to, SnapshotStatus::Failure);

@@ -12,33 +12,14 @@ const PARTIAL: u8 = 2;
 const HEAD_BYTES: usize = 17;
 const KEY: &[u8] = b"\x00applied";
 
-/// How far the state of a group is applied, and with which members.
+/// Index, term and members of the last entry that was applied to the state of a group.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Applied {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) members: ConfState,
-    /// A snapshot has replaced some rows and not all. Only another snapshot makes the state complete again.
+    /// A snapshot has replaced only some of the rows. The state is unusable until a snapshot is complete.
     pub(crate) is_partial: bool,
-}
-
-/// First key of a group and the first one behind it. State machines leave keys that continue with a zero byte to the engine.
-pub(crate) fn key_range(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    let from = group.0.to_be_bytes().to_vec();
-    let to = prefix_end(&from);
-    (from, to)
-}
-
-/// The first key after all keys that start with `prefix`; for an empty prefix, a key above any that is in use.
-pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if last < 0xff {
-            end.push(last + 1);
-            return end;
-        }
-    }
-    vec![0xff; 64]
 }
 
 /// Key of a group's record in [`Area::Records`].
@@ -62,21 +43,25 @@ impl Applied {
         group: GroupId,
         store: &dyn StateStore,
     ) -> Result<Option<Self>, StorageError> {
-        Self::found(group, store.get(Area::Records, &applied_key(group))?)
+        Self::parse_row(group, store.get(Area::Records, &applied_key(group))?)
     }
 
-    /// The same from a view.
+    /// Like [`load`](Self::load), from a view.
     pub(crate) fn load_from(
         group: GroupId,
         view: &dyn StateView,
     ) -> Result<Option<Self>, StorageError> {
-        Self::found(group, view.get(Area::Records, &applied_key(group))?)
+        Self::parse_row(group, view.get(Area::Records, &applied_key(group))?)
     }
 
-    fn found(group: GroupId, value: Option<Vec<u8>>) -> Result<Option<Self>, StorageError> {
+    fn parse_row(group: GroupId, value: Option<Vec<u8>>) -> Result<Option<Self>, StorageError> {
         let Some(value) = value else { return Ok(None) };
-        let damaged = || format!("applied record of partition {} does not decode", group.0);
-        Self::decode(&value).map(Some).ok_or_else(|| StorageError::Damaged(damaged()))
+        Self::decode(&value).map(Some).ok_or_else(|| {
+            StorageError::Damaged(format!(
+                "applied record of partition {} does not decode",
+                group.0
+            ))
+        })
     }
 
     fn decode(value: &[u8]) -> Option<Self> {
@@ -98,9 +83,10 @@ impl Applied {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::key_range;
 
     #[test]
-    fn record_survives_its_encoding() {
+    fn record_round_trips() {
         let members = ConfState::from((vec![1, 2, 3], vec![4]));
         for is_partial in [false, true] {
             let applied = Applied { index: 7, term: 3, members: members.clone(), is_partial };

@@ -1,4 +1,4 @@
-//! Matches the log and the state of a group, when a node starts and after a snapshot has replaced the state.
+//! Reconciles the log and the state of a group, when a node starts and after a snapshot has replaced the state.
 
 use raft::eraftpb::ConfState;
 
@@ -7,12 +7,12 @@ use super::record::Applied;
 use crate::log::{GroupLog, HardState, LogStart, LogStore};
 use crate::machine::{GroupId, NodeId, ReplicaId};
 
-/// The position where every group's history begins. No log has the first configuration, so a new replica must not find a log that
-/// starts at 1: it gets a snapshot instead.
+/// Index and term at which every group is bootstrapped. The initial configuration is not in the log, so a new replica
+/// must get a snapshot. If the log started at index 1, Raft would send it the log instead.
 const FIRST_INDEX: u64 = 5;
 const FIRST_TERM: u64 = 1;
 
-/// A group as it begins to run.
+/// The state, hard state and log range with which a replica is opened.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) applied: Applied,
@@ -28,20 +28,20 @@ pub(super) struct Plan {
 impl Plan {
     /// A replica without log and state, which the leader will bring up to date.
     pub(super) fn empty() -> Self {
-        Self::kept(Applied::default(), GroupLog::default())
+        Self::keep_log(Applied::default(), GroupLog::default())
     }
 
-    /// A group that begins with this node, and the same on the other founders. Its state must be stored.
-    pub(super) fn founded(founders: &[NodeId]) -> Self {
+    /// Bootstraps a group. All founders compute the same plan. The caller must store `applied`.
+    pub(super) fn bootstrap(founders: &[NodeId]) -> Self {
         let voters: Vec<u64> = founders.iter().map(|node| ReplicaId::first(*node).0).collect();
         let members = ConfState::from((voters, Vec::new()));
         let index = FIRST_INDEX;
         let term = FIRST_TERM;
         let applied = Applied { index, term, members, is_partial: false };
-        Self::replaced(applied, HardState::default())
+        Self::reset_log(applied, HardState::default())
     }
 
-    fn kept(applied: Applied, log: GroupLog) -> Self {
+    fn keep_log(applied: Applied, log: GroupLog) -> Self {
         let mut hard_state = log.hard_state;
         let stored_commit = hard_state.commit;
         // The commit index is written lazily; applied entries were committed.
@@ -51,8 +51,8 @@ impl Plan {
         Self { applied, hard_state, stored_commit, start, last_index, resets_log: false }
     }
 
-    /// Continues with this replica as the only voter. All entries in its log count as committed: some of them may have been acknowledged.
-    pub(super) fn orphaned(mut self, replica: ReplicaId) -> Result<Self, ReplicaError> {
+    /// Makes this replica the only voter. It will commit all entries in its log, since some may have been acknowledged.
+    pub(super) fn make_only_voter(mut self, replica: ReplicaId) -> Result<Self, ReplicaError> {
         if self.applied.index == 0 || self.applied.is_partial {
             return Err(ReplicaError::Inconsistent("this copy is not complete".into()));
         }
@@ -60,8 +60,8 @@ impl Plan {
         Ok(self)
     }
 
-    /// The log is replaced by the position of the state.
-    fn replaced(applied: Applied, mut hard_state: HardState) -> Self {
+    /// Discards the log, so that it continues after the applied state.
+    fn reset_log(applied: Applied, mut hard_state: HardState) -> Self {
         let start = LogStart { index: applied.index, term: applied.term };
         if hard_state.term < applied.term {
             hard_state.term = applied.term;
@@ -73,12 +73,12 @@ impl Plan {
     }
 }
 
-/// Whether state without a log may be replaced by that of a new group: a crash interrupted its founding.
-pub(super) fn is_half_founded(applied: &Applied) -> bool {
+/// Whether a state without a log is left over from a bootstrap that a crash interrupted, so that it can be replaced.
+pub(super) fn is_interrupted_bootstrap(applied: &Applied) -> bool {
     applied.index == FIRST_INDEX
 }
 
-/// Continues a group with the log and state that were found.
+/// Plans the recovery of a group from its stored log and state.
 pub(super) fn restore(
     group: GroupId,
     known: GroupLog,
@@ -92,7 +92,7 @@ pub(super) fn restore(
     let Some(applied) = applied else {
         // A new replica that voted or saw a term before its first snapshot was complete.
         if known.last_index == 0 {
-            return Ok(Plan::kept(Applied::default(), known));
+            return Ok(Plan::keep_log(Applied::default(), known));
         }
         let what = format!("the log ends at {} but the state is gone", known.last_index);
         return Err(ReplicaError::Inconsistent(what));
@@ -104,18 +104,18 @@ pub(super) fn restore(
         );
         return Err(ReplicaError::Inconsistent(what));
     }
-    // State that the log does not reach comes from a snapshot. It is flushed before the log is reset, so that a crash in
-    // between leads here.
+    // If the log does not contain the applied index, the state comes from a snapshot. The state is flushed before the
+    // log is reset, so this happens after a crash between the two.
     let is_in_log =
         applied.index <= known.last_index && log.term(group, applied.index)? == applied.term;
     if is_in_log {
-        Ok(Plan::kept(applied, known))
+        Ok(Plan::keep_log(applied, known))
     } else if applied.is_partial {
-        // A second snapshot was begun before the log was reset for the first one. The log goes on as it is, and the state counts for
-        // nothing until it is complete.
+        // A second snapshot was started before the log was reset for the first one. The log stays as it is, and the
+        // state is ignored until it is complete.
         let LogStart { index, term } = known.start;
-        Ok(Plan::kept(Applied { index, term, ..applied }, known))
+        Ok(Plan::keep_log(Applied { index, term, ..applied }, known))
     } else {
-        Ok(Plan::replaced(applied, known.hard_state))
+        Ok(Plan::reset_log(applied, known.hard_state))
     }
 }

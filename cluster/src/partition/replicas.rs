@@ -13,7 +13,7 @@ use super::output::{GroupStatus, Leadership, Output};
 use super::peers::Peers;
 use super::record::Applied;
 use super::recovery::{self, Plan};
-use super::rollback::{old_replicas, unmark_old_replica};
+use super::rollback::{allow_rolled_back_replica, rolled_back_replicas};
 use crate::log::{GroupLog, LogStore};
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
 use crate::storage::StateStore;
@@ -26,13 +26,13 @@ pub(super) enum Replica<M: StateMachine, P, D> {
         replica: ReplicaId,
         error: Arc<ReplicaError>,
     },
-    /// Its log and state are being deleted; the new replica follows then.
+    /// Log and state are being deleted. `next` is the replica to create afterwards.
     Deleting {
         next: Option<(ReplicaId, M)>,
     },
 }
 
-/// The place of one group.
+/// A group and its replica on this node, if there is one.
 pub(super) struct Slot<M: StateMachine, P, D> {
     pub(super) id: GroupId,
     pub(super) is_dirty: bool,
@@ -55,8 +55,9 @@ impl<M: StateMachine, P, D> Slot<M, P, D> {
 }
 
 impl<M: StateMachine, P, D> Engine<M, P, D> {
-    /// Continues the given groups with their log and state. A founder founds the groups that its log has never had. Groups whose only voter is
-    /// on this node have a leader at once. A replica that cannot continue fails alone; see [`GroupStatus::failure`].
+    /// Recovers the given groups from their log and state. A founder bootstraps the groups that were never in its log.
+    /// Groups whose only voter is on this node elect it immediately. A replica that cannot be recovered does not affect
+    /// the others; see [`GroupStatus::failure`].
     pub fn open(
         config: EngineConfig,
         log: Arc<dyn LogStore>,
@@ -77,13 +78,14 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         };
         let mut engine = Self::with_shared(shared);
         engine.peers = Peers::load(&*engine.shared.state).unwrap_or_else(|error| {
-            tracing::warn!(%error, "forgot how far the other nodes had written their logs");
+            tracing::warn!(%error, "cannot read the stored log positions of the other nodes");
             Peers::default()
         });
-        engine.old_replicas = old_replicas(&*engine.shared.state).unwrap_or_else(|error| {
-            tracing::warn!(%error, "forgot whether the disk was set back");
-            HashMap::new()
-        });
+        engine.rolled_back_replicas =
+            rolled_back_replicas(&*engine.shared.state).unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read the list of rolled-back replicas");
+                HashMap::new()
+            });
         let known: HashMap<GroupId, GroupLog> = engine.shared.log.groups().into_iter().collect();
         for (id, machine) in machines {
             let slot = engine.slot(id);
@@ -102,7 +104,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                     engine.out.delete.push(id);
                     continue;
                 }
-                None => (ReplicaId::first(node), engine.found(id)?),
+                None => (ReplicaId::first(node), engine.bootstrap(id)?),
             };
             let is_new = !known.contains_key(&id);
             let opened = match plan {
@@ -112,12 +114,12 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             };
             match opened {
                 Ok(group) => engine.slots[slot].replica = Replica::Running(Box::new(group)),
-                Err(error) => engine.failed(slot, replica, error),
+                Err(error) => engine.fail_replica(slot, replica, error),
             }
-            engine.touch(slot);
+            engine.mark_dirty(slot);
         }
         engine.report = engine.transfer_reason().report(0);
-        engine.follow_position();
+        engine.update_position();
         Ok(engine)
     }
 
@@ -128,19 +130,19 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         known: GroupLog,
     ) -> Result<Plan, ReplicaError> {
         let is_orphaned = self.shared.config.orphaned.contains(&id);
-        if self.old_replicas.get(&id) == Some(&replica) {
+        if self.rolled_back_replicas.get(&id) == Some(&replica) {
             if !is_orphaned {
-                return Err(ReplicaError::SetBack);
+                return Err(ReplicaError::RolledBack);
             }
-            self.shared.state.write(&[unmark_old_replica(id)])?;
+            self.shared.state.write(&[allow_rolled_back_replica(id)])?;
         }
         let applied = Applied::load(id, &*self.shared.state)?;
         let plan = recovery::restore(id, known, applied, &*self.shared.log)?;
-        if is_orphaned { plan.orphaned(replica) } else { Ok(plan) }
+        if is_orphaned { plan.make_only_voter(replica) } else { Ok(plan) }
     }
 
-    /// Creates a group, if this node is one of the founders.
-    fn found(&self, id: GroupId) -> Result<Result<Option<Plan>, ReplicaError>, NodeError> {
+    /// Bootstraps a group if this node is a founder. The outer error stops the node, the inner one only the replica.
+    fn bootstrap(&self, id: GroupId) -> Result<Result<Option<Plan>, ReplicaError>, NodeError> {
         let founders = self.shared.config.founders.as_ref();
         let Some(founders) = founders.filter(|nodes| nodes.contains(&self.shared.config.node))
         else {
@@ -148,19 +150,19 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         };
         match Applied::load(id, &*self.shared.state) {
             Err(error) => return Ok(Err(error.into())),
-            Ok(Some(applied)) if !recovery::is_half_founded(&applied) => {
+            Ok(Some(applied)) if !recovery::is_interrupted_bootstrap(&applied) => {
                 let what = format!("state up to {} exists, but its log is lost", applied.index);
                 return Ok(Err(ReplicaError::Inconsistent(what)));
             }
             Ok(_) => {}
         }
-        let plan = Plan::founded(founders);
+        let plan = Plan::bootstrap(founders);
         self.shared.state.write(&[plan.applied.put(id)])?;
         Ok(Ok(Some(plan)))
     }
 
-    /// Adds an empty replica of a group, which the leader will bring up to date as soon as it is a member. Rows that an earlier
-    /// replica left are deleted first. `false` if this node still has a replica of the group.
+    /// Adds an empty replica of a group, which the leader will bring up to date as soon as it is a member. Rows of an
+    /// earlier replica are deleted first. Returns `false` if this node still has a replica of the group.
     pub fn create(&mut self, group: GroupId, replica: ReplicaId, machine: M) -> bool {
         let slot = self.slot(group);
         let place = &mut self.slots[slot].replica;
@@ -175,10 +177,10 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         true
     }
 
-    /// Deletes a replica with its log and state. Its group must have removed it before, unless its data is damaged. Nothing happens if
-    /// the node has another replica of the group: the order came late.
+    /// Deletes a replica with its log and state. Its group must have removed it before, unless its data is damaged.
+    /// Does nothing if the node has another replica of the group by now.
     pub fn destroy(&mut self, group: GroupId, replica: ReplicaId) {
-        let Some(&slot) = self.places.get(&group) else { return };
+        let Some(&slot) = self.slot_of_group.get(&group) else { return };
         match &mut self.slots[slot].replica {
             Replica::Deleting { next } => {
                 next.take_if(|(next, _)| *next == replica);
@@ -196,9 +198,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.out.leadership.push((group, Leadership::default()));
     }
 
-    /// The state of a group is deleted.
-    pub fn deleted(&mut self, group: GroupId) {
-        let Some(&slot) = self.places.get(&group) else { return };
+    /// Reports that the state of a group is deleted, as [`Output::delete`] requested.
+    pub fn on_deleted(&mut self, group: GroupId) {
+        let Some(&slot) = self.slot_of_group.get(&group) else { return };
         let place = std::mem::replace(&mut self.slots[slot].replica, Replica::Absent);
         let next = match place {
             Replica::Deleting { next } => next,
@@ -210,17 +212,17 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         if let Some((replica, machine)) = next {
             match Group::new(group, replica, machine, Plan::empty(), true, &self.shared) {
                 Ok(group) => self.slots[slot].replica = Replica::Running(Box::new(group)),
-                // The damage outlives the rows. At its next start, the store rebuilds itself.
+                // The store is still damaged after the rows were deleted. It is rebuilt at the next start.
                 Err(ReplicaError::Storage(error)) => {
                     self.fatal.get_or_insert(NodeError::Storage(error));
                 }
-                Err(error) => self.failed(slot, replica, error),
+                Err(error) => self.fail_replica(slot, replica, error),
             }
-            self.touch(slot);
+            self.mark_dirty(slot);
         }
     }
 
-    /// Runs `work` on a replica. If it fails or panics, this replica stops and the others go on.
+    /// Runs `work` on a running replica. If it fails or panics, only this replica stops.
     pub(super) fn with<R>(
         &mut self,
         slot: usize,
@@ -244,14 +246,14 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         group.refuse_all(ProposeError::UnknownGroup, out);
         group.machine.on_leadership_change(None);
         let replica = group.replica;
-        self.failed(slot, replica, error);
+        self.fail_replica(slot, replica, error);
         None
     }
 
-    pub(super) fn failed(&mut self, slot: usize, replica: ReplicaId, error: ReplicaError) {
+    pub(super) fn fail_replica(&mut self, slot: usize, replica: ReplicaId, error: ReplicaError) {
         let id = self.slots[slot].id;
         tracing::error!(group = id.0, %replica, %error, "this partition has stopped on this node");
-        crate::metrics::replica_failed();
+        crate::metrics::count_replica_failure();
         let error = Arc::new(error);
         self.out.failed.push((id, Arc::clone(&error)));
         self.out.leadership.push((id, Leadership { failed: true, ..Leadership::default() }));
@@ -259,7 +261,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     }
 
     fn slot(&mut self, id: GroupId) -> usize {
-        *self.places.entry(id).or_insert_with(|| {
+        *self.slot_of_group.entry(id).or_insert_with(|| {
             self.slots.push(Slot { id, is_dirty: false, replica: Replica::Absent });
             self.slots.len() - 1
         })
@@ -273,11 +275,11 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     }
 
     pub(super) fn group(&self, group: GroupId) -> Option<&Group<M, P, D>> {
-        self.places.get(&group).and_then(|&slot| self.at(slot))
+        self.slot_of_group.get(&group).and_then(|&slot| self.at(slot))
     }
 
     pub(super) fn running(&mut self, group: GroupId) -> Option<(usize, &mut Group<M, P, D>)> {
-        let slot = *self.places.get(&group)?;
+        let slot = *self.slot_of_group.get(&group)?;
         match &mut self.slots[slot].replica {
             Replica::Running(group) => Some((slot, group)),
             Replica::Absent | Replica::Failed { .. } | Replica::Deleting { .. } => None,
@@ -288,32 +290,34 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         (0..self.slots.len()).filter_map(|slot| self.at(slot))
     }
 
-    /// Figures of one group.
+    /// The status of one group.
     pub fn status(&self, group: GroupId) -> Option<GroupStatus> {
-        self.places.get(&group).and_then(|&slot| self.slots[slot].status())
+        self.slot_of_group.get(&group).and_then(|&slot| self.slots[slot].status())
     }
 
-    /// Figures of all groups.
+    /// The status of all groups.
     pub fn statuses(&self) -> impl Iterator<Item = (GroupId, GroupStatus)> + '_ {
         self.slots.iter().filter_map(|slot| Some((slot.id, slot.status()?)))
     }
 
-    /// Whether this node leads a group according to Raft, whether its state is applied or not.
+    /// Whether this node is Raft's leader of a group, even if it has not applied the entries of earlier terms yet.
     pub fn leads(&self, group: GroupId) -> bool {
         self.group(group).is_some_and(|group| group.leads())
     }
 
     /// Whether this node leads a group that another node could lead.
-    pub fn leads_others(&self) -> bool {
+    pub fn leads_replicated_group(&self) -> bool {
         self.groups().any(|group| group.leads() && !group.members.is_alone(group.replica))
     }
 
     /// Applied index of every running group.
     pub(super) fn positions(slots: &[Slot<M, P, D>]) -> HashMap<GroupId, u64> {
-        let position = |slot: &Slot<M, P, D>| match &slot.replica {
-            Replica::Running(group) => Some((slot.id, group.applied.index)),
-            Replica::Absent | Replica::Failed { .. } | Replica::Deleting { .. } => None,
-        };
-        slots.iter().filter_map(position).collect()
+        let mut positions = HashMap::new();
+        for slot in slots {
+            if let Replica::Running(group) = &slot.replica {
+                positions.insert(slot.id, group.applied.index);
+            }
+        }
+        positions
     }
 }

@@ -1,13 +1,13 @@
-//! Notices that the disk of a node was set back to an older copy.
+//! Detects that the disk of a node was rolled back to an older copy, for example by restoring a backup.
 //!
-//! Such a node has forgotten votes and entries that it had confirmed. With its vote, others could elect a leader that lacks
-//! acknowledged writes. Therefore each message names the position of the sender's log. The receivers remember the newest position,
-//! also on their disks, and ignore a node that starts from an older one. They tell it, and its replicas stop as if their data were
-//! damaged, so that the leader replaces them. The serial numbers of the new replicas are higher, which makes the new position count
-//! as newer.
+//! Such a node has lost votes and entries that it had acknowledged. With its vote, the others could elect a leader that
+//! lacks acknowledged writes. Therefore each envelope contains the position of the sender's log. The receivers store
+//! the newest position, and ignore a node that restarts from an older one. They also send it the position that they
+//! know. It then stops its replicas as if they were damaged, so that the leader replaces them. The new replicas have
+//! higher serial numbers, which makes the node's position count as newer.
 //!
-//! Meanwhile the node writes its log, and its position may pass the one that the others know. So before its next log write, it notes
-//! on its disk which replicas are old. After a restart, these do not run.
+//! Meanwhile the node keeps writing its log, so its position may pass the one that the others know. Therefore it stores
+//! the list of its rolled-back replicas before its next log write, and does not open them after a restart.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -18,41 +18,41 @@ use prost::Message as _;
 use super::defect::Defect;
 use super::engine::Engine;
 use super::error::ReplicaError;
-use super::limits::GREETING_TICKS;
+use super::limits::POSITION_MESSAGE_TICKS;
 use super::peers::Peers;
 use super::replicas::{Replica, Slot};
 use super::transport::{MessageKind, PeerMessage};
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
 use crate::storage::{Area, Change, StateStore, StorageError};
 
-/// Not a partition: names messages between nodes.
+/// A pseudo-group for the messages that carry log positions.
 pub(super) const NODES: GroupId = GroupId(u32::MAX);
-/// The group of the rows about nodes. No hub has so many partitions. Not higher, because the repair of a damaged database tries all
-/// groups up to the last one.
+/// A pseudo-group for the keys of this module's rows. No hub has so many partitions. It is not higher, because the
+/// salvage of a damaged database iterates over all groups up to the highest one.
 const ROWS: u32 = 4095;
 
 /// How far a node has written its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPosition {
-    /// Random number of this run of the node.
+    /// Random number that identifies this start of the process.
     pub run: u64,
-    /// Lowest serial number of its replicas.
+    /// Lowest serial number of the node's replicas.
     pub serial: u32,
     /// Number of the last write before this run.
     pub start: u64,
-    /// Number of the last write. 0 if the node has no replicas, or does not tell.
+    /// Number of the last write. 0 if the node has no replicas or does not report a position.
     pub writes: u64,
 }
 
 impl LogPosition {
-    /// Whether a node with this log cannot have had the other one before.
+    /// Whether this position belongs to a new process that started before the `known` position, which means a rollback.
     pub(super) fn is_older_than(&self, known: &Self) -> bool {
         self.writes > 0
             && self.run != known.run
             && (self.serial, self.start) < (known.serial, known.writes)
     }
 
-    /// Takes over a position of the same node, which may have been overtaken by a newer one.
+    /// Advances to a new position of the same node. Ignores positions from delayed messages.
     pub(super) fn update(&mut self, new: Self) {
         let is_late = new.run == self.run && new.writes < self.writes;
         if new.writes > 0 && !is_late {
@@ -78,18 +78,18 @@ fn key(node: NodeId) -> Vec<u8> {
     [&ROWS.to_be_bytes()[..], &node.0.to_be_bytes()].concat()
 }
 
-/// The row that names the old replica of a group. Behind the rows of all nodes.
-fn old_replica_key(group: GroupId) -> Vec<u8> {
+/// Key of the row with the rolled-back replica of a group. It sorts after the keys of all nodes.
+fn rolled_back_key(group: GroupId) -> Vec<u8> {
     [key(NodeId(u64::MAX)), group.0.to_be_bytes().to_vec()].concat()
 }
 
-/// The replicas that were on the disk when it was set back. Some may be replaced by now.
-pub(super) fn old_replicas(
+/// Reads the replicas that were on the disk when it was rolled back. Some may have been replaced by now.
+pub(super) fn rolled_back_replicas(
     store: &dyn StateStore,
 ) -> Result<HashMap<GroupId, ReplicaId>, StorageError> {
     let mut replicas = HashMap::new();
-    let from = old_replica_key(GroupId(0));
-    let to = old_replica_key(GroupId(u32::MAX));
+    let from = rolled_back_key(GroupId(0));
+    let to = rolled_back_key(GroupId(u32::MAX));
     store.scan(Area::Records, &from, &to, &mut |key, value| {
         if let (Some(group), Ok(replica)) = (key.last_chunk(), value.try_into()) {
             let group = GroupId(u32::from_be_bytes(*group));
@@ -100,13 +100,13 @@ pub(super) fn old_replicas(
     Ok(replicas)
 }
 
-/// Lets the old replica of a group run again, because no other one is left.
-pub(super) fn unmark_old_replica(group: GroupId) -> Change {
-    Change::Delete(Area::Records, old_replica_key(group))
+/// Allows the rolled-back replica of a group to run again. Used when it is the last replica of its group.
+pub(super) fn allow_rolled_back_replica(group: GroupId) -> Change {
+    Change::Delete(Area::Records, rolled_back_key(group))
 }
 
 impl Peers {
-    /// The positions that were known at the last flush.
+    /// Reads the positions that were known at the last flush.
     pub(super) fn load(store: &dyn StateStore) -> Result<Self, StorageError> {
         let mut peers = Self::default();
         store.scan(Area::Records, &key(NodeId(0)), &key(NodeId(u64::MAX)), &mut |key, value| {
@@ -119,64 +119,74 @@ impl Peers {
         Ok(peers)
     }
 
-    /// Stores the positions with the next flush.
+    /// Writes the positions to the store. They become durable with the next flush.
     pub(super) fn store(&mut self, store: &dyn StateStore) -> Result<(), StorageError> {
-        self.has_news = false;
-        let put = |(node, position): (NodeId, proto::LogPosition)| {
+        self.has_unstored_changes = false;
+        let rows = self.positions().map(|(node, position)| {
             Change::Put(Area::Records, key(node), position.encode_to_vec())
-        };
-        store.write(&self.positions().map(put).collect::<Vec<_>>())
+        });
+        store.write(&rows.collect::<Vec<_>>())
+    }
+}
+
+impl<M: StateMachine, P, D> Slot<M, P, D> {
+    fn needs_replacement(&self) -> bool {
+        matches!(&self.replica, Replica::Failed { error, .. } if error.needs_replacement())
+    }
+
+    fn serial(&self) -> Option<u32> {
+        match &self.replica {
+            Replica::Running(group) => Some(group.replica.serial()),
+            // The id of a damaged replica may be unknown.
+            Replica::Failed { error, .. } if error.needs_replacement() => None,
+            Replica::Failed { replica, .. } => Some(replica.serial()),
+            Replica::Absent | Replica::Deleting { .. } => None,
+        }
     }
 }
 
 impl<M: StateMachine, P, D> Engine<M, P, D> {
-    /// Called at the start and with each tick.
-    pub(super) fn follow_position(&mut self) {
-        let has_old = |slot: &Slot<M, P, D>| match &slot.replica {
-            Replica::Failed { error, .. } => error.needs_replacement(),
-            Replica::Absent | Replica::Running(_) | Replica::Deleting { .. } => false,
-        };
-        let serial = |slot: &Slot<M, P, D>| match &slot.replica {
-            Replica::Running(group) => Some(group.replica.serial()),
-            // Its number may be unknown.
-            Replica::Failed { error, .. } if error.needs_replacement() => None,
-            Replica::Failed { replica, .. } => Some(replica.serial()),
-            Replica::Absent | Replica::Deleting { .. } => None,
-        };
-        if self.is_set_back && self.removals.is_empty() && !self.slots.iter().any(has_old) {
-            self.is_set_back = false;
+    /// Updates the log position of this node, and regularly sends the peers theirs. Called at the start and with each
+    /// tick.
+    pub(super) fn update_position(&mut self) {
+        if self.is_rolled_back
+            && self.removals.is_empty()
+            && !self.slots.iter().any(Slot::needs_replacement)
+        {
+            self.is_rolled_back = false;
             self.log.writes = 0;
         }
         if self.log.writes == 0
             && !self.shared.config.defects.has(Defect::TrustOldDisk)
-            && let Some(serial) = self.slots.iter().filter_map(serial).min()
+            && let Some(serial) = self.slots.iter().filter_map(Slot::serial).min()
         {
             let run = self.shared.config.run;
             let writes = self.written;
             self.log = LogPosition { run, serial, start: writes, writes };
         }
-        self.greeting_ticks += 1;
-        if self.greeting_ticks >= GREETING_TICKS {
-            self.greeting_ticks = 0;
+        self.position_message_ticks += 1;
+        if self.position_message_ticks >= POSITION_MESSAGE_TICKS {
+            self.position_message_ticks = 0;
             let replicas = self.groups().flat_map(|group| group.members.replicas());
             let mut nodes: Vec<NodeId> = replicas.map(|replica| replica.node()).collect();
             nodes.sort_unstable();
             nodes.dedup();
             nodes.retain(|node| *node != self.shared.config.node);
-            nodes.into_iter().for_each(|node| self.greet(node));
+            nodes.into_iter().for_each(|node| self.send_position(node));
         }
     }
 
-    /// Tells another node how far it had written its log. Followers would otherwise not hear of each other.
-    pub(super) fn greet(&mut self, node: NodeId) {
+    /// Sends a node the last known position of its log. The envelope also carries the position of this node, which
+    /// followers would otherwise never send to each other.
+    pub(super) fn send_position(&mut self, node: NodeId) {
         let position = self.peers.position(node).unwrap_or_default();
         let payload = position.encode_to_vec().into();
         let message = PeerMessage { group: NODES, kind: MessageKind::Control, payload };
         self.out.messages.push((node, message));
     }
 
-    /// Another node tells how far this one had written its log. If that is not on the disk, the replicas must not continue.
-    pub(super) fn greeted(&mut self, payload: &[u8]) {
+    /// Handles the position that a peer knows of this node's log. If the disk is older, stops all replicas.
+    pub(super) fn on_position_message(&mut self, payload: &[u8]) {
         let Ok(known) = proto::LogPosition::decode(payload) else { return };
         let own = self.shared.config.incarnation;
         // The same rule by which the others ignore this node.
@@ -185,8 +195,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         if self.log.writes == 0 || !is_older {
             return;
         }
-        // New replicas continue. The other nodes listen to them as soon as all old ones are gone.
-        if std::mem::replace(&mut self.is_set_back, true) {
+        // Stops the replicas only once, so that their replacements keep running. The peers accept messages of this node
+        // again as soon as all rolled-back replicas are gone.
+        if std::mem::replace(&mut self.is_rolled_back, true) {
             return;
         }
         tracing::error!(
@@ -194,33 +205,33 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             known = known.writes,
             "the data directory was set back to an older copy, so the replicas of this node must be replaced"
         );
-        self.must_mark_old = true;
+        self.must_store_rollback = true;
         for slot in 0..self.slots.len() {
-            self.with(slot, |_, _| Err::<(), _>(ReplicaError::SetBack.into()));
+            self.with(slot, |_, _| Err::<(), _>(ReplicaError::RolledBack.into()));
             // Replicas that wait for an upgrade have old data, too.
             if let Replica::Failed { replica, error } = &self.slots[slot].replica
                 && !error.needs_replacement()
             {
-                self.failed(slot, *replica, ReplicaError::SetBack);
+                self.fail_replica(slot, *replica, ReplicaError::RolledBack);
             }
         }
     }
 
-    /// Notes in the state store which replicas are old, if it does not say so yet. Returns whether the state must therefore be flushed
-    /// before the next log write.
-    pub(super) fn mark_old_replicas(&mut self) -> Result<bool, StorageError> {
-        if !self.must_mark_old {
+    /// Stores the list of rolled-back replicas, if that is still due. Returns whether it did, in which case the state
+    /// must be flushed before the next log write.
+    pub(super) fn store_rolled_back_replicas(&mut self) -> Result<bool, StorageError> {
+        if !self.must_store_rollback {
             return Ok(false);
         }
-        let mut marks = Vec::new();
+        let mut rows = Vec::new();
         for slot in &self.slots {
             if let Replica::Failed { replica, .. } = &slot.replica {
                 let value = replica.0.to_be_bytes().to_vec();
-                marks.push(Change::Put(Area::Records, old_replica_key(slot.id), value));
+                rows.push(Change::Put(Area::Records, rolled_back_key(slot.id), value));
             }
         }
-        self.shared.state.write(&marks)?;
-        self.must_mark_old = false;
+        self.shared.state.write(&rows)?;
+        self.must_store_rollback = false;
         Ok(true)
     }
 }
@@ -230,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_run_that_starts_from_an_older_log_is_older() {
+    fn only_a_restart_from_an_older_log_is_a_rollback() {
         let log = |run, serial, start, writes| LogPosition { run, serial, start, writes };
         let known = log(1, 4, 100, 500);
         for (log, is_older) in [

@@ -1,7 +1,7 @@
 //! The log of a group as Raft reads it: the newest entries from memory, older ones from the [`LogStore`].
 //!
-//! Raft must be able to read an entry from the moment it was handed out for writing, long before the write
-//! returned. So entries are put into the tail first and leave it when they are durable and applied.
+//! Raft must be able to read an entry as soon as it has passed the entry on for writing, long before the write
+//! finishes. So entries are first added to the tail in memory, and are evicted when they are durable and applied.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -14,12 +14,12 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use crate::log::{EntryKind, HardState, LogEntry, LogError, LogStart, LogStore};
 use crate::machine::GroupId;
 
-/// Bytes that an entry counts in addition to its data, against limits.
+/// Bytes that an entry counts towards limits in addition to its data.
 const ENTRY_OVERHEAD_BYTES: u64 = 32;
-/// Postponed reads of one group. Raft repeats a read that is dropped.
+/// Maximum number of postponed reads of one group. Further ones are dropped, and Raft repeats them.
 const POSTPONED_MAX: usize = 16;
 
-/// Bytes that the groups of a node may still read from the log for followers in this turn.
+/// Bytes that the groups of a node may still read from the log for followers in this poll.
 pub(crate) type ReadBudget = Arc<AtomicU64>;
 
 /// The storage of a group's `RawNode`.
@@ -27,7 +27,7 @@ pub(crate) struct TailStorage {
     group: GroupId,
     log: Arc<dyn LogStore>,
     initial: RaftState,
-    /// The entry before the first that may be read.
+    /// Index and term of the last compacted entry.
     start: LogStart,
     last_index: u64,
     /// Contiguous; when not empty it ends with `last_index`.
@@ -82,7 +82,7 @@ impl TailStorage {
         self.tail_bytes
     }
 
-    /// Appends entries; the first may cut the log.
+    /// Appends entries. They replace entries with the same or higher indexes.
     pub(crate) fn append(&mut self, entries: &[LogEntry]) {
         let Some(first) = entries.first() else { return };
         while self.tail.back().is_some_and(|entry| entry.index >= first.index) {
@@ -107,7 +107,7 @@ impl TailStorage {
         }
     }
 
-    /// Moves the start of the log up to `index`, before the log store forgets the entries below it.
+    /// Hides the entries up to `index` from Raft. Must be called before the log store compacts them.
     pub(crate) fn compact(&mut self, index: u64) -> Result<(), LogError> {
         if index <= self.start.index || index > self.last_index {
             return Ok(());
@@ -131,12 +131,12 @@ impl TailStorage {
         self.offer_wanted.replace(false)
     }
 
-    /// Puts a snapshot where Raft finds it when it asks again.
+    /// Sets the snapshot offer that Raft gets when it asks again.
     pub(crate) fn offer(&self, snapshot: Option<Snapshot>) {
         self.offer.replace(snapshot);
     }
 
-    /// Why a read of Raft failed. Raft itself only panics.
+    /// The error of a failed read. Raft panics after such a read without passing the error on.
     pub(crate) fn take_failure(&self) -> Option<LogError> {
         self.failure.take()
     }
@@ -197,8 +197,8 @@ impl TailStorage {
         }
     }
 
-    /// Notes an error that ends the replica.
-    fn failed(&self, error: LogError) -> raft::Error {
+    /// Stores an error that stops the replica, and converts it for Raft.
+    fn record_failure(&self, error: LogError) -> raft::Error {
         let message = error.to_string();
         self.failure.borrow_mut().get_or_insert(error);
         raft::Error::Store(StorageError::Other(message.into()))
@@ -218,7 +218,7 @@ impl Storage for TailStorage {
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         let bytes_max = max_size.into().unwrap_or(u64::MAX);
-        // Only reads for followers can wait. All others look at kinds and indexes, not at data.
+        // Only reads for followers need the data and can be postponed. Raft's other reads use only types and indexes.
         let is_for_follower = context.can_async();
         if !is_for_follower && low >= self.tail_first() {
             let from = (low - self.tail_first()) as usize;
@@ -243,12 +243,12 @@ impl Storage for TailStorage {
                 Ok(entries.into_iter().map(to_raft).collect())
             }
             Err(LogError::Compacted { .. }) => Err(raft::Error::Store(StorageError::Compacted)),
-            // The follower gets a snapshot instead. This replica itself needs the entry no more.
+            // The follower gets a snapshot instead. This replica can continue without the entry.
             Err(error) if is_for_follower => {
                 tracing::error!(group = self.group.0, %error, "cannot read log entries for a follower");
                 Err(raft::Error::Store(StorageError::Compacted))
             }
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.record_failure(error)),
         }
     }
 
@@ -256,7 +256,7 @@ impl Storage for TailStorage {
         self.entry_term(index).map_err(|error| match error {
             LogError::Compacted { .. } => raft::Error::Store(StorageError::Compacted),
             LogError::Unavailable { .. } => raft::Error::Store(StorageError::Unavailable),
-            error => self.failed(error),
+            error => self.record_failure(error),
         })
     }
 
@@ -284,7 +284,7 @@ fn entry_bytes(entry: &LogEntry) -> u64 {
     entry.data.len() as u64 + ENTRY_OVERHEAD_BYTES
 }
 
-/// An entry as Raft has it, without its data: a membership change keeps its kind.
+/// Converts an entry for Raft, without its data.
 fn without_data(entry: &LogEntry) -> Entry {
     let mut raft = Entry::default();
     raft.set_entry_type(entry_type(entry.kind));
@@ -301,14 +301,14 @@ fn entry_type(kind: EntryKind) -> EntryType {
     }
 }
 
-/// An entry as Raft has it.
+/// Converts an entry for Raft.
 fn to_raft(entry: LogEntry) -> Entry {
     let mut raft = without_data(&entry);
     raft.data = entry.data.into();
     raft
 }
 
-/// An entry as the log has it.
+/// Converts an entry of Raft for the log.
 pub(crate) fn from_raft(entry: Entry) -> LogEntry {
     let kind = match entry.get_entry_type() {
         EntryType::EntryNormal => EntryKind::Normal,

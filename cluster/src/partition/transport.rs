@@ -7,15 +7,15 @@ use prost::Message as _;
 use super::rollback::LogPosition;
 use crate::machine::{GroupId, NodeId};
 
-/// Random id of a hub, made when it is founded.
+/// Random id of a hub, generated when the hub is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HubId(pub [u8; 16]);
 
-/// The urgency of a message. A transport sends `Control` first and `Snapshot` over a connection of its own, because a heartbeat
-/// that waits behind bulk data costs an election.
+/// The priority of a message. A transport sends `Control` first and `Snapshot` over its own connection, because a
+/// heartbeat that waits behind bulk data causes an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MessageKind {
-    /// Votes, heartbeats and answers: small.
+    /// Small messages: votes, heartbeats and responses.
     Control,
     /// Log entries, up to [`MESSAGE_BYTES_MAX`](super::limits::MESSAGE_BYTES_MAX).
     Append,
@@ -23,12 +23,12 @@ pub enum MessageKind {
     Snapshot,
 }
 
-/// One message of one group. It may be lost, delayed, doubled or overtaken.
+/// One message of one group. It may be lost, delayed, duplicated or reordered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerMessage {
     /// The group.
     pub group: GroupId,
-    /// The urgency.
+    /// The priority.
     pub kind: MessageKind,
     /// Opaque to the transport.
     pub payload: Bytes,
@@ -37,26 +37,26 @@ pub struct PeerMessage {
 /// Facts about a node that its peers consider when they choose a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {
-    /// The node should not lead: its disk is full or slow, it is about to stop, or it is incomplete.
+    /// The node avoids leadership, because its disk is full or slow, it is draining, or it is incomplete.
     pub reluctant: bool,
-    /// It has no working vote in some group, although one node should lead all groups.
+    /// One node should lead all groups, but in some group this node is not a running voter with intact state.
     pub incomplete: bool,
-    /// Groups that it leads.
+    /// Number of groups that the node leads.
     pub leaders: u32,
 }
 
 /// The sender of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
-    /// Its hub.
+    /// The hub that the sender belongs to.
     pub hub: HubId,
     /// The node.
     pub node: NodeId,
-    /// Grows whenever the node starts with a new disk.
+    /// Increases whenever the node starts with a new disk.
     pub incarnation: u64,
-    /// Its condition.
+    /// Whether the sender is suitable as a leader.
     pub report: NodeReport,
-    /// How far it has written its log.
+    /// How far the sender has written its log.
     pub log: LogPosition,
 }
 
@@ -86,19 +86,33 @@ impl Envelope {
     }
 }
 
+impl From<PeerMessage> for proto::PeerMessage {
+    fn from(message: PeerMessage) -> Self {
+        let kind = match message.kind {
+            MessageKind::Control => proto::PeerMessageKind::Control,
+            MessageKind::Append => proto::PeerMessageKind::Append,
+            MessageKind::Snapshot => proto::PeerMessageKind::Snapshot,
+        };
+        Self { group: message.group.0, kind: kind.into(), payload: message.payload }
+    }
+}
+
+impl PeerMessage {
+    /// `None` for an unknown kind, which a node with a newer version has sent.
+    fn from_proto(message: proto::PeerMessage) -> Option<Self> {
+        let kind = match message.kind() {
+            proto::PeerMessageKind::Control => MessageKind::Control,
+            proto::PeerMessageKind::Append => MessageKind::Append,
+            proto::PeerMessageKind::Snapshot => MessageKind::Snapshot,
+            proto::PeerMessageKind::Unspecified => return None,
+        };
+        Some(Self { group: GroupId(message.group), kind, payload: message.payload })
+    }
+}
+
 impl From<Envelope> for proto::Envelope {
     fn from(envelope: Envelope) -> Self {
         let Sender { hub, node, incarnation, report, log } = envelope.sender;
-        let message = |message: PeerMessage| proto::PeerMessage {
-            group: message.group.0,
-            kind: match message.kind {
-                MessageKind::Control => proto::PeerMessageKind::Control,
-                MessageKind::Append => proto::PeerMessageKind::Append,
-                MessageKind::Snapshot => proto::PeerMessageKind::Snapshot,
-            }
-            .into(),
-            payload: message.payload,
-        };
         Self {
             hub: Bytes::copy_from_slice(&hub.0),
             node: node.0,
@@ -107,7 +121,7 @@ impl From<Envelope> for proto::Envelope {
             incomplete: report.incomplete,
             leaders: report.leaders,
             log: (log.writes > 0).then(|| log.into()),
-            messages: envelope.messages.into_iter().map(message).collect(),
+            messages: envelope.messages.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -115,17 +129,8 @@ impl From<Envelope> for proto::Envelope {
 impl TryFrom<proto::Envelope> for Envelope {
     type Error = ();
 
-    /// Fails if the hub id is invalid. Messages of unknown kinds are left out: a newer node sent them.
+    /// Fails if the hub id is invalid. Skips messages of unknown kinds.
     fn try_from(envelope: proto::Envelope) -> Result<Self, ()> {
-        let message = |message: proto::PeerMessage| {
-            let kind = match message.kind() {
-                proto::PeerMessageKind::Control => MessageKind::Control,
-                proto::PeerMessageKind::Append => MessageKind::Append,
-                proto::PeerMessageKind::Snapshot => MessageKind::Snapshot,
-                proto::PeerMessageKind::Unspecified => return None,
-            };
-            Some(PeerMessage { group: GroupId(message.group), kind, payload: message.payload })
-        };
         let proto::Envelope { reluctant, incomplete, leaders, .. } = envelope;
         let report = NodeReport { reluctant, incomplete, leaders };
         Ok(Self {
@@ -136,16 +141,16 @@ impl TryFrom<proto::Envelope> for Envelope {
                 report,
                 log: envelope.log.map(LogPosition::from).unwrap_or_default(),
             },
-            messages: envelope.messages.into_iter().filter_map(message).collect(),
+            messages: envelope.messages.into_iter().filter_map(PeerMessage::from_proto).collect(),
         })
     }
 }
 
-/// Carries messages to other nodes. It may lose, delay, double and reorder them, but never change one. The receiving side checks
-/// the sender and calls [`Node::receive`](super::Node::receive).
+/// Carries messages to other nodes. It may lose, delay, duplicate and reorder them, but never change one. The receiving
+/// side authenticates the sender and calls [`Node::receive`](super::Node::receive).
 pub trait Transport: Send + 'static {
-    /// Queues messages. Called on the engine thread, so it must not block. A transport with a full queue drops messages, appends
-    /// first, and reports it with [`Node::unreachable`](super::Node::unreachable).
+    /// Queues messages. Called on the engine thread, so it must not block. A transport with a full queue drops
+    /// messages, appends first, and reports it with [`Node::unreachable`](super::Node::unreachable).
     fn send(&mut self, to: NodeId, envelope: Envelope);
 }
 
@@ -164,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn envelope_survives_its_encoding() {
+    fn envelope_round_trips() {
         let message = |group, kind| PeerMessage {
             group: GroupId(group),
             kind,

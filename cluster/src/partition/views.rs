@@ -10,18 +10,18 @@ use crate::storage::{StateStore, StateView, StorageError};
 /// Requests that may wait in one group.
 const WAITING_MAX: usize = 8;
 
-/// The state right after the entry at the wanted index, or the applied index if the replica is beyond it.
+/// The state right after the entry at the requested index, or the applied index if later entries are already applied.
 pub type ViewResult = Result<Box<dyn StateView>, u64>;
 
-/// Gets the result of a request.
+/// Receives the result of a request.
 pub(crate) type ViewReply = oneshot::Sender<ViewResult>;
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    /// Shows the state at an index that will be applied soon, or that is applied now.
+    /// Requests the state at an index. The reply is sent as soon as this index is applied.
     pub(crate) fn view_at(&mut self, index: u64, reply: ViewReply) -> Result<(), ReplicaError> {
         self.views.push(index, reply);
         if self.stalled.is_none() && self.fetching.is_none() {
-            self.views.applied(self.applied.index, &*self.shared.state)?;
+            self.views.on_applied(self.applied.index, &*self.shared.state)?;
         }
         Ok(())
     }
@@ -32,7 +32,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
 pub(crate) struct ViewRequests(Vec<(u64, ViewReply)>);
 
 impl ViewRequests {
-    /// Adds a request. If too many wait already, it is dropped, which the requester notices.
+    /// Adds a request. If too many wait already, it is dropped, which closes its channel.
     pub(crate) fn push(&mut self, index: u64, reply: ViewReply) {
         self.0.retain(|(_, reply)| !reply.is_closed());
         if self.0.len() < WAITING_MAX {
@@ -40,14 +40,14 @@ impl ViewRequests {
         }
     }
 
-    /// The last index that may be applied in one batch with others.
+    /// The last index of the next apply batch. A batch must end at each requested index.
     pub(crate) fn limit(&self, committed: u64, applied: u64) -> u64 {
         let wanted = self.0.iter().map(|(index, _)| *index).filter(|index| *index > applied);
         wanted.min().map_or(committed, |index| index.min(committed))
     }
 
-    /// The state store contains exactly the entries up to `applied` now.
-    pub(crate) fn applied(
+    /// Answers the requests up to `applied`. The state store must contain exactly the entries up to this index.
+    pub(crate) fn on_applied(
         &mut self,
         applied: u64,
         state: &dyn StateStore,

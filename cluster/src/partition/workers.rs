@@ -1,4 +1,4 @@
-//! The threads beside the engine: one writes the log, one flushes state, one sends and fetches snapshots.
+//! The worker threads of the engine: one writes the log, one flushes the state, one sends and fetches snapshots.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,19 +15,19 @@ use crate::log::LogStore;
 use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::storage::StateStore;
 
-/// Time between two attempts to write rows of a snapshot while the state store has no room.
-const ROOM_PAUSE: Duration = Duration::from_millis(2);
+/// Time between two attempts to write rows of a snapshot while the state store applies backpressure.
+const BACKPRESSURE_PAUSE: Duration = Duration::from_millis(2);
 /// Longest sleep of an idle thread.
 const IDLE: Duration = Duration::from_secs(60);
 
 /// Work of the flush thread.
-pub(super) enum Background {
+pub(super) enum FlushJob {
     Flush,
     Compact(Vec<(GroupId, u64)>),
 }
 
-/// Work of the snapshot thread from the engine.
-pub(super) enum SnapshotOrder {
+/// A command of the engine for the snapshot thread.
+pub(super) enum SnapshotCommand {
     Fetch(FetchRequest),
     Delete(GroupId),
 }
@@ -39,7 +39,7 @@ pub(super) struct SnapshotMessage {
     pub(super) payload: Bytes,
 }
 
-/// The log writer thread: one write after the other, each answered.
+/// The log writer thread: executes one write at a time and reports its result.
 pub(super) fn write_log<M: StateMachine>(
     requests: Receiver<WriteRequest>,
     log: Arc<dyn LogStore>,
@@ -48,12 +48,13 @@ pub(super) fn write_log<M: StateMachine>(
 ) -> Result<(), NodeError> {
     for request in requests {
         let start = Instant::now();
-        let flushed = match request.flush_state_first {
-            true => state.flush().map_err(NodeError::Storage),
-            false => Ok(()),
+        let flushed = if request.flush_state_first {
+            state.flush().map_err(NodeError::Storage)
+        } else {
+            Ok(())
         };
         let result = flushed.and_then(|()| log.write(&request.write).map_err(NodeError::Log));
-        crate::metrics::log_write(start.elapsed().as_secs_f64());
+        crate::metrics::record_log_write(start.elapsed().as_secs_f64());
         if events.send(Event::Written(request.token, result)).is_err() {
             break;
         }
@@ -61,21 +62,21 @@ pub(super) fn write_log<M: StateMachine>(
     Ok(())
 }
 
-/// The flush thread: flushes state and cuts the log, apart from the write path.
+/// The flush thread: flushes the state and compacts the log, so that writes do not wait for either.
 pub(super) fn flush_state<M: StateMachine>(
-    work: Receiver<Background>,
+    work: Receiver<FlushJob>,
     log: Arc<dyn LogStore>,
     state: Arc<dyn StateStore>,
     events: Sender<Event<M>>,
 ) -> Result<(), NodeError> {
     for work in work {
         match work {
-            Background::Flush => {
+            FlushJob::Flush => {
                 if events.send(Event::Flushed(state.flush())).is_err() {
                     break;
                 }
             }
-            Background::Compact(groups) => {
+            FlushJob::Compact(groups) => {
                 for (group, index) in groups {
                     if let Err(error) = log.compact(group, index) {
                         // The replica was removed meanwhile.
@@ -88,25 +89,25 @@ pub(super) fn flush_state<M: StateMachine>(
     Ok(())
 }
 
-/// The snapshot thread. It ends with the engine, which holds the other end of `orders`.
+/// The snapshot thread. It ends with the engine, which holds the other end of `commands`.
 pub(super) fn run_snapshots<M: StateMachine>(
     mut snapshots: Snapshots,
-    orders: Receiver<SnapshotOrder>,
+    commands: Receiver<SnapshotCommand>,
     messages: Receiver<SnapshotMessage>,
     events: Sender<Event<M>>,
 ) -> Result<(), NodeError> {
     let mut next_tick = Instant::now() + TICK;
-    let mut waits = false;
+    let mut has_backpressure = false;
     loop {
-        let sleep = match (waits, snapshots.is_idle()) {
-            (true, _) => ROOM_PAUSE,
+        let sleep = match (has_backpressure, snapshots.is_idle()) {
+            (true, _) => BACKPRESSURE_PAUSE,
             (false, false) => next_tick.saturating_duration_since(Instant::now()),
             (false, true) => IDLE,
         };
         select! {
-            recv(orders) -> order => match order {
-                Ok(SnapshotOrder::Fetch(request)) => snapshots.fetch(request),
-                Ok(SnapshotOrder::Delete(group)) => snapshots.delete(group),
+            recv(commands) -> command => match command {
+                Ok(SnapshotCommand::Fetch(request)) => snapshots.fetch(request),
+                Ok(SnapshotCommand::Delete(group)) => snapshots.delete(group),
                 Err(_) => return Ok(()),
             },
             recv(messages) -> message => if let Ok(message) = message {
@@ -119,7 +120,7 @@ pub(super) fn run_snapshots<M: StateMachine>(
             next_tick = Instant::now() + TICK;
         }
         let (out, has_no_room) = snapshots.poll();
-        waits = has_no_room;
+        has_backpressure = has_no_room;
         if !out.is_empty() && events.send(Event::Snapshots(out)).is_err() {
             return Ok(());
         }

@@ -4,8 +4,8 @@ mod reconcile;
 
 pub use reconcile::{Action, NodeReplica, ReplicaState, reconcile};
 
-/// Returns the device partition (0..) of a key. The hash must never change, because stored records are found through it: FNV-1a with
-/// 64 bits, and the finalizer of SplitMix64 so that short keys spread evenly.
+/// Returns the device partition (0..) of a key. The hash must never change, because stored records are found through
+/// it: FNV-1a with 64 bits, and the finalizer of SplitMix64 so that short keys spread evenly.
 pub fn partition_of(key: &[u8], partitions: u32) -> u32 {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     for byte in key {

@@ -1,12 +1,12 @@
 //! Moves the replicas of one group to the wanted nodes, one safe step at a time.
 //!
-//! The leader of a group calls [`reconcile`] every second or so and carries out the returned actions. Failed or lost actions need no
-//! retry: the next call returns them again. The function does no I/O, and the simulator uses it too.
+//! The leader of a group calls [`reconcile`] every second or so and carries out the returned actions. Failed or lost
+//! actions need no retry: the next call returns them again. The function does no I/O, and the simulator uses it too.
 //!
 //! Rules:
 //!
-//! * A hub of one or two nodes has one voter, because two voters stop when either of them does. The second node is a learner. The
-//!   first voter gets its two companions in one joint change.
+//! * A hub of one or two nodes has one voter, because a group with two voters stops when either of them fails. The
+//!   second node is a learner. With a third node, one joint change adds both as voters.
 //! * A voter is never removed without a replacement that has caught up, unless more voters remain than wanted.
 //! * A node that is down keeps its replica. It loses it only when it returns without the data.
 
@@ -28,11 +28,12 @@ pub struct NodeReplica {
 pub struct ReplicaState {
     /// Id of the replica.
     pub id: ReplicaId,
-    /// It has neither log nor state yet. A replica with data that is not a member was removed, and is never added again.
+    /// It has neither log nor state yet. A replica with data that is not a member was removed, and is never added
+    /// again.
     pub is_empty: bool,
     /// Its data is damaged, and it has stopped. `false` for a replica that only waits for an upgrade of its node.
     pub is_damaged: bool,
-    /// A part of its state is damaged, but it still votes.
+    /// A part of its state is damaged, but it still runs and votes.
     pub is_partly_damaged: bool,
 }
 
@@ -49,7 +50,8 @@ impl ReplicaState {
 /// One step towards the wanted placement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Create an empty replica on this node. The caller assigns a serial number that was never used for this group on this node.
+    /// Create an empty replica on this node. The caller assigns a serial number that was never used for this group on
+    /// this node.
     Create(NodeId),
     /// Delete a replica with its data. A node that has another replica by now ignores this.
     Destroy(ReplicaId),
@@ -59,14 +61,15 @@ pub enum Action {
     TransferLeader(NodeId),
 }
 
-/// Returns the next steps for one group. Returns nothing if `status` is not from the leader, or while a change is in progress.
+/// Returns the next steps for one group. Returns nothing if `status` is not from the leader, or while a change is in
+/// progress.
 ///
-/// `wanted` has the nodes that should hold a replica, whether they are up or not: at most three, or five for groups with five
-/// voters. `nodes` has only nodes that are up and have reported their replica.
+/// `wanted` has the nodes that should hold a replica, whether they are up or not: at most three, or five for groups
+/// with five voters. `nodes` has only nodes that are up and have reported their replica.
 pub fn reconcile(status: &GroupStatus, wanted: &[NodeId], nodes: &[NodeReplica]) -> Vec<Action> {
     let members = &status.members;
     let Some(leader) = status.replica else { return Vec::new() };
-    // Each majority of the voters must include one that remembers the last change, before former replicas are deleted.
+    // Before former replicas are deleted, every majority must include a voter that has the last change on disk.
     let is_settled = 2 * status.unsettled.len() < members.voters.len();
     if !status.leadership.leading || !members.outgoing.is_empty() || !is_settled {
         return Vec::new();
@@ -75,7 +78,7 @@ pub fn reconcile(status: &GroupStatus, wanted: &[NodeId], nodes: &[NodeReplica])
     let mut actions = Vec::new();
     let mut changes = group.voter_changes(leader);
     for learner in &members.learners {
-        if !group.keeps(*learner) {
+        if !group.should_keep(*learner) {
             changes.push(MemberChange::Remove(*learner));
         }
     }
@@ -97,7 +100,7 @@ pub fn reconcile(status: &GroupStatus, wanted: &[NodeId], nodes: &[NodeReplica])
     if !changes.is_empty() {
         actions.push(Action::ChangeMembers(changes));
     } else if !wanted.contains(&leader.node())
-        && let Some(successor) = members.voters.iter().find(|voter| group.is_ready(**voter))
+        && let Some(successor) = members.voters.iter().find(|voter| group.has_caught_up(**voter))
     {
         actions.push(Action::TransferLeader(successor.node()));
     }
@@ -114,34 +117,36 @@ impl Group<'_> {
     /// Whether the data of a member is gone. Unknown while its node is down.
     fn is_lost(&self, member: ReplicaId) -> bool {
         self.nodes.iter().any(|node| {
-            let has_data = |replica: ReplicaState| replica.id == member && !replica.is_damaged;
-            node.node == member.node() && !node.replica.is_some_and(has_data)
+            node.node == member.node()
+                && node.replica.is_none_or(|it| it.id != member || it.is_damaged)
         })
     }
 
-    /// Whether a member should stay one.
-    fn keeps(&self, member: ReplicaId) -> bool {
+    /// Whether a member should stay in the group.
+    fn should_keep(&self, member: ReplicaId) -> bool {
         self.wanted.contains(&member.node()) && !self.is_lost(member)
     }
 
-    /// Whether a member should stay one and has nearly all entries.
-    fn is_ready(&self, member: ReplicaId) -> bool {
+    /// Whether a member should stay in the group and has caught up.
+    fn has_caught_up(&self, member: ReplicaId) -> bool {
         let lag = self.status.lag.iter().find(|(replica, _)| *replica == member);
         let lag = lag.and_then(|(_, lag)| *lag);
-        self.keeps(member) && lag.is_some_and(|lag| lag <= PROMOTION_LAG_MAX)
+        self.should_keep(member) && lag.is_some_and(|lag| lag <= PROMOTION_LAG_MAX)
     }
 
     /// Whether the group keeps a majority without this member, and two complete copies of its data.
     fn can_spare(&self, member: ReplicaId) -> bool {
-        let is_sound = |voter: ReplicaId| {
-            let is_damaged = |it: ReplicaState| it.id == voter && it.is_partly_damaged;
-            !self.nodes.iter().filter_map(|node| node.replica).any(is_damaged)
-                && (self.status.replica == Some(voter) || self.is_ready(voter))
-        };
         let others = self.status.members.voters.iter().filter(|voter| **voter != member);
         self.status.replica != Some(member)
             && others.clone().count() >= 2
-            && others.copied().all(is_sound)
+            && others.copied().all(|voter| self.is_intact(voter))
+    }
+
+    /// Whether a voter has no damage, and leads or has caught up.
+    fn is_intact(&self, voter: ReplicaId) -> bool {
+        let mut replicas = self.nodes.iter().filter_map(|node| node.replica);
+        !replicas.any(|it| it.id == voter && it.is_partly_damaged)
+            && (self.status.replica == Some(voter) || self.has_caught_up(voter))
     }
 
     /// Replaces voters that are lost or unwanted, and adds missing ones.
@@ -150,12 +155,13 @@ impl Group<'_> {
         let mut count = members.voters.len();
         // A group with fewer wanted nodes than voters keeps its voters: removing one would leave two.
         let target = if self.wanted.len() < 3 { count } else { self.wanted.len() };
-        let mut ready = members.learners.iter().copied().filter(|learner| self.is_ready(*learner));
+        let mut ready =
+            members.learners.iter().copied().filter(|learner| self.has_caught_up(*learner));
         let mut surplus: Vec<ReplicaId> = members
             .voters
             .iter()
             .copied()
-            .filter(|voter| *voter != leader && !self.keeps(*voter))
+            .filter(|voter| *voter != leader && !self.should_keep(*voter))
             .collect();
         surplus.sort_by_key(|voter| !self.is_lost(*voter));
         let mut changes = Vec::new();

@@ -1,6 +1,6 @@
-//! Applied state: an ordered map on disk, written without a log of its own (the Raft log is that log).
+//! The applied state: an ordered map on disk. It has no write-ahead log, because the Raft log serves as one.
 //!
-//! A crash may lose the newest writes, but the rest is always a prefix of the batches, each whole. The engine
+//! A crash may lose the newest writes, but always leaves a prefix of the batches, each of them complete. The engine
 //! replays the Raft log from the applied index that it finds here.
 
 pub mod rocks;
@@ -16,7 +16,7 @@ use crate::machine::GroupId;
 /// Errors of the state store.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The storage engine refused; `full` when the disk has no room.
+    /// The storage engine failed.
     #[error("state store: {message}")]
     Engine {
         /// The engine's message.
@@ -37,8 +37,9 @@ pub enum StorageError {
 pub enum Area {
     /// Small records that are read by key: identities, twins, queues, applied index.
     Records,
-    /// Event rows, written once and dropped by range. A key ends with an 8-byte big-endian number that only grows among the keys
-    /// with the same beginning (a *stream*): this allows a lagging replica to fetch only the rows that it lacks.
+    /// Event rows, written once and deleted by range. A key ends with an 8-byte big-endian number that only increases
+    /// among the keys with the same prefix (a *stream*). This allows a lagging replica to fetch only the rows that it
+    /// lacks.
     Events,
 }
 
@@ -53,10 +54,35 @@ pub enum Change {
     DeleteRange(Area, Vec<u8>, Vec<u8>),
 }
 
-/// Called with each row of a scan; the answer continues or ends it.
+/// The keys of a group, as a half-open range. Keys with a zero byte after the group id are reserved for the engine.
+pub(crate) fn key_range(group: GroupId) -> (Vec<u8>, Vec<u8>) {
+    let from = group.0.to_be_bytes().to_vec();
+    let to = prefix_end(&from);
+    (from, to)
+}
+
+/// The first key after all keys that start with `prefix`; for an empty prefix, a key above any that is in use.
+pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
+    let mut end = prefix.to_vec();
+    while let Some(last) = end.pop() {
+        if last < 0xff {
+            end.push(last + 1);
+            return end;
+        }
+    }
+    vec![0xff; 64]
+}
+
+/// The changes that delete all rows of a group.
+pub(crate) fn delete_group(group: GroupId) -> [Change; 2] {
+    let (from, to) = key_range(group);
+    [Area::Records, Area::Events].map(|area| Change::DeleteRange(area, from.clone(), to.clone()))
+}
+
+/// Called with each row of a scan. Its result continues or ends the scan.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
-/// The state at one moment. Keep it for a short time: it holds back the room of deleted rows.
+/// Read access to the state: to a store itself, or to a snapshot from [`StateStore::view`].
 pub trait StateView: Send {
     /// The value of one key.
     fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
@@ -80,17 +106,17 @@ pub trait StateView: Send {
     ) -> Result<(), StorageError>;
 }
 
-/// Groups whose state is damaged, as somebody noticed who read it.
+/// The groups in whose state a reader has found damage.
 #[derive(Debug, Default)]
 pub struct DamagedGroups(Mutex<BTreeSet<GroupId>>);
 
 impl DamagedGroups {
-    /// Notes a group. Its replica hands over its leadership and is replaced, if the group has enough others.
+    /// Reports damage in a group. Its replica transfers the leadership and is replaced, if the group has enough others.
     pub fn insert(&self, group: GroupId) {
         self.0.lock().insert(group);
     }
 
-    /// Notes the group of a row, if a read of this row shows damage.
+    /// Reports the group of `key` if `result` shows damage, and returns `result`.
     pub(crate) fn check<T>(
         &self,
         key: &[u8],
@@ -102,14 +128,14 @@ impl DamagedGroups {
         result
     }
 
-    /// The groups that were noted since the last call.
+    /// The groups that were reported since the last call.
     pub(crate) fn take(&self) -> BTreeSet<GroupId> {
         std::mem::take(&mut *self.0.lock())
     }
 }
 
-/// An ordered map with atomic batches. All methods may be called from any thread; writes of one group come from one thread at
-/// a time.
+/// An ordered map with atomic batches. All methods may be called from any thread; writes of one group come from one
+/// thread at a time.
 pub trait StateStore: StateView + Sync + 'static {
     /// Applies a batch, all or nothing. Not durable until `flush`.
     fn write(&self, changes: &[Change]) -> Result<(), StorageError>;
@@ -117,11 +143,11 @@ pub trait StateStore: StateView + Sync + 'static {
     /// Makes everything written before this call durable. Slow; called from a background thread.
     fn flush(&self) -> Result<(), StorageError>;
 
-    /// The current state, unchanged by later writes.
+    /// A snapshot of the current state. Keep it only briefly: it keeps deleted rows from being removed from the disk.
     fn view(&self) -> Result<Box<dyn StateView>, StorageError>;
 
-    /// Whether the store can take writes at full speed. While it cannot, because flushes lag behind, the caller should wait
-    /// instead of writing. Never blocks.
+    /// Whether the store accepts writes at full speed. `false` is backpressure: flushes lag behind, and the caller
+    /// should wait instead of writing. Never blocks.
     fn has_room(&self) -> bool {
         true
     }
@@ -129,11 +155,11 @@ pub trait StateStore: StateView + Sync + 'static {
     /// The groups whose rows cannot be read, or are known to be wrong.
     fn damaged_groups(&self) -> &DamagedGroups;
 
-    /// Bytes on disk, about.
+    /// Approximate bytes on disk.
     fn bytes(&self) -> u64;
 }
 
-/// The writes of one or more entries before they reach the store; reads see them.
+/// A transaction: buffers the writes of one or more entries. Its reads see these writes.
 pub struct StateTx<'a> {
     store: &'a dyn StateStore,
     group: GroupId,
@@ -213,7 +239,7 @@ impl<'a> StateTx<'a> {
         self.changes.push(Change::Put(Area::Events, key, value));
     }
 
-    /// Drops event rows in `from..to`.
+    /// Deletes the event rows in `from..to`.
     pub fn drop_events(&mut self, from: Vec<u8>, to: Vec<u8>) {
         self.changes.push(Change::DeleteRange(Area::Events, from, to));
     }

@@ -1,19 +1,18 @@
-//! Faults after a random run, each of them at a moment when the cluster must survive it.
+//! Faults that follow a random run. Each is injected at a moment when the cluster must survive it.
 
 use rand::Rng;
 use rand::seq::IteratorRandom;
 
-use super::chaos::{MS, OPERATOR, RECOVERY, SECOND, led_and_serving, statuses};
+use super::chaos::{MS, OPERATOR, RECOVERY, SECOND, statuses, wait_until_serving};
 use super::sim::Sim;
 use super::sim_node::CrashKind;
 use super::workload::Workload;
 use crate::machine::NodeId;
 
-/// Waits until the replicas of all groups are where they should be, and remember it.
+/// Waits until the replicas of all groups are on the wanted nodes and have their configuration on disk.
 fn settle<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
-    let is_settled = |sim: &Sim<W>| sim.groups().all(|group| sim.is_settled(group));
     let end = sim.now + RECOVERY;
-    while !sim.run_until(OPERATOR, is_settled)? {
+    while !sim.run_until(OPERATOR, |sim| sim.groups().all(|group| sim.is_settled(group)))? {
         sim.reconcile();
         if sim.now > end {
             let all: String = sim.groups().map(|group| statuses(sim, group)).collect();
@@ -41,19 +40,19 @@ pub(super) fn crash_after_a_change<W: Workload>(sim: &mut Sim<W>) -> Result<(), 
     for node in all.into_iter().filter(|node| *node != away) {
         sim.restart(node)?;
     }
-    sim.groups().try_for_each(|group| led_and_serving(sim, group))?;
+    sim.groups().try_for_each(|group| wait_until_serving(sim, group))?;
     sim.restart(away)
 }
 
-/// All nodes lose power while one has missed the newest writes, and the disk of another one is set back to an older copy. These two
-/// return first.
-pub(super) fn set_back<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
+/// All nodes lose power while one has missed the newest writes, and the disk of another one is rolled back. These two
+/// restart first.
+pub(super) fn roll_back<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
     settle(sim)?;
     let nodes = sim.node_ids().collect::<Vec<_>>().into_iter().choose_multiple(&mut sim.rng, 2);
     let node = nodes[0];
     let late = nodes[1];
     let copy = sim.copy_disk(node);
-    // The other nodes know within a flush that it has written more.
+    // Writes until the other nodes have flushed a log position of `node` that is newer than the copy.
     for round in 0..44 {
         if round == 40 {
             let all = sim.node_ids();
@@ -70,12 +69,12 @@ pub(super) fn set_back<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
         sim.crash(node, CrashKind::PowerCut);
     }
     sim.network.heal();
-    sim.set_back(node, copy);
+    sim.roll_back(node, copy);
     for other in sim.node_ids() {
         let earliest = if nodes.contains(&other) { MS } else { 5 * SECOND };
         let delay = sim.rng.random_range(earliest..earliest + SECOND);
-        sim.plan_restart(other, delay);
+        sim.schedule_restart(other, delay);
     }
-    sim.groups().try_for_each(|group| led_and_serving(sim, group))?;
+    sim.groups().try_for_each(|group| wait_until_serving(sim, group))?;
     settle(sim)
 }

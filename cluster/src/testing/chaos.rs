@@ -4,7 +4,7 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::aftermath;
-use super::sim::{Sim, SimOptions, place};
+use super::sim::{Sim, SimOptions, node_index};
 use super::sim_node::CrashKind;
 use super::workload::Workload;
 use crate::machine::{GroupId, NodeId};
@@ -18,10 +18,10 @@ const CHAOS: u64 = 25 * SECOND;
 pub(super) const RECOVERY: u64 = 60 * SECOND;
 /// Longest time until clients have finished their work when there are no more faults.
 const REST: u64 = 10 * SECOND;
-/// Time between two steps of the operator.
+/// Time between two steps of the simulated operator.
 pub(super) const OPERATOR: u64 = 300 * MS;
 
-/// Figures of a run, so that a test can tell that it was worth running.
+/// Statistics of a run, with which a test checks that the run exercised something.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Acknowledged commands.
@@ -30,11 +30,11 @@ pub struct Report {
     pub snapshots: u64,
     /// Disks that were lost.
     pub lost_disks: u64,
-    /// Equal for equal seeds.
+    /// Hash of all events. It is equal for equal seeds.
     pub trace: u64,
 }
 
-/// A decision of a leader that is proposed later.
+/// A command that a client prepared in one term of a leader, and proposes later.
 struct Decision {
     node: NodeId,
     group: GroupId,
@@ -48,8 +48,8 @@ struct Chaos<W: Workload> {
     decisions: Vec<Decision>,
 }
 
-/// One run: three voters and a spare node, faults and clients for 25 simulated seconds, then recovery and a final check of
-/// everything. `Err` names the broken promise and the time.
+/// Runs three voters and a spare node with faults and clients for 25 simulated seconds, lets them recover, and checks
+/// the final state. An error names the violated invariant and the time.
 pub fn run<W: Workload>(seed: u64, defects: Defects, workload: W) -> Result<Report, String> {
     let options = SimOptions {
         spares: 1,
@@ -61,11 +61,11 @@ pub fn run<W: Workload>(seed: u64, defects: Defects, workload: W) -> Result<Repo
     };
     let sim = Sim::new(seed, options, workload)?;
     let mut chaos = Chaos { sim, lost_disks: 0, decisions: Vec::new() };
-    let result = chaos.suffer().and_then(|()| chaos.recover());
+    let result = chaos.inject_faults().and_then(|()| chaos.recover());
     let Chaos { sim, lost_disks, .. } = chaos;
     result.map_err(|error| format!("after {} ms: {error}", sim.now / MS))?;
     Ok(Report {
-        acknowledged: sim.groups().map(|group| sim.acknowledged(group).len()).sum(),
+        acknowledged: sim.groups().map(|group| sim.acknowledged_commands(group).len()).sum(),
         snapshots: sim.snapshots,
         lost_disks,
         trace: sim.trace(),
@@ -73,7 +73,7 @@ pub fn run<W: Workload>(seed: u64, defects: Defects, workload: W) -> Result<Repo
 }
 
 impl<W: Workload> Chaos<W> {
-    fn suffer(&mut self) -> Result<(), String> {
+    fn inject_faults(&mut self) -> Result<(), String> {
         let mut next_fault = self.sim.now + SECOND;
         let mut next_step = self.sim.now + OPERATOR;
         while self.sim.now < CHAOS {
@@ -92,7 +92,7 @@ impl<W: Workload> Chaos<W> {
         Ok(())
     }
 
-    /// Clients at work: mostly at the leader, sometimes at the wrong node.
+    /// Sends requests of clients: mostly to the leader, sometimes to a random node.
     fn work(&mut self) {
         let sim = &mut self.sim;
         let group = GroupId(sim.rng.random_range(0..sim.options.groups));
@@ -104,7 +104,7 @@ impl<W: Workload> Chaos<W> {
         if sim.rng.random_bool(0.15) {
             sim.read_barrier(leader, group);
         }
-        // A client decides now, and proposes the command later, when the decision may be outdated.
+        // A client prepares a command now and proposes it later, when the term may have ended.
         if sim.rng.random_bool(0.1)
             && let Some(status) = sim.status(leader, group)
             && status.leadership.leading
@@ -130,14 +130,14 @@ impl<W: Workload> Chaos<W> {
             0..3 => {
                 sim.crash(node, kind);
                 let delay = sim.rng.random_range(MS..4 * SECOND);
-                sim.plan_restart(node, delay);
+                sim.schedule_restart(node, delay);
             }
             3 => {
                 // All nodes lose power at once.
                 for node in others {
                     sim.crash(node, CrashKind::PowerCut);
                     let delay = sim.rng.random_range(MS..SECOND);
-                    sim.plan_restart(node, delay);
+                    sim.schedule_restart(node, delay);
                 }
             }
             4 => sim.network.isolate(leader, others.into_iter(), false),
@@ -149,7 +149,7 @@ impl<W: Workload> Chaos<W> {
             }
             10 => {
                 sim.network.loss = sim.rng.random_range(0.0..0.15);
-                sim.network.double = sim.rng.random_range(0.0..0.1);
+                sim.network.duplication = sim.rng.random_range(0.0..0.1);
                 sim.network.late = sim.rng.random_range(0.0..0.1);
             }
             11 => {
@@ -192,7 +192,7 @@ impl<W: Workload> Chaos<W> {
         }
     }
 
-    /// One voter hears all others, which do not hear each other, and it loses power while it votes.
+    /// Partitions the nodes so that they reach only one node in the center, which loses power while it votes.
     fn split_votes(&mut self) {
         let sim = &mut self.sim;
         let nodes: Vec<NodeId> = sim.node_ids().collect();
@@ -203,7 +203,7 @@ impl<W: Workload> Chaos<W> {
             }
         }
         sim.crash(center, CrashKind::PowerCut);
-        sim.plan_restart(center, 10 * MS);
+        sim.schedule_restart(center, 10 * MS);
         sim.crash_in_write = 0.5;
     }
 
@@ -212,15 +212,16 @@ impl<W: Workload> Chaos<W> {
         if sim.may_lose_disk() {
             sim.lose_disk(node);
             let delay = sim.rng.random_range(MS..2 * SECOND);
-            sim.plan_restart(node, delay);
+            sim.schedule_restart(node, delay);
             self.lost_disks += 1;
         }
     }
 
-    /// Ends all faults; then every group must find a leader, answer everything that is queued and bring all replicas to one state.
+    /// Ends all faults. Then every group must elect a leader, answer all commands, and bring its replicas to the same
+    /// state.
     fn recover(&mut self) -> Result<(), String> {
         let sim = &mut self.sim;
-        sim.network.calm();
+        sim.network.end_faults();
         sim.crash_in_write = 0.0;
         for node in sim.node_ids() {
             sim.set_full(node, false, false);
@@ -229,31 +230,31 @@ impl<W: Workload> Chaos<W> {
             sim.set_draining(node, false);
         }
         for group in sim.groups() {
-            led_and_serving(sim, group)?;
+            wait_until_serving(sim, group)?;
         }
-        if !sim.run_until(RECOVERY, |sim| sim.unanswered() == 0)? {
+        if !sim.run_until(RECOVERY, |sim| sim.pending_commands() == 0)? {
             let all: String = sim.groups().map(|group| statuses(sim, group)).collect();
-            return Err(format!("{} commands are never answered{all}", sim.unanswered()));
+            return Err(format!("{} commands are never answered{all}", sim.pending_commands()));
         }
         for group in sim.groups() {
-            come_to_rest(sim, group)?;
+            finish_clients(sim, group)?;
         }
         for group in sim.groups() {
-            place_and_level(sim, group)?;
+            wait_until_replicated(sim, group)?;
         }
-        gather(sim)?;
+        wait_for_common_leader(sim)?;
         for group in sim.groups() {
             let Some(leader) = sim.leader(group) else { return Err("a leader was lost".into()) };
             let Some(status) = sim.status(leader, group) else {
                 return Err("a leader died".into());
             };
-            let count = sim.acknowledged(group).len();
+            let count = sim.acknowledged_commands(group).len();
             for member in status.members.replicas() {
-                sim.check_holds(place(member.node()), group, count)?;
+                sim.check_acknowledged(node_index(member.node()), group, count)?;
             }
         }
         aftermath::crash_after_a_change(sim)?;
-        aftermath::set_back(sim)
+        aftermath::roll_back(sim)
     }
 }
 
@@ -262,7 +263,7 @@ fn any_node<W: Workload>(sim: &mut Sim<W>) -> NodeId {
 }
 
 /// Waits until the clients of a group have finished their work.
-fn come_to_rest<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Result<(), String> {
+fn finish_clients<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Result<(), String> {
     let end = sim.now + REST;
     while sim.workload.is_at_work(group) {
         if sim.now > end {
@@ -271,24 +272,27 @@ fn come_to_rest<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Result<(), Str
         if let Some(leader) = sim.leader(group) {
             sim.propose(leader, group);
         }
-        sim.run_until(SECOND, |sim| sim.unanswered() == 0)?;
+        sim.run_until(SECOND, |sim| sim.pending_commands() == 0)?;
         // Time must pass in any case.
         sim.run_for(MS)?;
     }
     Ok(())
 }
 
-/// A leader is found and acknowledges a command, within bounded time.
-pub(super) fn led_and_serving<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Result<(), String> {
+/// Waits until the group has a leader that acknowledges a command.
+pub(super) fn wait_until_serving<W: Workload>(
+    sim: &mut Sim<W>,
+    group: GroupId,
+) -> Result<(), String> {
     let end = sim.now + RECOVERY;
     while sim.now < end {
         if !sim.run_until(RECOVERY, |sim| sim.leader(group).is_some())? {
             break;
         }
         let Some(leader) = sim.leader(group) else { continue };
-        let before = sim.acknowledged(group).len();
+        let before = sim.acknowledged_commands(group).len();
         sim.propose(leader, group);
-        if sim.run_until(2 * SECOND, |sim| sim.acknowledged(group).len() > before)? {
+        if sim.run_until(2 * SECOND, |sim| sim.acknowledged_commands(group).len() > before)? {
             return Ok(());
         }
     }
@@ -296,11 +300,11 @@ pub(super) fn led_and_serving<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> 
     Err(format!("group {} serves nobody after all faults have ended{all}", group.0))
 }
 
-/// The operator finishes its work, and all replicas have applied everything.
-fn place_and_level<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Result<(), String> {
+/// Waits until the operator has placed the replicas, and all of them have applied everything.
+fn wait_until_replicated<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Result<(), String> {
     let end = sim.now + RECOVERY;
     while sim.now < end {
-        if sim.run_until(OPERATOR, |sim| sim.is_placed(group) && is_level(sim, group))? {
+        if sim.run_until(OPERATOR, |sim| sim.is_placed(group) && is_caught_up(sim, group))? {
             return Ok(());
         }
         sim.reconcile();
@@ -308,21 +312,22 @@ fn place_and_level<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Result<(), 
     Err(format!("replicas of group {} never agree{}", group.0, statuses(sim, group)))
 }
 
-/// One node leads all groups, if one should.
-fn gather<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
-    let first = |sim: &Sim<W>| sim.leader(GroupId(0));
-    let is_together = |sim: &Sim<W>| {
-        first(sim).is_some() && sim.groups().all(|group| sim.leader(group) == first(sim))
-    };
-    if sim.options.leaders_together && !sim.run_until(RECOVERY, is_together)? {
+/// With `leaders_together`, waits until one node leads all groups.
+fn wait_for_common_leader<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
+    if sim.options.leaders_together && !sim.run_until(RECOVERY, has_common_leader)? {
         let all: String = sim.groups().map(|group| statuses(sim, group)).collect();
         return Err(format!("the groups keep different leaders{all}"));
     }
     Ok(())
 }
 
+fn has_common_leader<W: Workload>(sim: &Sim<W>) -> bool {
+    let first = sim.leader(GroupId(0));
+    first.is_some() && sim.groups().all(|group| sim.leader(group) == first)
+}
+
 /// Whether all members of a group have applied everything.
-fn is_level<W: Workload>(sim: &Sim<W>, group: GroupId) -> bool {
+fn is_caught_up<W: Workload>(sim: &Sim<W>, group: GroupId) -> bool {
     let Some(leader) = sim.leader(group) else { return false };
     let Some(status) = sim.status(leader, group) else { return false };
     status.applied == status.last_index
@@ -335,11 +340,11 @@ fn is_level<W: Workload>(sim: &Sim<W>, group: GroupId) -> bool {
         })
 }
 
-/// A line for each node.
+/// Describes the group's status on each node, one per line.
 pub(super) fn statuses<W: Workload>(sim: &Sim<W>, group: GroupId) -> String {
-    let line = |node: NodeId| match sim.status(node, group) {
+    let lines = sim.node_ids().map(|node| match sim.status(node, group) {
         Some(status) => format!("\n  node {} group {}: {status:?}", node.0, group.0),
         None => format!("\n  node {} group {}: no replica", node.0, group.0),
-    };
-    sim.node_ids().map(line).collect()
+    });
+    lines.collect()
 }

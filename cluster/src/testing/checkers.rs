@@ -1,4 +1,4 @@
-//! Rules that hold for every group at every moment, with any state machine.
+//! Checks the invariants that hold for every group at every moment, with any state machine.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -7,25 +7,26 @@ use crate::log::{EntryKind, LogWrite};
 use crate::machine::{GroupId, NodeId, ReplicaId};
 use crate::partition::batch;
 
-/// Longest time, in microseconds, that a former leader may still act beside a new one: it notices the silence of the others after two
-/// leases, and late messages delay that.
+/// Longest time, in microseconds, in which a former leader may still act after a new one was elected. It notices the
+/// loss of its quorum after two leases, and delayed messages extend this.
 const OVERLAP_MAX: u64 = 2_500_000;
 
-/// The facts of a run that must not change or contradict each other.
+/// The history of a run, against which each new event is checked.
 #[derive(Default)]
 pub struct Checkers {
     /// Leader of a term.
     leaders: HashMap<(GroupId, u64), ReplicaId>,
-    /// The newest term with an acting leader, and since when.
+    /// The newest term in which a leader has acted, and the time of its first action.
     acting: HashMap<GroupId, (u64, u64)>,
-    /// Content of the entry at an index and term, and the term of the entry before it.
+    /// Hash of the entry at each index and term.
     entries: HashMap<(GroupId, u64, u64), u64>,
+    /// Term of the entry before the one at each index and term.
     before: HashMap<(GroupId, u64, u64), u64>,
     /// Terms in which a command was accepted, by its hash.
     accepted: HashMap<(GroupId, u64), Vec<u64>>,
     /// Digest of the state after an index, and the first node that had it.
     digests: HashMap<(GroupId, u64), (u64, NodeId)>,
-    /// Applied index of a replica in this life.
+    /// Applied index of each replica since the last start of its node.
     applied: HashMap<(ReplicaId, GroupId), u64>,
 }
 
@@ -36,8 +37,13 @@ fn hash(value: impl Hash) -> u64 {
 }
 
 impl Checkers {
-    /// A replica leads in a term: no other may.
-    pub fn leads(&mut self, group: GroupId, term: u64, replica: ReplicaId) -> Result<(), String> {
+    /// Election safety: at most one replica leads in each term.
+    pub fn check_leader(
+        &mut self,
+        group: GroupId,
+        term: u64,
+        replica: ReplicaId,
+    ) -> Result<(), String> {
         let leader = *self.leaders.entry((group, term)).or_insert(replica);
         if leader == replica {
             return Ok(());
@@ -45,8 +51,9 @@ impl Checkers {
         Err(format!("replicas {leader} and {replica} both lead group {} in term {term}", group.0))
     }
 
-    /// A node does work that only the leader may do, such as a call of a webhook. A former leader must stop soon.
-    pub fn acts(
+    /// Checks a node that may do work for which it must lead, such as calling a webhook. A former leader must stop
+    /// soon.
+    pub fn check_acting_leader(
         &mut self,
         group: GroupId,
         term: u64,
@@ -68,14 +75,14 @@ impl Checkers {
         Ok(())
     }
 
-    /// A command was accepted by the leader of a term.
-    pub fn accepted(&mut self, group: GroupId, command: &[u8], term: u64) {
+    /// Records that the leader of a term accepted a command.
+    pub fn on_accepted(&mut self, group: GroupId, command: &[u8], term: u64) {
         self.accepted.entry((group, hash(command))).or_default().push(term);
     }
 
-    /// A node made these entries durable: the same index and term means the same entry and the same history, and a command is
-    /// only in an entry of the term that accepted it.
-    pub fn logged(&mut self, write: &LogWrite, node: NodeId) -> Result<(), String> {
+    /// Log matching: durable entries with the same index and term have the same content and the same predecessor. Also
+    /// checks that a command is only in an entry of the term in which it was accepted.
+    pub fn check_log_write(&mut self, write: &LogWrite, node: NodeId) -> Result<(), String> {
         for (group, part) in &write.groups {
             for (place, entry) in part.entries.iter().enumerate() {
                 let position = (*group, entry.index, entry.term);
@@ -106,8 +113,8 @@ impl Checkers {
         Ok(())
     }
 
-    /// A replica's applied index; within one life it never goes back. `true` if it has changed.
-    pub fn applied(
+    /// Checks that the applied index of a replica never decreases while its node runs. Returns whether it has changed.
+    pub fn check_applied(
         &mut self,
         replica: ReplicaId,
         group: GroupId,
@@ -123,8 +130,9 @@ impl Checkers {
         }
     }
 
-    /// The digest of a replica's state: equal at an equal index, by log or by snapshot.
-    pub fn digest(
+    /// State machine safety: all replicas have the same state at the same index, whether it comes from the log or from
+    /// a snapshot.
+    pub fn check_digest(
         &mut self,
         node: NodeId,
         group: GroupId,
@@ -141,8 +149,8 @@ impl Checkers {
         ))
     }
 
-    /// A node died: it may start again from an earlier state.
-    pub fn died(&mut self, node: NodeId) {
+    /// Forgets the applied indexes of a node that crashed, because it may restart from an earlier state.
+    pub fn on_crash(&mut self, node: NodeId) {
         self.applied.retain(|(replica, _), _| replica.node() != node);
     }
 }

@@ -1,7 +1,7 @@
 //! Contract tests for implementations of [`LogStore`] and [`StateStore`].
 //!
-//! [`log_store`] and [`state_store`] check the contract rule by rule; [`state_store_model`] runs random batches against a
-//! [`MemoryStore`]. The log's random battery, with crashes, is [`super::log_model`].
+//! [`log_store`] and [`state_store`] check the contract rule by rule. [`state_store_model`] compares a store with a
+//! [`MemoryStore`] after random batches. The randomized test of the log, with crashes, is [`super::log_model`].
 
 use std::ops::ControlFlow;
 
@@ -21,11 +21,11 @@ const ONE: GroupId = GroupId(1);
 const TWO: GroupId = GroupId(2);
 
 fn entries(from: u64, to: u64, term: u64) -> Vec<LogEntry> {
-    let entry = |index| {
+    let entries = (from..to).map(|index| {
         let data = Bytes::from(format!("entry {index} of term {term}"));
         LogEntry { index, term, kind: EntryKind::Normal, data }
-    };
-    (from..to).map(entry).collect()
+    });
+    entries.collect()
 }
 
 fn append(group: GroupId, entries: Vec<LogEntry>) -> LogWrite {
@@ -43,7 +43,7 @@ fn terms(log: &dyn LogStore, group: GroupId) -> Vec<(u64, u64)> {
     read.iter().map(|entry| (entry.index, entry.term)).collect()
 }
 
-/// The contract of [`LogStore`]. Each call of `open` is a restart: the log it gave before was dropped.
+/// Checks the contract of [`LogStore`]. Each call of `open` is a restart: the previous log was dropped before.
 ///
 /// # Panics
 /// When a rule is broken.
@@ -54,7 +54,7 @@ pub fn log_store(open: &mut dyn FnMut() -> Box<dyn LogStore>) {
     log.write(&LogWrite::default()).expect("nothing to write");
     assert!(matches!(log.term(ONE, 1), Err(LogError::Unavailable { .. })));
 
-    // Two groups in one write; a group's hard state alone.
+    // One write changes two groups; the second gets only a hard state.
     let state = HardState { term: 1, vote: 2, commit: 3 };
     let mut write = append(ONE, entries(1, 11, 1));
     write.groups[0].1.hard_state = Some(state);
@@ -66,7 +66,7 @@ pub fn log_store(open: &mut dyn FnMut() -> Box<dyn LogStore>) {
     assert_eq!(found, [(ONE, 10), (TWO, 0)]);
     assert!(log.groups().iter().all(|(_, log)| log.hard_state == state));
 
-    // A limit in bytes, yet at least one; bounds.
+    // A read respects its byte limit but returns at least one entry. A read beyond the log fails.
     let read = log.entries(ONE, 3, 9, 40).expect("limited");
     assert_eq!(read.iter().map(|entry| entry.index).collect::<Vec<_>>(), [3, 4]);
     assert_eq!(log.entries(ONE, 3, 9, 0).expect("limited").len(), 1);
@@ -78,7 +78,7 @@ pub fn log_store(open: &mut dyn FnMut() -> Box<dyn LogStore>) {
     assert!(matches!(log.term(ONE, 11), Err(LogError::Unavailable { .. })));
     assert_eq!(log.term(ONE, 0).expect("the start"), 0);
 
-    // An entry at or below the last cuts; a hole is refused and changes nothing.
+    // An entry with an existing index truncates the log. A write with a gap is refused and changes nothing.
     log.write(&append(ONE, entries(5, 7, 2))).expect("conflict");
     assert!(log.write(&append(ONE, entries(8, 9, 2))).is_err());
     let mut hole = entries(7, 9, 2);
@@ -135,23 +135,26 @@ fn put(area: Area, key: &[u8], value: &[u8]) -> Change {
 fn keys(store: &dyn StateStore, area: Area, from: &[u8], to: &[u8]) -> Vec<Vec<u8>> {
     let mut forward = Vec::new();
     let mut back = Vec::new();
-    let collect = |rows: &mut Vec<Vec<u8>>, key: &[u8]| {
-        rows.push(key.to_vec());
-        ControlFlow::Continue(())
-    };
-    store.scan(area, from, to, &mut |key, _| collect(&mut forward, key)).expect("scan");
-    store.scan_back(area, from, to, &mut |key, _| collect(&mut back, key)).expect("scan back");
+    store.scan(area, from, to, &mut collect_keys(&mut forward)).expect("scan");
+    store.scan_back(area, from, to, &mut collect_keys(&mut back)).expect("scan back");
     back.reverse();
     assert_eq!(forward, back, "both directions see the same rows");
     forward
 }
 
-/// The contract of [`StateStore`], on an empty store.
+fn collect_keys(keys: &mut Vec<Vec<u8>>) -> impl FnMut(&[u8], &[u8]) -> ControlFlow<()> {
+    |key, _| {
+        keys.push(key.to_vec());
+        ControlFlow::Continue(())
+    }
+}
+
+/// Checks the contract of [`StateStore`] on an empty store.
 ///
 /// # Panics
 /// When a rule is broken.
 pub fn state_store(store: &dyn StateStore) {
-    // Areas are apart; a batch is applied in order.
+    // The areas are separate keyspaces, and a batch is applied in order.
     let batch = [
         put(Area::Records, b"a", b"1"),
         put(Area::Events, b"a", b"2"),
@@ -163,13 +166,12 @@ pub fn state_store(store: &dyn StateStore) {
         put(Area::Records, b"d", b""),
     ];
     store.write(&batch).expect("write");
-    let get = |area, key: &[u8]| store.get(area, key).expect("get");
-    assert_eq!(get(Area::Records, b"a").as_deref(), Some(&b"1"[..]));
-    assert_eq!(get(Area::Events, b"a").as_deref(), Some(&b"2"[..]));
-    assert_eq!(get(Area::Records, b"b"), None);
-    assert_eq!(get(Area::Records, b"c").as_deref(), Some(&b"4"[..]));
-    assert_eq!(get(Area::Records, b"d").as_deref(), Some(&b""[..]));
-    assert_eq!(get(Area::Events, b"c"), None);
+    assert_eq!(get(store, Area::Records, b"a").as_deref(), Some(&b"1"[..]));
+    assert_eq!(get(store, Area::Events, b"a").as_deref(), Some(&b"2"[..]));
+    assert_eq!(get(store, Area::Records, b"b"), None);
+    assert_eq!(get(store, Area::Records, b"c").as_deref(), Some(&b"4"[..]));
+    assert_eq!(get(store, Area::Records, b"d").as_deref(), Some(&b""[..]));
+    assert_eq!(get(store, Area::Events, b"c"), None);
     assert_eq!(keys(store, Area::Records, b"", b"z"), [&b""[..], b"a", b"c", b"d"]);
 
     // Ranges are half open; an empty or reversed one has no rows and deletes none.
@@ -180,19 +182,20 @@ pub fn state_store(store: &dyn StateStore) {
         let nothing = [Change::DeleteRange(Area::Records, from.to_vec(), to.to_vec())];
         store.write(&nothing).expect("empty range");
     }
-    assert_eq!(get(Area::Records, b"a").as_deref(), Some(&b"1"[..]));
+    assert_eq!(get(store, Area::Records, b"a").as_deref(), Some(&b"1"[..]));
 
     // A visitor stops the scan, and may read the store meanwhile.
     let mut seen = 0;
-    let mut visit = |key: &[u8], _: &[u8]| {
-        assert!(store.get(Area::Records, key).expect("get").is_some());
-        seen += 1;
-        ControlFlow::Break(())
-    };
-    store.scan(Area::Records, b"", b"z", &mut visit).expect("scan");
+    store
+        .scan(Area::Records, b"", b"z", &mut |key, _| {
+            assert!(store.get(Area::Records, key).expect("get").is_some());
+            seen += 1;
+            ControlFlow::Break(())
+        })
+        .expect("scan");
     assert_eq!(seen, 1);
 
-    // Rows are dropped by range, before and after a flush, and those put behind the drop stay.
+    // A range deletion removes flushed rows, but not rows that are written after it.
     for round in 0_u8..3 {
         let rows: Vec<_> =
             (0_u8..100).map(|row| put(Area::Events, &[9, row], &[round; 1000])).collect();
@@ -206,17 +209,21 @@ pub fn state_store(store: &dyn StateStore) {
         store.flush().expect("flush");
         let left = keys(store, Area::Events, &[9], &[10]);
         assert_eq!(left.len(), 21);
-        assert_eq!(get(Area::Events, &[9, 50]), Some(vec![round]));
-        assert_eq!(get(Area::Events, &[9, 10]), None);
-        assert!(get(Area::Events, &[9, 90]).is_some());
+        assert_eq!(get(store, Area::Events, &[9, 50]), Some(vec![round]));
+        assert_eq!(get(store, Area::Events, &[9, 10]), None);
+        assert!(get(store, Area::Events, &[9, 90]).is_some());
     }
-    assert_eq!(get(Area::Events, b"a").as_deref(), Some(&b"2"[..]));
+    assert_eq!(get(store, Area::Events, b"a").as_deref(), Some(&b"2"[..]));
 }
 
-/// Random batches and flushes on an empty store; it must hold what a [`MemoryStore`] holds.
+fn get(store: &dyn StateStore, area: Area, key: &[u8]) -> Option<Vec<u8>> {
+    store.get(area, key).expect("get")
+}
+
+/// Applies random batches and flushes to an empty store, and compares it with a [`MemoryStore`].
 ///
 /// # Panics
-/// When it does not.
+/// When the stores differ.
 pub fn state_store_model(store: &dyn StateStore, seed: u64, batches: usize) {
     let model = MemoryStore::new();
     let mut rng = StdRng::seed_from_u64(seed);
@@ -243,7 +250,7 @@ pub fn state_store_model(store: &dyn StateStore, seed: u64, batches: usize) {
     }
 }
 
-/// A short key, so that batches meet.
+/// A short key, so that batches often change the same keys.
 fn random_key(rng: &mut StdRng) -> Vec<u8> {
     let length = rng.random_range(1..4);
     (0..length).map(|_| rng.random_range(0..5)).collect()
@@ -252,17 +259,18 @@ fn random_key(rng: &mut StdRng) -> Vec<u8> {
 /// A few changes over a small keyspace.
 pub fn random_batch(rng: &mut StdRng) -> Vec<Change> {
     let count = rng.random_range(1..12);
-    let change = |_| {
-        let area = if rng.random_bool(0.5) { Area::Records } else { Area::Events };
-        let key = random_key(rng);
-        match rng.random_range(0..10) {
-            0..6 => {
-                let value = vec![rng.random(); rng.random_range(0..600)];
-                Change::Put(area, key, value)
-            }
-            6..9 => Change::Delete(area, key),
-            _ => Change::DeleteRange(area, key, random_key(rng)),
+    (0..count).map(|_| random_change(rng)).collect()
+}
+
+fn random_change(rng: &mut StdRng) -> Change {
+    let area = if rng.random_bool(0.5) { Area::Records } else { Area::Events };
+    let key = random_key(rng);
+    match rng.random_range(0..10) {
+        0..6 => {
+            let value = vec![rng.random(); rng.random_range(0..600)];
+            Change::Put(area, key, value)
         }
-    };
-    (0..count).map(change).collect()
+        6..9 => Change::Delete(area, key),
+        _ => Change::DeleteRange(area, key, random_key(rng)),
+    }
 }

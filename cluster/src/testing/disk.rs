@@ -1,11 +1,13 @@
-//! A directory in memory that loses at a crash what a real one may lose, as a seed decides.
+//! A directory in memory. At a crash it loses what a real one may lose, determined by a seed.
 //!
-//! * [`SimDisk::new`] makes one; clones are handles on the same directory. Files sit at [`SimDisk::create`]d length in memory, so
-//!   give the log small segments ([`crate::log::LogOptions::segment_bytes`]).
-//! * [`SimDisk::crash`] is the power cut: of the bytes written since a file's last sync none, all, a prefix or any set of
-//!   512-byte sectors stays; names created or deleted since the last directory sync may or may not be. Handles from before the crash
-//!   fail from then on, so a component that "died" cannot write any more; open anew with the same `SimDisk`.
-//! * [`SimDisk::set_capacity`] makes the disk full; [`SimDisk::fail_syncs`] and [`SimDisk::fail_writes`] make it broken.
+//! * Clones of a [`SimDisk`] share the directory. Each file uses its full preallocated length of memory, so give the
+//!   log small segments ([`crate::log::LogOptions::segment_bytes`]).
+//! * [`SimDisk::crash`] simulates a power cut. Of the bytes written since a file's last sync, it keeps none, all, a
+//!   prefix or any set of 512-byte sectors. Creations and deletions since the last directory sync may be undone. File
+//!   handles from before the crash fail, so a crashed component cannot write any more; open the files again with the
+//!   same `SimDisk`.
+//! * [`SimDisk::set_capacity`] simulates a full disk. [`SimDisk::fail_syncs`] and [`SimDisk::fail_writes`] inject I/O
+//!   errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -29,14 +31,14 @@ struct Directory {
     /// Names as of the last directory sync.
     durable: BTreeMap<String, Arc<Mutex<Content>>>,
     capacity: u64,
-    /// Grows with each crash; handles of an older life are dead.
-    life: u64,
+    /// Increases with each crash. Handles of an earlier generation fail.
+    generation: u64,
     rng: StdRng,
-    /// Syncs that still work before those that fail.
+    /// Number of syncs that succeed before the failing ones.
     working_syncs: u64,
     failing_syncs: u64,
     failing_writes: u64,
-    /// Error code of those writes.
+    /// Error code of the failing writes.
     write_error: i32,
     syncs: u64,
 }
@@ -46,18 +48,18 @@ struct Content {
     live: Vec<u8>,
     /// As of the last sync.
     durable: Vec<u8>,
-    /// Sectors written since.
+    /// Sectors written since the last sync.
     unsynced: BTreeSet<u64>,
 }
 
 impl SimDisk {
-    /// An empty directory of unlimited size; `seed` decides what happens inside failing calls.
+    /// An empty directory of unlimited size. `seed` determines how many bytes a failing write writes.
     pub fn new(seed: u64) -> SimDisk {
         SimDisk(Arc::new(Mutex::new(Directory {
             files: BTreeMap::new(),
             durable: BTreeMap::new(),
             capacity: u64::MAX,
-            life: 0,
+            generation: 0,
             rng: StdRng::seed_from_u64(seed),
             working_syncs: 0,
             failing_syncs: 0,
@@ -95,14 +97,14 @@ impl SimDisk {
         directory.files =
             left.into_iter().map(|(name, content)| (name, Arc::new(Mutex::new(content)))).collect();
         directory.durable = directory.files.clone();
-        directory.life += 1;
+        directory.generation += 1;
         directory.failing_syncs = 0;
         directory.failing_writes = 0;
     }
 
-    /// Kills the process, not the machine: every byte and name stays as written, synced or not; old handles fail.
+    /// Simulates a killed process: all bytes and names stay, whether synced or not, and old handles fail.
     pub fn kill(&self) {
-        self.0.lock().life += 1;
+        self.0.lock().generation += 1;
     }
 
     /// Bytes that all files together may have; creating or extending beyond it gives `ENOSPC`.
@@ -120,7 +122,7 @@ impl SimDisk {
         self.fail_syncs_after(0, count);
     }
 
-    /// Lets `count` syncs fail after `working` more that work.
+    /// Lets `working` syncs succeed, and then `count` syncs fail.
     pub fn fail_syncs_after(&self, working: u64, count: u64) {
         let mut directory = self.0.lock();
         directory.working_syncs = working;
@@ -134,8 +136,8 @@ impl SimDisk {
         directory.write_error = libc::EIO;
     }
 
-    /// Lets the next `count` writes fail with `ENOSPC` after a random part of their bytes, as a copying file system may even
-    /// inside a preallocated file.
+    /// Lets the next `count` writes fail with `ENOSPC` after a random part of their bytes. A copy-on-write file system
+    /// may do this even inside a preallocated file.
     pub fn fill_writes(&self, count: u64) {
         let mut directory = self.0.lock();
         directory.failing_writes = count;
@@ -152,7 +154,7 @@ impl SimDisk {
         self.0.lock().files.get(name).map(|content| content.lock().live.clone())
     }
 
-    /// Replaces a file, durably: for damaging one on purpose.
+    /// Replaces the content of a file durably. Tests use it to damage files.
     pub fn set_contents(&self, name: &str, bytes: Vec<u8>) {
         let mut directory = self.0.lock();
         let content = Content { live: bytes.clone(), durable: bytes, unsynced: BTreeSet::new() };
@@ -171,8 +173,8 @@ impl SimDisk {
         copy
     }
 
-    fn handle(&self, life: u64, content: Arc<Mutex<Content>>) -> Arc<dyn DiskFile> {
-        Arc::new(SimFile { disk: self.clone(), life, content })
+    fn handle(&self, generation: u64, content: Arc<Mutex<Content>>) -> Arc<dyn DiskFile> {
+        Arc::new(SimFile { disk: self.clone(), generation, content })
     }
 }
 
@@ -257,19 +259,19 @@ impl Disk for SimDisk {
         if directory.files.contains_key(name) {
             return Err(io::Error::from_raw_os_error(libc::EEXIST));
         }
-        // The name is made first; the room for it may then be lacking, as with the real calls.
+        // As with the real system calls, the file is created even if its space cannot be allocated.
         let content = Arc::new(Mutex::new(Content::default()));
         directory.files.insert(name.to_owned(), content.clone());
         directory.check_room(bytes)?;
         content.lock().live.resize(bytes as usize, 0);
-        Ok(self.handle(directory.life, content))
+        Ok(self.handle(directory.generation, content))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let directory = self.0.lock();
         let content = directory.files.get(name).cloned();
         let content = content.ok_or_else(|| io::Error::from_raw_os_error(libc::ENOENT))?;
-        Ok(self.handle(directory.life, content))
+        Ok(self.handle(directory.generation, content))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -296,15 +298,15 @@ impl Disk for SimDisk {
 
 struct SimFile {
     disk: SimDisk,
-    life: u64,
+    generation: u64,
     content: Arc<Mutex<Content>>,
 }
 
 impl SimFile {
-    /// The directory, unless this handle's process is dead.
-    fn alive(&self) -> io::Result<parking_lot::MutexGuard<'_, Directory>> {
+    /// Locks the directory. Fails if this handle is from before a crash.
+    fn lock_directory(&self) -> io::Result<parking_lot::MutexGuard<'_, Directory>> {
         let directory = self.disk.0.lock();
-        if directory.life == self.life {
+        if directory.generation == self.generation {
             Ok(directory)
         } else {
             Err(io::Error::other("this handle is from before a crash"))
@@ -314,7 +316,7 @@ impl SimFile {
 
 impl DiskFile for SimFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut directory = self.alive()?;
+        let mut directory = self.lock_directory()?;
         let length = self.content.lock().live.len() as u64;
         let more = (offset + bytes.len() as u64).saturating_sub(length);
         if more > 0 {
@@ -331,7 +333,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let _alive = self.alive()?;
+        let _alive = self.lock_directory()?;
         let content = self.content.lock();
         let rest = content.live.get(offset as usize..).unwrap_or_default();
         let count = rest.len().min(buffer.len());
@@ -340,18 +342,18 @@ impl DiskFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.alive()?.sync()?;
+        self.lock_directory()?.sync()?;
         self.content.lock().sync();
         Ok(())
     }
 
     fn len(&self) -> io::Result<u64> {
-        let _alive = self.alive()?;
+        let _alive = self.lock_directory()?;
         Ok(self.content.lock().live.len() as u64)
     }
 
     fn truncate(&self, bytes: u64) -> io::Result<()> {
-        let _alive = self.alive()?;
+        let _alive = self.lock_directory()?;
         self.content.lock().live.resize(bytes as usize, 0);
         Ok(())
     }

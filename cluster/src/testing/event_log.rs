@@ -1,7 +1,7 @@
 //! A small state machine for tests: an event log per group, numbered without gaps, and a count per client.
 //!
-//! Commands are `client (u32 BE) | request (u64 BE) | payload`, the outcome is the sequence number of the event. Commands of the
-//! client [`EventLog::CLEANUP`] also delete old events and counts.
+//! Commands are `client (u32 BE) | request (u64 BE) | payload`, the outcome is the sequence number of the event.
+//! Commands of the client [`EventLog::CLEANUP`] also delete old events and counts.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,7 @@ const HEAD_BYTES: usize = 12;
 const NEXT: u8 = 1;
 const CLIENT: u8 = 2;
 const FIRST: u8 = 3;
-/// Newest events that a cleanup leaves.
+/// Number of newest events that a cleanup keeps.
 const EVENTS_KEPT: u64 = 100;
 
 /// The machine of one group.
@@ -30,7 +30,7 @@ pub struct EventLog {
 pub struct Event {
     /// Its number; from 1, without gaps.
     pub sequence: u64,
-    /// Which request made it.
+    /// Number of the request that created it.
     pub request: u64,
     /// The whole command.
     pub command: Vec<u8>,
@@ -80,17 +80,20 @@ impl EventLog {
 impl EventLog {
     /// Deletes the oldest events, and the count of one client.
     fn clean_up(&self, group: GroupId, tx: &mut StateTx<'_>) -> Result<(), StorageError> {
-        let key = |sequence: u64| [&group.0.to_be_bytes()[..], &sequence.to_be_bytes()].concat();
         let first = record_key(group, FIRST, b"");
         let from = number(tx.get(&first)?)?.max(1);
         let to = self.next.saturating_sub(EVENTS_KEPT);
         if from < to {
-            tx.drop_events(key(from), key(to));
+            tx.drop_events(event_key(group, from), event_key(group, to));
             tx.put(first, to.to_be_bytes().to_vec());
         }
         tx.delete(record_key(group, CLIENT, &(self.next as u32 % 8).to_be_bytes()));
         Ok(())
     }
+}
+
+fn event_key(group: GroupId, sequence: u64) -> Vec<u8> {
+    [&group.0.to_be_bytes()[..], &sequence.to_be_bytes()].concat()
 }
 
 fn record_key(group: GroupId, kind: u8, id: &[u8]) -> Vec<u8> {
@@ -101,7 +104,7 @@ fn number(value: Option<Vec<u8>>) -> Result<u64, StorageError> {
     match value.as_deref().map(<[u8; 8]>::try_from) {
         None => Ok(0),
         Some(Ok(bytes)) => Ok(u64::from_be_bytes(bytes)),
-        Some(Err(_)) => Err(StorageError::Damaged("a counter has not 8 bytes".into())),
+        Some(Err(_)) => Err(StorageError::Damaged("a counter does not have 8 bytes".into())),
     }
 }
 
@@ -116,8 +119,7 @@ impl StateMachine for EventLog {
     ) -> Result<Vec<u64>, ApplyError> {
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
-            let key = [&context.group.0.to_be_bytes()[..], &self.next.to_be_bytes()].concat();
-            tx.put_event(key, command.to_vec());
+            tx.put_event(event_key(context.group, self.next), command.to_vec());
             let client = record_key(context.group, CLIENT, command.get(..4).unwrap_or_default());
             let count = number(tx.get(&client)?)? + 1;
             tx.put(client, count.to_be_bytes().to_vec());

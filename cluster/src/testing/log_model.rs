@@ -1,7 +1,7 @@
-//! A [`SegmentLog`] under random writes, compactions, full disks, failing syncs and crashes, beside a model of it.
+//! Compares a [`SegmentLog`] with a model, under random writes, compactions, full disks, failing syncs and crashes.
 //!
-//! After each restart the log must be the model as of the last acknowledged write, or with the one write more that
-//! was under way: whole, never a part. Starts may have slid back to where they were before an unsynced compaction.
+//! After each restart, the log must equal the model as of the last acknowledged write. The write that was in flight may
+//! be present too, but only as a whole. A compaction that was not synced may be undone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::machine::GroupId;
 struct Group {
     hard_state: HardState,
     start: LogStart,
-    /// The start that no crash can go back behind.
+    /// The lowest start index that a crash can restore.
     floor: u64,
     last_index: u64,
     entries: BTreeMap<u64, LogEntry>,
@@ -32,14 +32,14 @@ type Model = BTreeMap<GroupId, Group>;
 
 /// Counts events, so that a test can check its own coverage.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Exercised {
+pub struct Coverage {
     /// Acknowledged writes.
     pub writes: u64,
     /// Writes refused by a full disk.
     pub full: u64,
     /// Power cuts and kills.
     pub crashes: u64,
-    /// Crashes in the middle of a write after which the write was there, and was not.
+    /// Crashes during a write: how often the write survived, and how often it did not.
     pub torn: (u64, u64),
     /// Highest segment count seen.
     pub segments_max: usize,
@@ -52,14 +52,14 @@ struct Run {
     options: LogOptions,
     log: SegmentLog,
     model: Model,
-    done: Exercised,
+    done: Coverage,
 }
 
 /// Runs `steps` random operations.
 ///
 /// # Panics
 /// When the log and the model differ; the message names the seed.
-pub fn log_model(seed: u64, steps: usize) -> Exercised {
+pub fn log_model(seed: u64, steps: usize) -> Coverage {
     let mut rng = StdRng::seed_from_u64(seed);
     let disk = SimDisk::new(seed);
     let options = LogOptions {
@@ -69,7 +69,7 @@ pub fn log_model(seed: u64, steps: usize) -> Exercised {
     };
     let log = SegmentLog::open(Arc::new(disk.clone()), options).expect("an empty disk opens");
     let model = Model::new();
-    let mut run = Run { seed, rng, disk, options, log, model, done: Exercised::default() };
+    let mut run = Run { seed, rng, disk, options, log, model, done: Coverage::default() };
     for _ in 0..steps {
         run.step();
         run.done.segments_max = run.done.segments_max.max(run.log.segments());
@@ -172,8 +172,8 @@ impl Run {
         }
     }
 
-    /// Fails a write, which makes the log unusable, and then cuts the power or kills the process first. Data that the next process reads
-    /// must survive a later power cut.
+    /// Fails a write, which poisons the log, and then cuts the power. Sometimes the process is killed and restarted
+    /// first: data that it has recovered must survive the power cut.
     fn write_and_crash(&mut self) {
         let write = self.random_write();
         if self.rng.random_bool(0.7) {
@@ -204,14 +204,14 @@ impl Run {
         }
     }
 
-    /// Lets the disk have little or plenty of room.
+    /// Limits the free space of the disk, or removes the limit.
     fn fill(&mut self) {
         let room = self.rng.random_range(0..3) * self.options.segment_bytes;
         let capacity = self.rng.random_bool(0.6).then(|| self.disk.used() + room);
         self.disk.set_capacity(capacity);
     }
 
-    /// The process dies between writes, then the machine.
+    /// Kills and restarts the process between two writes, and then cuts the power.
     fn kill(&mut self) {
         self.disk.set_capacity(None);
         self.disk.kill();
@@ -219,25 +219,25 @@ impl Run {
         self.crash(None);
     }
 
-    fn crash(&mut self, under_way: Option<LogWrite>) {
+    fn crash(&mut self, in_flight: Option<LogWrite>) {
         self.disk.set_capacity(None);
         self.disk.crash(self.rng.random());
-        self.reopen(under_way);
+        self.reopen(in_flight);
     }
 
-    fn reopen(&mut self, under_way: Option<LogWrite>) {
+    fn reopen(&mut self, in_flight: Option<LogWrite>) {
         let log = SegmentLog::open(Arc::new(self.disk.clone()), self.options);
         self.log = log.unwrap_or_else(|error| panic!("seed {}: {error}", self.seed));
         self.done.crashes += 1;
         let mut next = self.model.clone();
-        if let Some(write) = &under_way {
+        if let Some(write) = &in_flight {
             apply(&mut next, write);
         }
-        if under_way.is_some() && self.same(&next, true) {
+        if in_flight.is_some() && self.same(&next, true) {
             self.done.torn.0 += 1;
             self.model = next;
         } else {
-            self.done.torn.1 += u64::from(under_way.is_some());
+            self.done.torn.1 += u64::from(in_flight.is_some());
             self.check(&self.model.clone(), true);
         }
         for (group, found) in self.log.groups() {

@@ -1,10 +1,9 @@
 //! Applied state in memory that forgets unflushed writes at a crash.
 //!
-//! * [`MemoryStore::new`] makes one; clones are handles on the same state.
-//! * [`MemoryStore::crash`] keeps the flushed batches and, as a seed decides, the first ones after them: always whole
-//!   batches, never a later one without those before it.
+//! * Clones of a [`MemoryStore`] share the state.
+//! * [`MemoryStore::crash`] keeps the flushed batches and a random prefix of the others.
 //! * [`MemoryStore::set_full`] makes writes and flushes fail as a full disk does.
-//! * [`MemoryStore::set_crowded`] asks writers to wait, as RocksDB does while it flushes.
+//! * [`MemoryStore::set_backpressure`] asks writers to wait, as RocksDB does while flushes lag behind.
 //! * [`MemoryStore::damage`] makes the rows of a prefix unreadable.
 
 use std::collections::BTreeMap;
@@ -31,7 +30,7 @@ struct State {
     /// Batches since the last flush.
     pending: Vec<Vec<Change>>,
     full: bool,
-    crowded: bool,
+    has_backpressure: bool,
     damaged: Option<Vec<u8>>,
 }
 
@@ -117,19 +116,14 @@ impl MemoryStore {
         self.0.write().full = full;
     }
 
-    /// Asks writers to wait, or no longer.
-    pub fn set_crowded(&self, crowded: bool) {
-        self.0.write().crowded = crowded;
+    /// Switches backpressure on or off; see [`StateStore::has_room`].
+    pub fn set_backpressure(&self, has_backpressure: bool) {
+        self.0.write().has_backpressure = has_backpressure;
     }
 
     /// Makes reads of keys with this prefix fail, until the keys are deleted by range.
     pub fn damage(&self, prefix: &[u8]) {
         self.0.write().damaged = Some(prefix.to_vec());
-    }
-
-    /// Batches that a crash might lose.
-    pub fn unflushed(&self) -> usize {
-        self.0.read().pending.len()
     }
 }
 
@@ -190,18 +184,13 @@ impl StateView for MemoryStore {
 
 impl StateStore for MemoryStore {
     fn has_room(&self) -> bool {
-        !self.0.read().crowded
+        !self.0.read().has_backpressure
     }
 
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
         let mut state = self.0.write();
         state.check_room()?;
-        let deleted = |prefix: &Vec<u8>| {
-            changes.iter().any(|change| {
-                matches!(change, Change::DeleteRange(_, from, to) if from <= prefix && prefix < to)
-            })
-        };
-        state.damaged.take_if(|prefix| deleted(prefix));
+        state.damaged.take_if(|prefix| changes.iter().any(|change| matches!(change, Change::DeleteRange(_, from, to) if from <= prefix && &*prefix < to)));
         state.live.apply(changes);
         state.pending.push(changes.to_vec());
         Ok(())

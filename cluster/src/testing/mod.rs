@@ -1,4 +1,4 @@
-//! Fakes for tests: a disk and a store that crash, a simulated cluster, and the contracts of every log and store.
+//! Test support: a disk and a store that can crash, a simulated cluster, and contract tests for logs and stores.
 
 mod aftermath;
 pub mod chaos;
@@ -14,6 +14,7 @@ mod placement;
 pub mod sim;
 mod sim_answers;
 mod sim_control;
+mod sim_event;
 pub mod sim_node;
 pub mod workload;
 

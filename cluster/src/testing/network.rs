@@ -1,4 +1,4 @@
-//! A network that loses, delays, doubles, reorders and separates, as a seed decides.
+//! A network that loses, delays, duplicates and reorders messages, and that can be partitioned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::machine::NodeId;
 const DELAY_MIN: u64 = 50;
 /// Usual longest delay.
 const DELAY_USUAL: u64 = 3_000;
-/// Longest delay of a message that is held up.
+/// Longest delay of a late message.
 const DELAY_MAX: u64 = 800_000;
 
 /// The links between nodes.
@@ -21,23 +21,23 @@ pub struct Network {
     cut: BTreeSet<(NodeId, NodeId)>,
     /// Chance that a message is lost.
     pub loss: f64,
-    /// Chance that it arrives twice.
-    pub double: f64,
-    /// Chance that it is held up for long, so that later ones overtake it.
+    /// Chance that a message arrives twice.
+    pub duplication: f64,
+    /// Chance that a message is delayed for long, so that later ones overtake it.
     pub late: f64,
-    /// Bytes that may be under way from one node to another; `None` is no limit. Further messages are dropped, and the sender is
-    /// told.
+    /// Bytes that may be in flight from one node to another; `None` is no limit. Further messages are dropped, and the
+    /// sender is notified.
     pub capacity: Option<usize>,
-    under_way: BTreeMap<(NodeId, NodeId), usize>,
+    in_flight: BTreeMap<(NodeId, NodeId), usize>,
 }
 
 impl Network {
-    /// Lets nothing pass from `from` to `to`.
+    /// Drops all messages from `from` to `to`.
     pub fn cut(&mut self, from: NodeId, to: NodeId) {
         self.cut.insert((from, to));
     }
 
-    /// Lets nothing pass between two nodes.
+    /// Drops all messages between two nodes.
     pub fn separate(&mut self, one: NodeId, other: NodeId) {
         self.cut(one, other);
         self.cut(other, one);
@@ -58,24 +58,24 @@ impl Network {
         }
     }
 
-    /// Joins everything again; losses and delays stay.
+    /// Ends all network partitions. Losses and delays continue.
     pub fn heal(&mut self) {
         self.cut.clear();
     }
 
-    /// Makes the network faultless.
-    pub fn calm(&mut self) {
+    /// Ends all faults of the network.
+    pub fn end_faults(&mut self) {
         self.cut.clear();
-        (self.loss, self.double, self.late, self.capacity) = (0.0, 0.0, 0.0, None);
+        (self.loss, self.duplication, self.late, self.capacity) = (0.0, 0.0, 0.0, None);
     }
 
     /// Whether the link has room for a message. A message on an idle link always passes.
     pub fn has_room(&self, from: NodeId, to: NodeId, bytes: usize) -> bool {
-        let under_way = self.under_way.get(&(from, to)).copied().unwrap_or(0);
-        self.capacity.is_none_or(|capacity| under_way == 0 || under_way + bytes <= capacity)
+        let in_flight = self.in_flight.get(&(from, to)).copied().unwrap_or(0);
+        self.capacity.is_none_or(|capacity| in_flight == 0 || in_flight + bytes <= capacity)
     }
 
-    /// Delays of the copies of a message, in microseconds. None if it is lost.
+    /// Sends a message. Returns the delay of each copy in microseconds; there is no copy if the message is lost.
     pub fn deliveries(
         &mut self,
         from: NodeId,
@@ -86,8 +86,8 @@ impl Network {
         if self.cut.contains(&(from, to)) || rng.random_bool(self.loss) {
             return Vec::new();
         }
-        let copies = if rng.random_bool(self.double) { 2 } else { 1 };
-        *self.under_way.entry((from, to)).or_default() += bytes * copies;
+        let copies = if rng.random_bool(self.duplication) { 2 } else { 1 };
+        *self.in_flight.entry((from, to)).or_default() += bytes * copies;
         (0..copies)
             .map(|_| {
                 let longest = if rng.random_bool(self.late) { DELAY_MAX } else { DELAY_USUAL };
@@ -96,10 +96,10 @@ impl Network {
             .collect()
     }
 
-    /// A copy has arrived.
-    pub fn arrived(&mut self, from: NodeId, to: NodeId, bytes: usize) {
-        if let Some(under_way) = self.under_way.get_mut(&(from, to)) {
-            *under_way -= bytes;
+    /// Frees the capacity that a copy of a message has used.
+    pub fn on_arrived(&mut self, from: NodeId, to: NodeId, bytes: usize) {
+        if let Some(in_flight) = self.in_flight.get_mut(&(from, to)) {
+            *in_flight -= bytes;
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sim::{Sim, place};
+use super::sim::{Sim, node_index};
 use super::workload::Workload;
 use crate::machine::{GroupId, NodeId, ReplicaId};
 use crate::partition::GroupStatus;
@@ -23,12 +23,12 @@ impl Placement {
 }
 
 impl<W: Workload> Sim<W> {
-    /// The nodes that should have a voter of this group from now on.
+    /// Sets the nodes that should have a voter of this group.
     pub fn place(&mut self, group: GroupId, nodes: impl IntoIterator<Item = NodeId>) {
         self.placement.wanted.insert(group, nodes.into_iter().collect());
     }
 
-    fn wanted(&self, group: GroupId) -> BTreeSet<NodeId> {
+    fn wanted_nodes(&self, group: GroupId) -> BTreeSet<NodeId> {
         self.placement.wanted.get(&group).cloned().unwrap_or_default()
     }
 
@@ -39,11 +39,12 @@ impl<W: Workload> Sim<W> {
         let nodes: BTreeSet<NodeId> = members.voters.iter().map(|voter| voter.node()).collect();
         members.outgoing.is_empty()
             && members.learners.is_empty()
-            && nodes == self.wanted(group)
+            && nodes == self.wanted_nodes(group)
             && members.voters.iter().all(|voter| self.has_replica(*voter, group))
     }
 
-    /// Whether the replicas are placed and will remember it after a crash, so that any majority of them can continue.
+    /// Whether the replicas are placed and have their configuration on disk, so that any majority can continue after a
+    /// crash.
     pub fn is_settled(&self, group: GroupId) -> bool {
         let status = self.leader(group).and_then(|leader| self.status(leader, group));
         self.is_placed(group) && status.is_some_and(|status| status.unsettled.is_empty())
@@ -51,7 +52,7 @@ impl<W: Workload> Sim<W> {
 
     /// Whether a replica still exists, on a running node or on the disk of a dead one.
     fn has_replica(&self, replica: ReplicaId, group: GroupId) -> bool {
-        let node = &self.nodes[place(replica.node())];
+        let node = &self.nodes[node_index(replica.node())];
         match &node.engine {
             Some(engine) => engine
                 .status(group)
@@ -60,7 +61,8 @@ impl<W: Workload> Sim<W> {
         }
     }
 
-    /// Whether the cluster survives the loss of one more disk: every group has a leader and three voters with their data.
+    /// Whether the cluster survives the loss of one more disk: every group has a leader and three voters with their
+    /// data.
     pub fn may_lose_disk(&self) -> bool {
         self.groups().all(|group| {
             let status = self.leader(group).and_then(|leader| self.status(leader, group));
@@ -87,13 +89,13 @@ impl<W: Workload> Sim<W> {
     }
 
     fn reconcile_group(&mut self, group: GroupId, leader: NodeId, status: &GroupStatus) {
-        let wanted: Vec<NodeId> = self.wanted(group).into_iter().collect();
-        let is_reachable = |node: &NodeId| self.is_up(*node) && !self.is_paused(*node);
-        let report = |node: NodeId| {
+        let wanted: Vec<NodeId> = self.wanted_nodes(group).into_iter().collect();
+        let reachable = self.node_ids().filter(|node| self.is_up(*node) && !self.is_paused(*node));
+        let reports = reachable.map(|node| {
             let replica = self.status(node, group).as_ref().and_then(ReplicaState::of);
             NodeReplica { node, replica }
-        };
-        let nodes: Vec<NodeReplica> = self.node_ids().filter(is_reachable).map(report).collect();
+        });
+        let nodes: Vec<NodeReplica> = reports.collect();
         for action in reconcile(status, &wanted, &nodes) {
             match action {
                 Action::Create(node) => {

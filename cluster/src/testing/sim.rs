@@ -1,6 +1,6 @@
-//! A cluster in one thread: real engines, logs and state machines; time, network and disks are simulated. Everything follows from
-//! one seed. [`Sim`] is the cluster and its clients, with the checks that run after every step. [`chaos`](super::chaos) injects
-//! faults; scenario tests drive it by hand.
+//! A deterministic simulation of a cluster in one thread. Engines, logs and state machines are real; time, network and
+//! disks are simulated from one seed. [`Sim`] checks the invariants after every step. [`chaos`](super::chaos) injects
+//! random faults, and scenario tests inject specific ones.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash};
@@ -11,17 +11,18 @@ use rand::{Rng, SeedableRng};
 use super::checkers::Checkers;
 use super::network::Network;
 use super::placement::Placement;
+use super::sim_event::{Request, SimEvent};
 use super::sim_node::{CrashKind, SimNode};
 use super::workload::Workload;
 use crate::log::{LogError, LogStore};
 use crate::machine::{GroupId, NodeId};
 use crate::partition::{Defects, EngineConfig, Envelope, MessageKind, WriteRequest};
-use crate::storage::{StateStore, StorageError};
+use crate::storage::StateStore;
 
-/// Longest time between an input and the engine's turn, in microseconds.
-const TURN_DELAY_MAX: u64 = 200;
-/// Time until a node that had no room to start is started again, in microseconds.
-const START_AGAIN: u64 = 500_000;
+/// Longest time between an input and the next poll of the engine, in microseconds.
+const POLL_DELAY_MAX: u64 = 200;
+/// Time until a node that could not start on a full disk is started again, in microseconds.
+const RESTART_DELAY: u64 = 500_000;
 
 /// Size and settings of a simulated cluster.
 #[derive(Clone, Debug)]
@@ -34,13 +35,13 @@ pub struct SimOptions {
     pub groups: u32,
     /// Deliberate defects.
     pub defects: Defects,
-    /// Log bytes after which state is flushed and the log cut.
+    /// Log bytes after which the state is flushed and the log is compacted.
     pub flush_bytes: u64,
     /// Ticks after which state is flushed.
     pub flush_ticks: u64,
     /// Log bytes kept for followers that lag.
     pub log_bytes_kept: u64,
-    /// Bytes of one message of a snapshot: so few that every snapshot needs several.
+    /// Bytes of one message of a snapshot. The default is so small that every snapshot needs several messages.
     pub snapshot_bytes: usize,
     /// The leader of group 0 leads all groups.
     pub leaders_together: bool,
@@ -62,33 +63,12 @@ impl Default for SimOptions {
     }
 }
 
-/// An event at a point in time.
-pub(super) enum Due {
-    Request(usize, Request),
-    Tick(usize),
-    Poll(usize),
-    PollSnapshots(usize),
-    Deliver { to: usize, envelope: Envelope },
-    Unreachable { node: usize, peer: NodeId },
-    Written(usize, WriteRequest),
-    Flushed(usize, Option<Result<(), StorageError>>),
-    Compact(usize, Vec<(GroupId, u64)>),
-    PowerCut(usize),
-    Restart(usize),
-}
-
-/// A request of a client that reached a paused node.
-pub(super) enum Request {
-    Propose { group: GroupId, number: u64, term: Option<u64>, command: bytes::Bytes },
-    Barrier { group: GroupId, number: u64 },
-}
-
 /// A command that was not answered yet.
 pub(super) struct Pending {
     pub(super) group: GroupId,
     pub(super) node: usize,
-    pub(super) life: u64,
-    /// Another leadership decided it, so it must be refused.
+    pub(super) generation: u64,
+    /// The command was proposed for an earlier term, so it must be refused.
     pub(super) is_outdated: bool,
 }
 
@@ -109,12 +89,12 @@ pub struct Sim<W: Workload> {
     pub now: u64,
     /// The links between the nodes.
     pub network: Network,
-    /// Chance that a node loses power while it writes a vote or a new log start, and starts again at once.
+    /// Chance that a node loses power while it writes a vote or resets a log. It restarts soon.
     pub crash_in_write: f64,
     pub(super) nodes: Vec<SimNode<W::Machine>>,
     pub(super) workload: W,
-    due: BTreeMap<(u64, u64), (u64, Due)>,
-    next_due: u64,
+    events: BTreeMap<(u64, u64), (u64, SimEvent)>,
+    next_event: u64,
     pub(super) placement: Placement,
     pub(super) checkers: Checkers,
     pub(super) pending: HashMap<u64, Pending>,
@@ -156,9 +136,9 @@ impl<W: Workload> Sim<W> {
             crash_in_write: 0.0,
             nodes,
             workload,
-            due: BTreeMap::new(),
-            // Requests to paused nodes come before everything else when these resume.
-            next_due: 1 << 32,
+            events: BTreeMap::new(),
+            // Lower numbers are for requests to paused nodes, which come first when the node resumes.
+            next_event: 1 << 32,
             placement,
             checkers: Checkers::default(),
             pending: HashMap::new(),
@@ -176,7 +156,7 @@ impl<W: Workload> Sim<W> {
         Ok(sim)
     }
 
-    /// Lets time pass until `done`, at most `for_us` microseconds. `Ok(false)` if the time was not enough.
+    /// Advances time until `done`, for at most `for_us` microseconds. Returns `Ok(false)` on timeout.
     pub fn run_until(
         &mut self,
         for_us: u64,
@@ -184,7 +164,7 @@ impl<W: Workload> Sim<W> {
     ) -> Result<bool, String> {
         let end = self.now + for_us;
         while !done(self) {
-            if self.due.first_key_value().is_none_or(|((at, _), _)| *at > end) {
+            if self.events.first_key_value().is_none_or(|((at, _), _)| *at > end) {
                 self.now = end;
                 return Ok(done(self));
             }
@@ -193,106 +173,111 @@ impl<W: Workload> Sim<W> {
         Ok(true)
     }
 
-    /// Lets time pass.
+    /// Advances time by `us` microseconds.
     pub fn run_for(&mut self, us: u64) -> Result<(), String> {
         self.run_until(us, |_| false).map(|_| ())
     }
 
-    pub(super) fn plan(&mut self, delay: u64, node: usize, due: Due) {
-        let life = self.nodes[node].life;
-        self.due.insert((self.now + delay, self.next_due), (life, due));
-        self.next_due += 1;
+    pub(super) fn schedule(&mut self, delay: u64, node: usize, event: SimEvent) {
+        let generation = self.nodes[node].generation;
+        self.events.insert((self.now + delay, self.next_event), (generation, event));
+        self.next_event += 1;
     }
 
-    /// Plans a request for the moment at which a paused node resumes.
-    pub(super) fn plan_request(&mut self, node: usize, request: Request) {
-        let (life, at) = (self.nodes[node].life, self.nodes[node].paused_until);
-        self.due.insert((at, self.next_number), (life, Due::Request(node, request)));
+    /// Schedules a request for the moment at which a paused node resumes.
+    pub(super) fn schedule_request(&mut self, node: usize, request: Request) {
+        let SimNode { generation, paused_until, .. } = self.nodes[node];
+        self.events.insert(
+            (paused_until, self.next_number),
+            (generation, SimEvent::Request(node, request)),
+        );
     }
 
-    pub(super) fn plan_poll(&mut self, node: usize) {
-        if !self.nodes[node].is_poll_planned {
-            self.nodes[node].is_poll_planned = true;
-            let delay = self.rng.random_range(0..TURN_DELAY_MAX);
-            self.plan(delay, node, Due::Poll(node));
+    pub(super) fn schedule_poll(&mut self, node: usize) {
+        if !self.nodes[node].is_poll_scheduled {
+            self.nodes[node].is_poll_scheduled = true;
+            let delay = self.rng.random_range(0..POLL_DELAY_MAX);
+            self.schedule(delay, node, SimEvent::Poll(node));
         }
     }
 
-    pub(super) fn plan_snapshots(&mut self, node: usize) {
-        if !self.nodes[node].are_snapshots_planned {
-            self.nodes[node].are_snapshots_planned = true;
-            let delay = self.rng.random_range(0..20 * TURN_DELAY_MAX);
-            self.plan(delay, node, Due::PollSnapshots(node));
+    pub(super) fn schedule_snapshots(&mut self, node: usize) {
+        if !self.nodes[node].are_snapshots_scheduled {
+            self.nodes[node].are_snapshots_scheduled = true;
+            let delay = self.rng.random_range(0..20 * POLL_DELAY_MAX);
+            self.schedule(delay, node, SimEvent::PollSnapshots(node));
         }
     }
 
     pub(super) fn start(&mut self, node: usize) -> Result<(), String> {
-        let (groups, defects, seed) = (self.groups(), self.options.defects, self.rng.random());
-        let workload = &self.workload;
-        let machine = |group| workload.machine(group, defects);
-        if !self.nodes[node].start(groups, machine, seed)? {
+        let groups = self.groups();
+        let defects = self.options.defects;
+        let seed = self.rng.random();
+        if !self.nodes[node].start(groups, |group| self.workload.machine(group, defects), seed)? {
             // An operator tries again.
-            self.plan(START_AGAIN, node, Due::Restart(node));
+            self.schedule(RESTART_DELAY, node, SimEvent::Restart(node));
             return Ok(());
         }
         self.nodes[node].ticked_at = self.now;
         let first = self.rng.random_range(1..self.nodes[node].tick);
-        self.plan(first, node, Due::Tick(node));
-        self.plan_poll(node);
+        self.schedule(first, node, SimEvent::Tick(node));
+        self.schedule_poll(node);
         Ok(())
     }
 
     fn step(&mut self) -> Result<(), String> {
-        let Some(((at, order), (life, due))) = self.due.pop_first() else { return Ok(()) };
+        let Some(((at, order), (generation, event))) = self.events.pop_first() else {
+            return Ok(());
+        };
         self.now = at;
-        let node = due.node();
+        let node = event.node();
         let paused_until = self.nodes[node].paused_until;
-        if paused_until > at && !matches!(due, Due::Restart(_)) {
-            // Order stays: a later event gets a later number.
-            let order = if order < 1 << 32 { order } else { self.next_due };
-            self.next_due += 1;
-            self.due.insert((paused_until, order), (life, due));
+        if paused_until > at && !matches!(event, SimEvent::Restart(_)) {
+            // Postpones the event until the node resumes. New numbers keep the order of the postponed events.
+            let order = if order < 1 << 32 { order } else { self.next_event };
+            self.next_event += 1;
+            self.events.insert((paused_until, order), (generation, event));
             return Ok(());
         }
-        let is_alive = self.nodes[node].life == life && self.nodes[node].is_up();
-        match due {
-            Due::Deliver { to, envelope } => self.deliver(to, envelope),
-            Due::Restart(node) => self.restart(NodeId(node as u64 + 1))?,
-            // Planned in an earlier life.
+        let is_alive = self.nodes[node].generation == generation && self.nodes[node].is_up();
+        match event {
+            SimEvent::Deliver { to, envelope } => self.deliver(to, envelope),
+            SimEvent::Restart(node) => self.restart(NodeId(node as u64 + 1))?,
+            // The event was scheduled before a crash of the node.
             _ if !is_alive => {}
-            Due::Request(node, request) => self.request(node, request),
-            Due::Tick(node) => self.tick(node),
-            Due::Poll(node) => {
+            SimEvent::Request(node, request) => self.request(node, request),
+            SimEvent::Tick(node) => self.tick(node),
+            SimEvent::Poll(node) => {
                 (1, node, at).hash(&mut self.trace);
-                self.nodes[node].is_poll_planned = false;
-                self.turn(node)?;
+                self.nodes[node].is_poll_scheduled = false;
+                self.poll(node)?;
             }
-            Due::PollSnapshots(node) => {
-                self.nodes[node].are_snapshots_planned = false;
+            SimEvent::PollSnapshots(node) => {
+                self.nodes[node].are_snapshots_scheduled = false;
                 self.poll_snapshots(node)?;
             }
-            Due::PowerCut(node) => {
+            SimEvent::PowerCut(node) => {
                 let id = self.nodes[node].id;
                 self.crash(id, CrashKind::PowerCut);
                 let longest = if self.rng.random_bool(0.3) { 2_000_000 } else { 20_000 };
                 let delay = self.rng.random_range(0..longest);
-                self.plan_restart(id, delay);
+                self.schedule_restart(id, delay);
             }
-            Due::Unreachable { node, peer } => {
+            SimEvent::Unreachable { node, peer } => {
                 if let Some(engine) = self.nodes[node].engine.as_mut() {
-                    engine.unreachable(peer);
+                    engine.on_unreachable(peer);
                 }
             }
-            Due::Written(node, request) => self.written(node, request)?,
-            Due::Flushed(node, early) => {
+            SimEvent::Written(node, request) => self.finish_write(node, request)?,
+            SimEvent::Flushed(node, early) => {
                 let node_state = &mut self.nodes[node];
                 let result = early.unwrap_or_else(|| node_state.store.flush());
                 if let Some(engine) = node_state.engine.as_mut() {
-                    engine.flushed(result);
+                    engine.on_flushed(result);
                 }
-                self.plan_poll(node);
+                self.schedule_poll(node);
             }
-            Due::Compact(node, groups) => {
+            SimEvent::Compact(node, groups) => {
                 if let Some(log) = &self.nodes[node].log {
                     for (group, index) in groups {
                         // The replica may have been removed meanwhile.
@@ -305,8 +290,8 @@ impl<W: Workload> Sim<W> {
     }
 
     fn deliver(&mut self, to: usize, envelope: Envelope) {
-        let (id, from) = (self.nodes[to].id, envelope.sender.node);
-        self.network.arrived(from, id, envelope.payload_bytes());
+        let from = envelope.sender.node;
+        self.network.on_arrived(from, self.nodes[to].id, envelope.payload_bytes());
         for message in &envelope.messages {
             (2, to, from, message.group, &message.payload, self.now).hash(&mut self.trace);
         }
@@ -319,10 +304,10 @@ impl<W: Workload> Sim<W> {
             for message in envelope.messages {
                 snapshots.receive(from, message.group, message.payload);
             }
-            self.plan_snapshots(to);
+            self.schedule_snapshots(to);
         } else {
             engine.receive(envelope);
-            self.plan_poll(to);
+            self.schedule_poll(to);
         }
     }
 
@@ -336,39 +321,39 @@ impl<W: Workload> Sim<W> {
             engine.tick(passed.max(1) as u32);
             snapshots.tick();
         }
-        self.plan(self.nodes[node].tick, node, Due::Tick(node));
-        self.plan_poll(node);
-        self.plan_snapshots(node);
+        self.schedule(self.nodes[node].tick, node, SimEvent::Tick(node));
+        self.schedule_poll(node);
+        self.schedule_snapshots(node);
     }
 
-    fn written(&mut self, node: usize, request: WriteRequest) -> Result<(), String> {
+    fn finish_write(&mut self, node: usize, request: WriteRequest) -> Result<(), String> {
         let state = &mut self.nodes[node];
         let (Some(engine), Some(log)) = (state.engine.as_mut(), &state.log) else { return Ok(()) };
         state.writing = None;
         if request.flush_state_first && state.store.flush().is_err() {
-            engine.write_refused(request.token);
+            engine.on_write_refused(request.token);
             return Ok(());
         }
         match log.write(&request.write) {
             Ok(()) => {
-                self.checkers.logged(&request.write, state.id)?;
-                engine.persisted(request.token);
-                self.plan_poll(node);
+                self.checkers.check_log_write(&request.write, state.id)?;
+                engine.on_persisted(request.token);
+                self.schedule_poll(node);
             }
-            Err(LogError::Full { .. }) => engine.write_refused(request.token),
+            Err(LogError::Full { .. }) => engine.on_write_refused(request.token),
             Err(error) => return Err(format!("node {}: {error}", state.id.0)),
         }
         Ok(())
     }
 
-    /// Lets a node's engine work until it has nothing more to do at once.
-    fn turn(&mut self, node: usize) -> Result<(), String> {
+    /// Polls the engine of a node until it has no more work.
+    fn poll(&mut self, node: usize) -> Result<(), String> {
         loop {
             let id = self.nodes[node].id;
             let Some(engine) = self.nodes[node].engine.as_mut() else { return Ok(()) };
             let out = engine.poll().map_err(|error| format!("node {}: {error}", id.0))?;
             let more = out.more;
-            self.carry_out(node, out)?;
+            self.execute(node, out)?;
             if !more {
                 return self.check_node(node);
             }
@@ -376,25 +361,7 @@ impl<W: Workload> Sim<W> {
     }
 }
 
-impl Due {
-    fn node(&self) -> usize {
-        match self {
-            Self::Request(node, _)
-            | Self::Tick(node)
-            | Self::Poll(node)
-            | Self::PollSnapshots(node)
-            | Self::Deliver { to: node, .. }
-            | Self::Unreachable { node, .. }
-            | Self::Written(node, _)
-            | Self::Flushed(node, _)
-            | Self::Compact(node, _)
-            | Self::PowerCut(node)
-            | Self::Restart(node) => *node,
-        }
-    }
-}
-
 /// Index of a node in the list of nodes.
-pub(super) fn place(node: NodeId) -> usize {
+pub(super) fn node_index(node: NodeId) -> usize {
     node.0 as usize - 1
 }

@@ -1,10 +1,12 @@
-//! Carries out the outputs of simulated engines, and checks them.
+//! Executes the outputs of simulated engines, and checks them.
 
 use std::hash::Hash;
 
 use rand::Rng;
 
-use super::sim::{Due, Pending, Sim, place};
+use super::sim::{Pending, Sim, node_index};
+use super::sim_event::SimEvent;
+use super::sim_node::SimNode;
 use super::workload::Workload;
 use crate::log::LogWrite;
 use crate::machine::{GroupId, NodeId, StateMachine};
@@ -14,8 +16,8 @@ use crate::storage::StateStore;
 
 type OutputOf<W> = Output<<<W as Workload>::Machine as StateMachine>::Outcome, u64, u64>;
 
-/// Whether a power cut during this write is especially interesting.
-fn is_delicate(write: &LogWrite) -> bool {
+/// Whether a write creates or resets a log, or has only a hard state. Power cuts during such writes find the most bugs.
+fn is_crash_sensitive(write: &LogWrite) -> bool {
     write.groups.iter().any(|(_, group)| {
         group.reset_to.is_some()
             || group.replica.is_some()
@@ -24,7 +26,7 @@ fn is_delicate(write: &LogWrite) -> bool {
 }
 
 impl<W: Workload> Sim<W> {
-    pub(super) fn carry_out(&mut self, node: usize, out: OutputOf<W>) -> Result<(), String> {
+    pub(super) fn execute(&mut self, node: usize, out: OutputOf<W>) -> Result<(), String> {
         let id = self.nodes[node].id;
         if let Some((group, error)) = out.failed.first()
             && !self.nodes[node].is_damaged
@@ -34,36 +36,36 @@ impl<W: Workload> Sim<W> {
         if let Some(request) = out.write {
             let delay = self.rng.random_range(50..=self.nodes[node].write_delay_max);
             if self.crash_in_write > 0.0
-                && is_delicate(&request.write)
+                && is_crash_sensitive(&request.write)
                 && self.rng.random_bool(self.crash_in_write)
             {
                 let crash = self.rng.random_range(0..delay + 2_000);
-                self.plan(crash, node, Due::PowerCut(node));
+                self.schedule(crash, node, SimEvent::PowerCut(node));
             }
             self.nodes[node].writing = Some(request.clone());
-            self.plan(delay, node, Due::Written(node, request));
+            self.schedule(delay, node, SimEvent::Written(node, request));
         }
         self.send(node, out.messages)?;
         if out.flush {
             let delay = self.rng.random_range(100..50_000.max(self.nodes[node].write_delay_max));
-            // It covers at least what was written before it.
+            // A flush covers at least the earlier writes, and may cover later ones.
             let is_early = self.rng.random_bool(0.5);
             let early = is_early.then(|| self.nodes[node].store.flush());
-            self.plan(delay, node, Due::Flushed(node, early));
+            self.schedule(delay, node, SimEvent::Flushed(node, early));
         }
         if !out.compact.is_empty() {
             let delay = self.rng.random_range(100..50_000);
-            self.plan(delay, node, Due::Compact(node, out.compact));
+            self.schedule(delay, node, SimEvent::Compact(node, out.compact));
         }
         if let Some(snapshots) = self.nodes[node].snapshots.as_mut()
             && !(out.fetch.is_empty() && out.delete.is_empty())
         {
             out.fetch.into_iter().for_each(|request| snapshots.fetch(request));
             out.delete.into_iter().for_each(|group| snapshots.delete(group));
-            self.plan_snapshots(node);
+            self.schedule_snapshots(node);
         }
         for (number, result) in out.completions {
-            self.completed(number, result)?;
+            self.on_completed(number, result)?;
         }
         for (number, result) in out.done {
             if self.changes.remove(&number).is_some() || result.is_err() {
@@ -73,19 +75,19 @@ impl<W: Workload> Sim<W> {
             let Some(barrier) = self.barriers.remove(&number) else {
                 return Err(format!("barrier {number} answered twice"));
             };
-            self.check_holds(barrier.node, barrier.group, barrier.acknowledged)?;
+            self.check_acknowledged(barrier.node, barrier.group, barrier.acknowledged)?;
         }
         for (group, leadership) in out.leadership {
             if leadership.leading {
                 // A leader has everything that was ever acknowledged.
-                let count = self.acknowledged(group).len();
-                self.check_holds(node, group, count)?;
+                let count = self.acknowledged_commands(group).len();
+                self.check_acknowledged(node, group, count)?;
             }
         }
         Ok(())
     }
 
-    fn completed(
+    fn on_completed(
         &mut self,
         number: u64,
         result: Result<<W::Machine as StateMachine>::Outcome, ProposeError>,
@@ -126,30 +128,36 @@ impl<W: Workload> Sim<W> {
                 return Err(format!("node {} sends a message of {bytes} bytes", id.0));
             }
             if !self.network.has_room(id, to, bytes) {
-                self.plan(1, node, Due::Unreachable { node, peer: to });
+                self.schedule(1, node, SimEvent::Unreachable { node, peer: to });
                 continue;
             }
             for delay in self.network.deliveries(id, to, bytes, &mut self.rng) {
                 let envelope = Envelope { sender, messages: vec![message.clone()] };
-                self.plan(delay, place(to), Due::Deliver { to: place(to), envelope });
+                self.schedule(
+                    delay,
+                    node_index(to),
+                    SimEvent::Deliver { to: node_index(to), envelope },
+                );
             }
         }
         Ok(())
     }
 
     pub(super) fn sender(&self, node: usize) -> Sender {
-        let (node, config) = (&self.nodes[node], &self.nodes[node].config);
-        let other = || Sender {
-            hub: config.hub,
-            node: config.node,
-            incarnation: config.incarnation,
-            report: Default::default(),
-            log: Default::default(),
-        };
-        node.engine.as_ref().map_or_else(other, |engine| engine.sender())
+        let SimNode { engine, config, .. } = &self.nodes[node];
+        match engine {
+            Some(engine) => engine.sender(),
+            None => Sender {
+                hub: config.hub,
+                node: config.node,
+                incarnation: config.incarnation,
+                report: Default::default(),
+                log: Default::default(),
+            },
+        }
     }
 
-    /// Lets the snapshots of a node work.
+    /// Polls the snapshots of a node, and executes their output.
     pub(super) fn poll_snapshots(&mut self, node: usize) -> Result<(), String> {
         let state = &mut self.nodes[node];
         let (Some(engine), Some(snapshots)) = (state.engine.as_mut(), state.snapshots.as_mut())
@@ -159,16 +167,16 @@ impl<W: Workload> Sim<W> {
         let (out, _) = snapshots.poll();
         for (group, replica, result) in out.fetched {
             self.snapshots += u64::from(matches!(result, FetchResult::Complete));
-            engine.fetched(group, replica, result);
+            engine.on_fetched(group, replica, result);
         }
-        out.deleted.into_iter().for_each(|group| engine.deleted(group));
-        out.serving.into_iter().for_each(|(group, index)| engine.serving(group, index));
-        self.plan_poll(node);
+        out.deleted.into_iter().for_each(|group| engine.on_deleted(group));
+        out.serving.into_iter().for_each(|(group, index)| engine.on_serving(group, index));
+        self.schedule_poll(node);
         self.send(node, out.messages)
     }
 
-    /// The state of a node must have the first `count` acknowledged commands of a group.
-    pub(super) fn check_holds(
+    /// Checks that the state of a node contains the first `count` acknowledged commands of a group.
+    pub(super) fn check_acknowledged(
         &mut self,
         node: usize,
         group: GroupId,
@@ -181,7 +189,7 @@ impl<W: Workload> Sim<W> {
             .map_err(|error| format!("group {} on node {}: {error}", group.0, node.id.0))
     }
 
-    /// Checks a node after each of its turns.
+    /// Checks the invariants of a node after its engine was polled.
     pub(super) fn check_node(&mut self, node: usize) -> Result<(), String> {
         let id = self.nodes[node].id;
         let now = self.now;
@@ -195,24 +203,24 @@ impl<W: Workload> Sim<W> {
             };
             let leadership = status.leadership;
             if engine.leads(group) {
-                self.checkers.leads(group, leadership.term, replica)?;
+                self.checkers.check_leader(group, leadership.term, replica)?;
             }
             if leadership.leading && is_awake {
-                self.checkers.acts(group, leadership.term, id, now)?;
+                self.checkers.check_acting_leader(group, leadership.term, id, now)?;
             }
-            if status.fetching || !self.checkers.applied(replica, group, status.applied)? {
+            if status.fetching || !self.checkers.check_applied(replica, group, status.applied)? {
                 continue;
             }
             let digest = match super::digest(&self.nodes[node].store, &group.0.to_be_bytes()) {
                 Ok(digest) => digest,
-                // The engine notices it too, sooner or later.
+                // A test has damaged this store on purpose, so there is no state to compare.
                 Err(_) if self.nodes[node].is_damaged => continue,
                 Err(error) => return Err(error.to_string()),
             };
-            self.checkers.digest(id, group, status.applied, digest)?;
+            self.checkers.check_digest(id, group, status.applied, digest)?;
             (4, node, group, status.applied, digest).hash(&mut self.trace);
             if status.applied.is_multiple_of(16) {
-                self.check_holds(node, group, 0)?;
+                self.check_acknowledged(node, group, 0)?;
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! One node of a simulated cluster: the real engine and log on a disk that forgets.
+//! One node of a simulated cluster: the real engine and log, on a simulated disk.
 
 use std::sync::Arc;
 
@@ -43,18 +43,18 @@ pub struct SimNode<M: StateMachine> {
     pub(super) config: EngineConfig,
     /// Bytes of one message of a snapshot.
     pub(super) snapshot_bytes: usize,
-    /// Grows with each crash. Events of an earlier life have no effect.
-    pub(super) life: u64,
+    /// Increases with each crash. Events of an earlier generation are ignored.
+    pub(super) generation: u64,
     pub(super) writing: Option<WriteRequest>,
-    pub(super) is_poll_planned: bool,
-    pub(super) are_snapshots_planned: bool,
+    pub(super) is_poll_scheduled: bool,
+    pub(super) are_snapshots_scheduled: bool,
     /// Length of a tick on this node, in microseconds: clocks differ.
     pub(super) tick: u64,
-    /// When the engine last heard of a tick.
+    /// Time of the engine's last tick.
     pub(super) ticked_at: u64,
     /// The clock jumps ahead by this much before the next tick.
     pub(super) skipped_ticks: u64,
-    /// The process stands still until then.
+    /// The process is suspended until this time.
     pub(super) paused_until: u64,
     /// Longest log write, in microseconds.
     pub(super) write_delay_max: u64,
@@ -73,10 +73,10 @@ impl<M: StateMachine> SimNode<M> {
             log: None,
             config,
             snapshot_bytes,
-            life: 0,
+            generation: 0,
             writing: None,
-            is_poll_planned: false,
-            are_snapshots_planned: false,
+            is_poll_scheduled: false,
+            are_snapshots_scheduled: false,
             tick: rng.random_range(47_500..52_500),
             ticked_at: 0,
             skipped_ticks: 0,
@@ -86,7 +86,7 @@ impl<M: StateMachine> SimNode<M> {
         }
     }
 
-    /// Starts from the disk. `false` if that needs room which the disk does not have.
+    /// Starts the node from its disk. Returns `false` if the disk is too full for that.
     pub(super) fn start(
         &mut self,
         groups: impl Iterator<Item = GroupId>,
@@ -125,8 +125,8 @@ impl<M: StateMachine> SimNode<M> {
         Ok(())
     }
 
-    /// Dies. A log write that is under way may be complete, partial or not begun.
-    pub(super) fn die(&mut self, kind: CrashKind, rng: &mut StdRng) {
+    /// Crashes the node. A log write in flight may be complete, torn or not started.
+    pub(super) fn crash(&mut self, kind: CrashKind, rng: &mut StdRng) {
         if let (Some(request), Some(log)) = (self.writing.take(), &self.log) {
             match rng.random_range(0..3) {
                 0 => {}
@@ -145,9 +145,9 @@ impl<M: StateMachine> SimNode<M> {
         self.engine = None;
         self.snapshots = None;
         self.log = None;
-        self.life += 1;
-        self.is_poll_planned = false;
-        self.are_snapshots_planned = false;
+        self.generation += 1;
+        self.is_poll_scheduled = false;
+        self.are_snapshots_scheduled = false;
         self.paused_until = 0;
         match kind {
             CrashKind::Kill => self.disk.kill(),
@@ -163,8 +163,8 @@ impl<M: StateMachine> SimNode<M> {
         DiskCopy { disk: self.disk.fork(), store: self.store.fork(), config: self.config.clone() }
     }
 
-    /// Sets the disk of a dead node back to a copy.
-    pub(super) fn set_back(&mut self, copy: DiskCopy) {
+    /// Rolls the disk of a crashed node back to a copy.
+    pub(super) fn roll_back(&mut self, copy: DiskCopy) {
         // All its replicas will fail.
         self.is_damaged = true;
         (self.disk, self.store, self.config) = (copy.disk, copy.store, copy.config);
@@ -180,20 +180,17 @@ impl<M: StateMachine> SimNode<M> {
         }
     }
 
-    /// The replica of a group on this disk, also of a dead node.
+    /// The replica of a group on this node's disk, even if the node has crashed.
     pub(super) fn replica(&self, group: GroupId) -> Option<ReplicaId> {
         let options =
             LogOptions { segment_bytes: 16 << 10, rewrite_after: 4, ..LogOptions::default() };
-        let read = |log: &SegmentLog| {
-            let found = log.group(group).filter(|log| !log.is_damaged)?;
-            Some(found.replica.unwrap_or(ReplicaId::first(self.id)))
+        let found = match &self.log {
+            Some(log) => log.group(group),
+            None => SegmentLog::open(Arc::new(self.disk.fork()), options).ok()?.group(group),
         };
-        match &self.log {
-            Some(log) => read(log),
-            None => {
-                SegmentLog::open(Arc::new(self.disk.fork()), options).ok().as_ref().and_then(read)
-            }
-        }
+        found
+            .filter(|log| !log.is_damaged)
+            .map(|log| log.replica.unwrap_or(ReplicaId::first(self.id)))
     }
 
     pub(super) fn is_up(&self) -> bool {

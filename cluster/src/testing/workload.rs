@@ -1,4 +1,4 @@
-//! The simulated clients, and the promises that they check.
+//! The simulated clients, and the guarantees that they check.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -11,20 +11,20 @@ use crate::machine::{GroupId, StateMachine};
 use crate::partition::Defects;
 use crate::storage::StateStore;
 
-/// Commands for a state machine under simulation, and the promises to its clients.
+/// Generates commands for a simulated state machine, and checks the guarantees for its clients.
 ///
 /// The simulator proposes each command once, under a number that it never uses again, and reports the result.
 pub trait Workload {
     /// The state machine under test.
     type Machine: StateMachine;
 
-    /// A machine of one group, as a starting node makes it.
+    /// Creates the state machine of a group for a node that starts.
     fn machine(&self, group: GroupId, defects: Defects) -> Self::Machine;
 
     /// The command with this number.
     fn command(&mut self, group: GroupId, number: u64, rng: &mut StdRng) -> Bytes;
 
-    /// The command took effect. An `Err` is a broken promise and ends the run.
+    /// Called when a command took effect. An error is a violated guarantee and ends the run.
     fn on_acknowledged(
         &mut self,
         group: GroupId,
@@ -32,10 +32,10 @@ pub trait Workload {
         outcome: <Self::Machine as StateMachine>::Outcome,
     ) -> Result<(), String>;
 
-    /// The command was refused with the promise that it never takes effect.
+    /// Called when a command was refused, with the guarantee that it never takes effect.
     fn on_refused(&mut self, group: GroupId, number: u64);
 
-    /// Looks at the state of one replica, which must hold the effects of these acknowledged commands.
+    /// Checks the state of one replica, which must contain the effects of these acknowledged commands.
     fn check(
         &mut self,
         group: GroupId,
@@ -50,8 +50,8 @@ pub trait Workload {
     }
 }
 
-/// Clients of [`EventLog`]: each event exactly once, numbered without gaps, never renumbered or changed, and in the order
-/// of acknowledgements.
+/// Clients of [`EventLog`]: each event exactly once, numbered without gaps, never renumbered or changed, and in the
+/// order of acknowledgements.
 #[derive(Default)]
 pub struct EventLogWorkload {
     /// Size of a command's payload; 0 for short random ones.

@@ -1,6 +1,6 @@
 //! A node with its real threads on real files.
 
-// Helpers of tests fail like tests.
+// Test helpers may panic, like tests.
 #![allow(clippy::unwrap_used)]
 
 mod peers;
@@ -59,7 +59,7 @@ fn await_leading(partition: &PartitionHandle<EventLog>) {
 }
 
 #[test]
-fn what_was_acknowledged_is_there_after_a_restart() {
+fn acknowledged_commands_survive_a_restart() {
     let directory = Directory::new("restart");
     let mut sent = 0;
     for round in 0..3_u64 {
@@ -89,7 +89,7 @@ fn what_was_acknowledged_is_there_after_a_restart() {
 }
 
 #[test]
-fn every_refusal_is_typed() {
+fn each_refusal_has_its_own_error() {
     let directory = Directory::new("refusal");
     let (node, _) = start(&directory.0);
     let partition = node.partition(GroupId(1));
@@ -107,7 +107,7 @@ fn every_refusal_is_typed() {
         assert!(start.elapsed() < PATIENCE, "not refused");
     }
     let cleanup = ask(&partition, EventLog::command(EventLog::CLEANUP, 1, b""));
-    assert!(cleanup.is_ok(), "a full disk never gets room again: {cleanup:?}");
+    assert!(cleanup.is_ok(), "a cleanup is refused on a full disk: {cleanup:?}");
     node.set_storage_full(false);
     let start = Instant::now();
     while ask(&partition, EventLog::command(1, 2, b"")).is_err() {
@@ -118,19 +118,19 @@ fn every_refusal_is_typed() {
 }
 
 #[test]
-fn answer_function_is_called_for_each_proposal_also_when_the_node_stops() {
+fn callback_is_called_for_each_proposal_even_if_the_node_stops() {
     let directory = Directory::new("call");
     let (node, _) = start(&directory.0);
     let partition = node.partition(GroupId(2));
     await_leading(&partition);
-    let (told, answers) = std::sync::mpsc::channel();
+    let (sender, answers) = std::sync::mpsc::channel();
     for request in 0..1_000 {
-        let told = told.clone();
+        let sender = sender.clone();
         let command = EventLog::command(2, request, b"x");
-        partition.propose_with(command, Box::new(move |result| told.send(result).unwrap()));
+        partition.propose_with(command, Box::new(move |result| sender.send(result).unwrap()));
     }
     node.stop();
-    drop((told, node));
+    drop((sender, node));
     assert_eq!(answers.iter().count(), 1_000);
 }
 
@@ -149,7 +149,7 @@ fn failed_sync_stops_the_node_and_says_why() {
     assert!(!matches!(answer, Ok(Ok(_))), "acknowledged without a sync: {answer:?}");
     let start = Instant::now();
     while node.failure().is_none() {
-        assert!(start.elapsed() < PATIENCE, "nobody is told");
+        assert!(start.elapsed() < PATIENCE, "the failure is not reported");
         std::thread::sleep(Duration::from_millis(1));
     }
     let words = node.failure().unwrap().to_string();

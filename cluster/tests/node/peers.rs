@@ -1,4 +1,4 @@
-//! Three nodes with their real threads, joined by a network in memory.
+//! Three nodes with their real threads, connected by a network in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -86,10 +86,11 @@ impl Cluster {
 
     fn silence(&self, node: NodeId, silent: bool) {
         let mut links = self.network.links.lock().unwrap();
-        match silent {
-            true => links.silent.insert(node),
-            false => links.silent.remove(&node),
-        };
+        if silent {
+            links.silent.insert(node);
+        } else {
+            links.silent.remove(&node);
+        }
     }
 
     /// A node other than `except` that leads.
@@ -183,7 +184,7 @@ fn follower_that_was_away_catches_up_in_small_messages() {
 }
 
 #[test]
-fn new_node_gets_a_replica_that_it_can_lose_again() {
+fn replica_is_added_to_a_new_node_and_removed_again() {
     let mut cluster = Cluster::start(Defects::default());
     let leader = cluster.leader(None);
     for request in 0..50 {
@@ -203,12 +204,12 @@ fn new_node_gets_a_replica_that_it_can_lose_again() {
     cluster.nodes[&node].0.destroy(GROUP, replica).unwrap();
     let start = Instant::now();
     while cluster.events(node) > 0 {
-        assert!(start.elapsed() < PATIENCE, "its rows stay");
+        assert!(start.elapsed() < PATIENCE, "the rows of the removed replica are not deleted");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
-/// Holds the engine thread up at its first message.
+/// Blocks the engine thread at its first message.
 struct Stuck(mpsc::Sender<()>, mpsc::Receiver<()>);
 
 impl Transport for Stuck {
@@ -219,7 +220,7 @@ impl Transport for Stuck {
 }
 
 #[test]
-fn messages_for_a_node_that_stands_still_are_bounded() {
+fn inbox_of_a_blocked_node_is_bounded() {
     let log = SegmentLog::open(Arc::new(SimDisk::new(1)), LogOptions::default()).unwrap();
     let founders = (1..=3).map(NodeId).collect();
     let config = NodeConfig::new(NodeId(1), Some(founders));

@@ -29,19 +29,19 @@ fn defects() -> Defects {
     Defects::new(Defect::ALL.into_iter().find(is_named))
 }
 
-fn must_hold(seed: u64) -> Report {
+fn run_or_panic(seed: u64) -> Report {
     run(seed, defects()).unwrap_or_else(|error| {
         panic!(
-            "SEED={seed} broke a promise: {error}\n\
+            "SEED={seed} violated an invariant: {error}\n\
              repeat it: SEED={seed} cargo test --release -p ironhub-cluster --test sim chaos"
         )
     })
 }
 
 #[test]
-fn no_promise_is_broken_whatever_fails() {
+fn invariants_hold_under_random_faults() {
     if let Some(seed) = number("SEED") {
-        println!("SEED={seed}: {:?}", must_hold(seed));
+        println!("SEED={seed}: {:?}", run_or_panic(seed));
         return;
     }
     let forever = number("SIM_FOREVER").is_some();
@@ -54,7 +54,7 @@ fn no_promise_is_broken_whatever_fails() {
     let mut snapshots = 0;
     let mut lost_disks = 0;
     for seed in first..first.saturating_add(count) {
-        let report = must_hold(seed);
+        let report = run_or_panic(seed);
         acknowledged += report.acknowledged;
         snapshots += report.snapshots;
         lost_disks += report.lost_disks;
@@ -71,8 +71,8 @@ fn no_promise_is_broken_whatever_fails() {
 }
 
 #[test]
-fn one_seed_is_one_run() {
-    let first = must_hold(7);
-    assert_eq!(must_hold(7), first);
-    assert_ne!(must_hold(8).trace, first.trace);
+fn the_same_seed_repeats_a_run_exactly() {
+    let first = run_or_panic(7);
+    assert_eq!(run_or_panic(7), first);
+    assert_ne!(run_or_panic(8).trace, first.trace);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ironhub_cluster::log::{LogOptions, LogStore, SegmentLog};
 use ironhub_cluster::partition::{Engine, EngineConfig, ReplicaError};
-use ironhub_cluster::storage::{StateStore, StateTx, StorageError};
+use ironhub_cluster::storage::{StateStore, StateTx, StateView, StorageError};
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
 use ironhub_cluster::{ApplyContext, ApplyError, GroupId, NodeId, StateMachine};
 
@@ -46,8 +46,8 @@ impl Disks {
         Self { log: SimDisk::new(1), state: MemoryStore::new() }
     }
 
-    /// Starts a node, proposes a command if there is one, and lets the node work until it has nothing left to do. Returns the
-    /// answer, and the failure of the replica.
+    /// Starts a node, proposes a command if there is one, and polls until the node is idle. Returns the outcome, and
+    /// the failure of the replica.
     fn run<M: StateMachine<Outcome = u16>>(
         &self,
         machine: M,
@@ -64,12 +64,12 @@ impl Disks {
             Engine::open(config, log.clone(), state, machines).unwrap();
         let mut answer = None;
         let mut command = command;
-        // Far more turns than it needs.
+        // Far more polls than necessary.
         for _ in 0..50 {
             let out = engine.poll().unwrap();
             if let Some(request) = out.write {
                 log.write(&request.write).unwrap();
-                engine.persisted(request.token);
+                engine.on_persisted(request.token);
             }
             answer = out.completions.into_iter().find_map(|(_, result)| result.ok()).or(answer);
             let leads = engine.status(GROUP).is_some_and(|status| status.leadership.leading);
@@ -110,7 +110,7 @@ fn copy(from: &MemoryStore, to: &MemoryStore) {
 
 #[test]
 fn unknown_command_stops_the_replica_until_an_upgrade() {
-    // The newer version still wrote command set 1, yet a kind that the older one lacks.
+    // The newer version writes command set 1, but uses a kind of command that the older one does not know.
     let disks = written_by_a_newer_version(Some(1));
     for _ in 0..2 {
         let failure = disks.run(Machine::<1, 1>, None, None).1.expect("it must stop");

@@ -1,11 +1,11 @@
-//! Damaged data costs a node one replica, not its start.
+//! Damaged data stops single replicas, but never prevents the start of a node.
 
 use ironhub_cluster::GroupId;
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
 
 use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, cluster, followers, level, place, until,
+    Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, place, until,
 };
 
 /// Proposes in all groups and waits until everything is acknowledged.
@@ -15,7 +15,7 @@ fn acknowledge_everywhere(sim: &mut Cluster, count: usize) {
             let leader = sim.leader(group).unwrap();
             sim.propose(leader, group);
         }
-        until(sim, "everything is answered", |sim| sim.unanswered() == 0);
+        until(sim, "everything is answered", |sim| sim.pending_commands() == 0);
     }
 }
 
@@ -34,11 +34,11 @@ fn replace(sim: &mut Cluster) {
         assert!(sim.is_placed(group), "group {}", group.0);
     }
     acknowledge(sim, 5);
-    level(sim, &all);
+    await_catch_up(sim, &all);
 }
 
 #[test]
-fn damaged_table_costs_one_replica() {
+fn damaged_table_stops_only_one_replica() {
     let mut sim = cluster(1, SimOptions { groups: 4, ..SimOptions::default() });
     acknowledge_everywhere(&mut sim, 10);
     let node = followers(&sim)[0];
@@ -56,7 +56,7 @@ fn damaged_table_costs_one_replica() {
 }
 
 #[test]
-fn table_that_is_damaged_while_the_node_runs_costs_one_replica() {
+fn table_that_is_damaged_while_the_node_runs_stops_only_one_replica() {
     let mut sim = cluster(2, SimOptions { groups: 4, ..SimOptions::default() });
     acknowledge_everywhere(&mut sim, 10);
     let node = followers(&sim)[0];
@@ -90,9 +90,9 @@ fn leader_that_cannot_send_a_snapshot_hands_over_and_is_replaced() {
     assert_ne!(sim.status(damaged, GROUP).unwrap().replica, replica);
 }
 
-/// One bit in any place of the log. Depending on the place it costs nothing or some replicas, never the start.
+/// Flips one bit anywhere in the log. This affects no replica or some replicas, but the node always starts.
 #[test]
-fn damaged_log_costs_no_more_than_replicas() {
+fn node_starts_with_a_damaged_log() {
     let mut harmless = 0;
     let mut failed = 0;
     for seed in 1..40 {

@@ -1,7 +1,7 @@
 //! Deliberate defects: the simulator must notice each of them.
 //!
-//! Some need a scenario of their own. `AppendWithGap` also makes messages too large, which `tests/node/peers.rs` notices.
-//! The others are noticed by random faults, within a fixed number of runs.
+//! Some need a scenario of their own. `AppendWithGap` also makes messages too large, which `tests/node/peers.rs`
+//! notices. The others are noticed by random faults, within a fixed number of runs.
 
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::{Defect, Defects};
@@ -15,11 +15,12 @@ use crate::scenario::{Cluster, GROUP, SECOND};
 
 const MS: u64 = SECOND / 1_000;
 
-/// A scenario with a seed and, or without, a defect.
+/// A scenario that runs with a seed, with or without a defect.
 type Scenario = fn(u64, Defects) -> Result<(), String>;
 
-/// The scenario must hold without the defect, and fail with it for one of the seeds.
-fn is_noticed(defect: Defect, seeds: u64, scenario: Scenario, reason: &str) {
+/// Asserts that the scenario passes without the defect, and fails with it for one of the seeds, with `reason` in the
+/// error.
+fn assert_noticed(defect: Defect, seeds: u64, scenario: Scenario, reason: &str) {
     for seed in 1..=seeds {
         if let Err(error) = scenario(seed, Defects::new(Some(defect))) {
             assert!(error.contains(reason), "seed {seed}, not for the expected reason: {error}");
@@ -40,17 +41,14 @@ fn random_faults(seed: u64, defects: Defects) -> Result<(), String> {
 
 fn cluster(seed: u64, options: SimOptions) -> Result<Cluster, String> {
     let mut sim = Sim::new(seed, options, EventLogWorkload::default())?;
-    led(&mut sim)?;
+    await_leaders(&mut sim)?;
     Ok(sim)
 }
 
 /// Waits for a leader of every group; the simulator checks that it has everything that was acknowledged.
-fn led(sim: &mut Cluster) -> Result<(), String> {
+fn await_leaders(sim: &mut Cluster) -> Result<(), String> {
     let is_led = |sim: &Cluster| sim.groups().all(|group| sim.leader(group).is_some());
-    match sim.run_until(30 * SECOND, is_led)? {
-        true => Ok(()),
-        false => Err("no leader".into()),
-    }
+    if sim.run_until(30 * SECOND, is_led)? { Ok(()) } else { Err("no leader".into()) }
 }
 
 /// All nodes lose power as soon as a command is acknowledged.
@@ -60,20 +58,20 @@ fn power_cut_after_answer(seed: u64, defects: Defects) -> Result<(), String> {
     for _ in 0..5 {
         all.iter().for_each(|node| sim.set_write_delay(*node, 100 * MS));
         let leader = sim.leader(GROUP).ok_or("no leader")?;
-        let before = sim.acknowledged(GROUP).len();
+        let before = sim.acknowledged_commands(GROUP).len();
         sim.propose(leader, GROUP);
-        sim.run_until(5 * SECOND, |sim| sim.acknowledged(GROUP).len() > before)?;
+        sim.run_until(5 * SECOND, |sim| sim.acknowledged_commands(GROUP).len() > before)?;
         all.iter().for_each(|node| sim.crash(*node, CrashKind::PowerCut));
         all.iter().for_each(|node| sim.set_write_delay(*node, 2 * MS));
         for node in &all {
             sim.restart(*node)?;
         }
-        led(&mut sim)?;
+        await_leaders(&mut sim)?;
     }
     Ok(())
 }
 
-/// Two candidates hear only the third voter, which loses power whenever it votes.
+/// Two candidates can reach only the third voter, which loses power whenever it votes.
 fn power_cut_after_vote(seed: u64, defects: Defects) -> Result<(), String> {
     let mut sim = cluster(seed, SimOptions { groups: 8, defects, ..SimOptions::default() })?;
     for _ in 0..4 {
@@ -82,15 +80,15 @@ fn power_cut_after_vote(seed: u64, defects: Defects) -> Result<(), String> {
         sim.network.separate(others[0], others[1]);
         sim.network.late = 0.5;
         sim.crash(center, CrashKind::PowerCut);
-        sim.plan_restart(center, MS);
+        sim.schedule_restart(center, MS);
         sim.crash_in_write = 0.7;
         sim.run_for(5 * SECOND)?;
         sim.crash_in_write = 0.0;
-        sim.network.calm();
+        sim.network.end_faults();
         for node in sim.node_ids() {
             sim.restart(node)?;
         }
-        led(&mut sim)?;
+        await_leaders(&mut sim)?;
     }
     Ok(())
 }
@@ -106,7 +104,7 @@ fn pause_and_resume(seed: u64, defects: Defects) -> Result<(), String> {
     let new = sim.leader(GROUP).ok_or("no leader")?;
     sim.propose(new, GROUP);
     sim.run_for(3 * SECOND)?;
-    // It reaches the node while it is paused.
+    // The request reaches the node while it is paused.
     sim.read_barrier(old, GROUP);
     sim.run_for(5 * SECOND)
 }
@@ -119,9 +117,9 @@ fn read_at_a_deposed_leader(seed: u64, defects: Defects) -> Result<(), String> {
     sim.network.isolate(old, all.into_iter(), false);
     sim.run_until(5 * SECOND, |sim| sim.leader(GROUP).is_some_and(|leader| leader != old))?;
     let new = sim.leader(GROUP).ok_or("no leader")?;
-    let before = sim.acknowledged(GROUP).len();
+    let before = sim.acknowledged_commands(GROUP).len();
     sim.propose(new, GROUP);
-    sim.run_until(SECOND, |sim| sim.acknowledged(GROUP).len() > before)?;
+    sim.run_until(SECOND, |sim| sim.acknowledged_commands(GROUP).len() > before)?;
     sim.read_barrier(old, GROUP);
     sim.run_for(SECOND)
 }
@@ -155,7 +153,7 @@ fn snapshots_and_deletions(seed: u64, defects: Defects) -> Result<(), String> {
             }
             sim.crash(leader, CrashKind::Kill);
             sim.restart(leader)?;
-            led(&mut sim)?;
+            await_leaders(&mut sim)?;
         }
         sim.run_for(5 * SECOND)?;
     }
@@ -177,7 +175,7 @@ fn changes_during_a_snapshot(seed: u64, defects: Defects) -> Result<(), String> 
     sim.crash(away, CrashKind::Kill);
     write(&mut sim, 100, 10 * MS)?;
     sim.restart(away)?;
-    // So slowly that the replica gets to the rows that change with every command.
+    // Writes slowly, so that the fetch reaches the rows that change with every command.
     write(&mut sim, 100, 20 * MS)?;
     sim.run_for(5 * SECOND)
 }
@@ -205,135 +203,135 @@ fn power_cuts_of_a_slow_node(seed: u64, defects: Defects) -> Result<(), String> 
         sim.crash(node, CrashKind::PowerCut);
         sim.set_write_delay(node, 2 * MS);
         sim.restart(node)?;
-        led(&mut sim)?;
+        await_leaders(&mut sim)?;
     }
     Ok(())
 }
 
 #[test]
 fn ack_before_sync_is_noticed() {
-    is_noticed(Defect::AckBeforeSync, 10, power_cut_after_answer, "was acknowledged");
+    assert_noticed(Defect::AckBeforeSync, 10, power_cut_after_answer, "was acknowledged");
 }
 
 #[test]
 fn follower_ack_before_sync_is_noticed() {
-    is_noticed(Defect::FollowerAckBeforeSync, 20, power_cut_after_answer, "was acknowledged");
+    assert_noticed(Defect::FollowerAckBeforeSync, 20, power_cut_after_answer, "was acknowledged");
 }
 
 #[test]
 fn applying_twice_is_noticed() {
-    is_noticed(Defect::ApplyTwice, 5, random_faults, "");
+    assert_noticed(Defect::ApplyTwice, 5, random_faults, "");
 }
 
 #[test]
 fn ignoring_the_term_of_an_answer_is_noticed() {
-    is_noticed(Defect::IgnoreTerm, 40, random_faults, "");
+    assert_noticed(Defect::IgnoreTerm, 40, random_faults, "");
 }
 
 #[test]
 fn dropping_entries_that_a_finished_write_commits_is_noticed() {
-    is_noticed(Defect::DropAfterPersist, 5, random_faults, "");
+    assert_noticed(Defect::DropAfterPersist, 5, random_faults, "");
 }
 
 #[test]
 fn assigning_a_sequence_number_again_is_noticed() {
-    is_noticed(Defect::ReuseSequence, 5, random_faults, "");
+    assert_noticed(Defect::ReuseSequence, 5, random_faults, "");
 }
 
 #[test]
 fn vote_before_sync_is_noticed() {
-    is_noticed(Defect::VoteBeforeSync, 400, power_cut_after_vote, "both lead");
+    assert_noticed(Defect::VoteBeforeSync, 400, power_cut_after_vote, "both lead");
 }
 
 #[test]
 fn forgotten_vote_is_noticed() {
-    is_noticed(Defect::ForgetVote, 400, power_cut_after_vote, "both lead");
+    assert_noticed(Defect::ForgetVote, 400, power_cut_after_vote, "both lead");
 }
 
 #[test]
 fn log_reset_before_the_state_is_flushed_is_noticed() {
-    is_noticed(Defect::LogBeforeState, 40, random_faults, "but the state is gone");
+    assert_noticed(Defect::LogBeforeState, 40, random_faults, "but the state is gone");
 }
 
 #[test]
 fn log_cut_ahead_of_flushed_state_is_noticed() {
-    is_noticed(Defect::CompactAhead, 20, power_cuts_of_a_slow_node, "entries are lost");
+    assert_noticed(Defect::CompactAhead, 20, power_cuts_of_a_slow_node, "entries are lost");
 }
 
 #[test]
 fn leading_before_everything_is_applied_is_noticed() {
-    is_noticed(Defect::LeadBeforeApplied, 20, random_faults, "was acknowledged");
+    assert_noticed(Defect::LeadBeforeApplied, 20, random_faults, "was acknowledged");
 }
 
 #[test]
 fn queue_that_survives_a_change_of_leader_is_noticed() {
-    is_noticed(Defect::QueueSurvives, 40, random_faults, "");
+    assert_noticed(Defect::QueueSurvives, 40, random_faults, "");
 }
 
 #[test]
 fn read_without_a_quorum_is_noticed() {
     let reason = "was acknowledged";
-    is_noticed(Defect::ReadWithoutQuorum, 10, read_at_a_deposed_leader, reason);
+    assert_noticed(Defect::ReadWithoutQuorum, 10, read_at_a_deposed_leader, reason);
 }
 
 #[test]
 fn lease_read_after_a_pause_is_noticed() {
-    is_noticed(Defect::LeaseRead, 10, pause_and_resume, "was acknowledged");
+    assert_noticed(Defect::LeaseRead, 10, pause_and_resume, "was acknowledged");
 }
 
 #[test]
 fn former_leader_that_continues_after_a_pause_is_noticed() {
-    is_noticed(Defect::LeadAfterPause, 10, pause_and_resume, "acts for group");
+    assert_noticed(Defect::LeadAfterPause, 10, pause_and_resume, "acts for group");
 }
 
 #[test]
 fn proposal_of_a_former_leadership_is_noticed() {
-    is_noticed(Defect::AcceptOldTerm, 20, random_faults, "of a former leadership took effect");
+    assert_noticed(Defect::AcceptOldTerm, 20, random_faults, "of a former leadership took effect");
 }
 
 #[test]
 fn trusted_new_disk_is_noticed() {
-    is_noticed(Defect::TrustNewDisk, 60, random_faults, "");
+    assert_noticed(Defect::TrustNewDisk, 60, random_faults, "");
 }
 
 #[test]
 fn snapshot_of_several_views_is_noticed() {
-    is_noticed(Defect::MixedSnapshot, 20, changes_during_a_snapshot, "");
+    assert_noticed(Defect::MixedSnapshot, 20, changes_during_a_snapshot, "");
 }
 
 #[test]
 fn old_rows_in_a_snapshot_are_noticed() {
-    is_noticed(Defect::KeepOldRows, 20, snapshots_and_deletions, "");
+    assert_noticed(Defect::KeepOldRows, 20, snapshots_and_deletions, "");
 }
 
 #[test]
 fn trusted_partial_state_is_noticed() {
-    is_noticed(Defect::TrustPartialState, 20, random_faults, "");
+    assert_noticed(Defect::TrustPartialState, 20, random_faults, "");
 }
 
-// The next three were chosen by a reader who had not seen the simulator.
+// The next three defects were chosen by a reviewer who had not seen the simulator.
 
 #[test]
 fn commitment_of_entries_that_differ_is_noticed() {
-    is_noticed(Defect::CommitUnmatched, 20, random_faults, "");
+    assert_noticed(Defect::CommitUnmatched, 20, random_faults, "");
 }
 
 #[test]
 fn unknown_outcome_reported_as_a_refusal_is_noticed() {
-    is_noticed(Defect::GuessDropped, 40, random_faults, "took effect though it was refused");
+    assert_noticed(Defect::GuessDropped, 40, random_faults, "took effect though it was refused");
 }
 
 #[test]
 fn snapshot_that_is_offered_only_once_is_noticed() {
-    is_noticed(Defect::OfferOnce, 200, random_faults, "");
+    assert_noticed(Defect::OfferOnce, 200, random_faults, "");
 }
 
 #[test]
 fn membership_change_that_is_not_durable_is_noticed() {
-    is_noticed(Defect::ForgetMembers, 20, random_faults, "serves nobody");
+    assert_noticed(Defect::ForgetMembers, 20, random_faults, "serves nobody");
 }
 
 #[test]
 fn trusted_old_disk_is_noticed() {
-    is_noticed(Defect::TrustOldDisk, 40, random_faults, "was acknowledged");
+    assert_noticed(Defect::TrustOldDisk, 40, random_faults, "was acknowledged");
 }

@@ -18,7 +18,7 @@ fn silent_leader_is_replaced_within_two_seconds() {
             cluster(seed, SimOptions { groups: 8, leaders_together, ..SimOptions::default() });
         let old = leader(&sim);
         acknowledge(&mut sim, 3);
-        // Its packets are dropped, so nobody hears that it is gone.
+        // Its packets are dropped, so no broken connection reveals that it is gone.
         isolate(&mut sim, old);
         let silent = sim.now;
         // The old leader still believes that it leads, but no longer in the newest term.
@@ -31,7 +31,7 @@ fn silent_leader_is_replaced_within_two_seconds() {
 }
 
 #[test]
-fn followers_with_a_slow_disk_do_not_cost_the_leader_its_lead() {
+fn leader_stays_although_its_followers_have_slow_disks() {
     for seed in 1..=10 {
         let mut sim = cluster(seed, SimOptions::default());
         let old = leader(&sim);
@@ -57,11 +57,11 @@ fn leader_without_a_quorum_steps_down_and_refuses() {
     until(&mut sim, "it steps down", |sim| {
         sim.status(old, GROUP).is_some_and(|status| !status.leadership.leading)
     });
-    let before = sim.acknowledged(GROUP).len();
+    let before = sim.acknowledged_commands(GROUP).len();
     sim.propose(old, GROUP);
     sim.run_for(SECOND).unwrap();
-    assert_eq!(sim.unanswered(), 0, "a refusal is an answer");
-    assert_eq!(sim.acknowledged(GROUP).len(), before);
+    assert_eq!(sim.pending_commands(), 0, "the command must be refused");
+    assert_eq!(sim.acknowledged_commands(GROUP).len(), before);
 }
 
 #[test]
@@ -80,14 +80,14 @@ fn follower_that_was_cut_off_does_not_disturb_the_leader_when_it_returns() {
 }
 
 #[test]
-fn leadership_moves_where_it_is_told_to() {
+fn leadership_is_transferred_to_the_requested_node() {
     let mut sim = cluster(4, SimOptions::default());
     acknowledge(&mut sim, 2);
     let old = leader(&sim);
     let target = followers(&sim)[1];
     sim.transfer_leader(old, GROUP, target);
-    let asked = sim.now;
+    let start = sim.now;
     until(&mut sim, "the target leads", |sim| sim.leader(GROUP) == Some(target));
-    assert!(sim.now - asked < SECOND, "no election timeout was waited for");
+    assert!(sim.now - start < SECOND, "the transfer must not wait for an election timeout");
     acknowledge(&mut sim, 2);
 }

@@ -9,7 +9,8 @@ use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use rand::Rng;
 
 use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, cluster, followers, isolate, leader, level, place, until,
+    Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, isolate, leader,
+    place, until,
 };
 
 #[test]
@@ -27,7 +28,7 @@ fn nodes_lose_their_disks_one_after_the_other_and_no_write_is_lost() {
             sim.place(group, all.clone());
         }
         place(&mut sim, &all);
-        assert_ne!(sim.status(node, GROUP).unwrap().replica, before, "an id is used once");
+        assert_ne!(sim.status(node, GROUP).unwrap().replica, before, "the replica id was reused");
         until(&mut sim, "the other groups have moved too", |sim| sim.leader(GROUP).is_some());
         for _ in 0..100 {
             sim.reconcile();
@@ -36,7 +37,7 @@ fn nodes_lose_their_disks_one_after_the_other_and_no_write_is_lost() {
     }
     // Every disk is new by now.
     acknowledge(&mut sim, 5);
-    level(&mut sim, &all);
+    await_catch_up(&mut sim, &all);
 }
 
 /// One disk is lost while the leader is away; the third node did not have the newest entries.
@@ -56,7 +57,7 @@ fn lose_disk_of_the_only_other_copy(defect: Option<Defect>) -> Result<(), String
         sim.reconcile();
         sim.run_for(SECOND / 3)?;
     }
-    // Two of three copies are gone for the moment, so nobody may lead.
+    // Two of three replicas are unavailable, so no leader may be elected.
     assert_eq!(sim.leader(GROUP), None);
     sim.restart(old)?;
     until(&mut sim, "the old leader is back", |sim| sim.leader(GROUP).is_some());
@@ -112,15 +113,15 @@ fn late_answer_of_a_former_replica_is_ignored() {
     });
     inject(&mut sim, moved, lead, &answer);
     sim.run_for(SECOND / 10).unwrap();
-    // Believing it would mean that the empty replica has everything.
+    // If the leader had accepted the response, it would believe that the empty replica has all entries.
     let lag = sim.status(lead, GROUP).unwrap().lag;
     assert!(lag.iter().all(|(replica, lag)| *replica != again || *lag != Some(0)), "{lag:?}");
     sim.network.heal();
-    level(&mut sim, &[moved]);
+    await_catch_up(&mut sim, &[moved]);
 }
 
-/// A message of any kind with fields that are often just beyond a bound.
-fn nonsense(sim: &mut Cluster, from: NodeId, to: NodeId) -> Message {
+/// A message of any type, with fields that are often just beyond a limit.
+fn random_message(sim: &mut Cluster, from: NodeId, to: NodeId) -> Message {
     let status = sim.status(to, GROUP).unwrap();
     let replicas: Vec<ReplicaId> = sim.node_ids().map(ReplicaId::first).collect();
     let rng = &mut sim.rng;
@@ -136,7 +137,7 @@ fn nonsense(sim: &mut Cluster, from: NodeId, to: NodeId) -> Message {
     let kind = MessageType::from_i32(rng.random_range(0..19)).unwrap();
     let to = if rng.random_bool(0.9) { to } else { from };
     let mut message = message(kind, ReplicaId::first(from), replicas[to.0 as usize - 1], 0);
-    // A higher term is no nonsense: it only causes an election.
+    // A higher term is valid: it only causes an election.
     message.term = number(term, rng).min(term);
     message.log_term = number(term, rng);
     message.index = number(last, rng);
@@ -147,9 +148,10 @@ fn nonsense(sim: &mut Cluster, from: NodeId, to: NodeId) -> Message {
     message.request_snapshot = if rng.random_bool(0.9) { 0 } else { number(last, rng) };
     message.context = vec![7; rng.random_range(0..9)];
     for place in 0..rng.random_range(0..3) {
-        let index = match rng.random_bool(0.7) {
-            true => message.index.wrapping_add(1 + place),
-            false => number(last, rng),
+        let index = if rng.random_bool(0.7) {
+            message.index.wrapping_add(1 + place)
+        } else {
+            number(last, rng)
         };
         let data = vec![9; rng.random_range(0..20)];
         message.entries.push(Entry { index, term: number(term, rng), data, ..Entry::default() });
@@ -167,27 +169,28 @@ fn nonsense(sim: &mut Cluster, from: NodeId, to: NodeId) -> Message {
 
 /// A peer with a lost disk or a defect must not stop its neighbors. The simulator ends a run when a replica fails.
 #[test]
-fn well_formed_nonsense_stops_no_replica() {
+fn messages_with_invalid_fields_stop_no_replica() {
     for seed in 0..20 {
         let mut sim = cluster(seed, SimOptions::default());
         acknowledge(&mut sim, 3);
         for _ in 0..400 {
             let from = NodeId(sim.rng.random_range(1..4));
             let to = NodeId(1 + (from.0 + sim.rng.random_range(0..2)) % 3);
-            let nonsense = nonsense(&mut sim, from, to);
-            // Entries and answers that a peer really could have sent would be lies, not nonsense.
-            let kind = nonsense.get_msg_type();
-            let lies = [
+            let forged = random_message(&mut sim, from, to);
+            // These types can be false although they are plausible, which Raft cannot detect. The next test covers
+            // them.
+            let kind = forged.get_msg_type();
+            let plausible = [
                 MessageType::MsgAppend,
                 MessageType::MsgAppendResponse,
                 MessageType::MsgRequestVoteResponse,
                 MessageType::MsgHeartbeatResponse,
             ];
-            if !lies.contains(&kind) {
-                inject(&mut sim, from, to, &nonsense);
+            if !plausible.contains(&kind) {
+                inject(&mut sim, from, to, &forged);
             }
             let pause = sim.rng.random_range(0..5_000);
-            sim.run_for(pause).unwrap_or_else(|error| panic!("{error}\nafter {nonsense:?}"));
+            sim.run_for(pause).unwrap_or_else(|error| panic!("{error}\nafter {forged:?}"));
         }
         // The last message may have caused an election.
         sim.run_for(SECOND).unwrap();
@@ -196,9 +199,10 @@ fn well_formed_nonsense_stops_no_replica() {
     }
 }
 
-/// The same with answers and entries: they may break promises, but no node panics.
+/// Like the previous test, but also with appends and responses. They may violate invariants, but must not cause a
+/// panic.
 #[test]
-fn lies_of_a_peer_cost_at_most_the_replicas_that_believe_them() {
+fn forged_appends_and_responses_cause_no_panic() {
     for seed in 0..20 {
         let mut sim = cluster(seed, SimOptions::default());
         acknowledge(&mut sim, 3);
@@ -208,10 +212,10 @@ fn lies_of_a_peer_cost_at_most_the_replicas_that_believe_them() {
             if sim.status(to, GROUP).is_none() {
                 break;
             }
-            let nonsense = nonsense(&mut sim, from, to);
-            inject(&mut sim, from, to, &nonsense);
+            let forged = random_message(&mut sim, from, to);
+            inject(&mut sim, from, to, &forged);
             if let Err(error) = sim.run_for(2_000) {
-                assert!(!error.contains("panicked"), "seed {seed}: {error}\nafter {nonsense:?}");
+                assert!(!error.contains("panicked"), "seed {seed}: {error}\nafter {forged:?}");
                 break;
             }
         }

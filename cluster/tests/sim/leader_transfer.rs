@@ -1,4 +1,4 @@
-//! Leaders that move on purpose.
+//! Leadership transfers away from nodes that should not lead.
 
 use ironhub_cluster::NodeId;
 use ironhub_cluster::testing::sim::SimOptions;
@@ -22,15 +22,15 @@ fn node_that_is_about_to_stop_hands_all_groups_over_within_a_second() {
         acknowledge(&mut sim, 3);
         let node = leader(&sim);
         sim.set_draining(node, true);
-        let asked = sim.now;
+        let start = sim.now;
         until(&mut sim, "others lead", |sim| leads_nothing(sim, node));
-        assert!(sim.now - asked < SECOND, "seed {seed}: {} us", sim.now - asked);
+        assert!(sim.now - start < SECOND, "seed {seed}: {} us", sim.now - start);
         sim.run_for(5 * SECOND).unwrap();
         assert!(leads_nothing(&sim, node), "leaderships came back");
     }
 }
 
-/// The lowest node id used to be asked, once.
+/// Regression test: only the voter with the lowest node id was asked, and only once.
 #[test]
 fn successor_is_a_node_that_has_the_log() {
     for seed in 1..20 {
@@ -40,10 +40,10 @@ fn successor_is_a_node_that_has_the_log() {
         isolate(&mut sim, lagging);
         acknowledge(&mut sim, 100);
         sim.set_draining(node, true);
-        let asked = sim.now;
+        let start = sim.now;
         until(&mut sim, "another leads", |sim| sim.leader(GROUP).is_some_and(|new| new != node));
         assert_ne!(leader(&sim), lagging);
-        assert!(sim.now - asked < 2 * SECOND, "seed {seed}: {} us", sim.now - asked);
+        assert!(sim.now - start < 2 * SECOND, "seed {seed}: {} us", sim.now - start);
     }
 }
 
@@ -61,7 +61,7 @@ fn leader_with_a_full_disk_transfers_leadership_and_the_group_serves_again() {
             sim.run_for(5_000).unwrap();
         }
         until(&mut sim, "others lead", |sim| leads_nothing(sim, node));
-        until(&mut sim, "everything is answered", |sim| sim.unanswered() == 0);
+        until(&mut sim, "everything is answered", |sim| sim.pending_commands() == 0);
         acknowledge(&mut sim, 5);
     }
 }
@@ -80,7 +80,7 @@ fn leader_with_a_slow_disk_transfers_leadership() {
             sim.run_for(10_000).unwrap();
             assert!(sim.now - began < 20 * SECOND, "seed {seed}: it still leads");
         }
-        until(&mut sim, "everything is answered", |sim| sim.unanswered() == 0);
+        until(&mut sim, "everything is answered", |sim| sim.pending_commands() == 0);
         acknowledge(&mut sim, 5);
     }
 }
@@ -103,6 +103,6 @@ fn leader_stays_if_all_disks_are_slow() {
         }
         changes.push(leaders.len() - 1);
     }
-    // Each node may find out once, and slow disks cause an election now and then.
+    // Each node may lead once before it notices its slow disk, and slow disks cause occasional elections.
     assert!(changes.iter().sum::<usize>() <= 3 * changes.len(), "{changes:?}");
 }

@@ -1,4 +1,4 @@
-//! One node leads all groups, because the hub runs nowhere otherwise.
+//! With `leaders_together`, one node must lead all groups, because the hub cannot run otherwise.
 
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
@@ -15,7 +15,7 @@ fn common_leader(sim: &Cluster) -> Option<NodeId> {
     sim.leader(FIRST).filter(|first| sim.groups().all(|group| sim.leader(group) == Some(*first)))
 }
 
-fn together(seed: u64) -> Cluster {
+fn cluster_with_common_leader(seed: u64) -> Cluster {
     let options = SimOptions { groups: 8, leaders_together: true, ..SimOptions::default() };
     let mut sim = cluster(seed, options);
     until(&mut sim, "one node leads all", |sim| common_leader(sim).is_some());
@@ -35,9 +35,9 @@ fn place_everywhere(sim: &mut Cluster) {
 }
 
 #[test]
-fn leaders_gather_on_the_node_that_leads_the_first_group() {
+fn all_groups_move_to_the_leader_of_the_first_group() {
     for seed in 1..10 {
-        let mut sim = together(seed);
+        let mut sim = cluster_with_common_leader(seed);
         let old = leader(&sim);
         sim.crash(old, CrashKind::PowerCut);
         let died = sim.now;
@@ -50,14 +50,14 @@ fn leaders_gather_on_the_node_that_leads_the_first_group() {
 #[test]
 fn node_that_is_about_to_stop_hands_all_groups_to_one_successor() {
     for seed in 1..20 {
-        let mut sim = together(seed);
+        let mut sim = cluster_with_common_leader(seed);
         let old = leader(&sim);
         sim.set_draining(old, true);
-        let asked = sim.now;
+        let start = sim.now;
         until(&mut sim, "another one leads all", |sim| {
             common_leader(sim).is_some_and(|new| new != old)
         });
-        assert!(sim.now - asked < SECOND / 2, "seed {seed}: {} us", sim.now - asked);
+        assert!(sim.now - start < SECOND / 2, "seed {seed}: {} us", sim.now - start);
     }
 }
 
@@ -97,7 +97,7 @@ fn first_group_returns_to_the_only_node_with_a_vote_in_all_groups() {
 #[test]
 fn node_with_a_damaged_replica_hands_all_groups_over() {
     for (seed, group) in (1..20).map(|seed| (seed, GroupId(seed as u32 % 3))) {
-        let mut sim = together(seed);
+        let mut sim = cluster_with_common_leader(seed);
         acknowledge(&mut sim, 3);
         let old = leader(&sim);
         sim.damage_state(old, group);
@@ -115,9 +115,9 @@ fn node_with_a_damaged_replica_hands_all_groups_over() {
 }
 
 #[test]
-fn leaders_gather_and_stay_if_no_node_should_lead() {
+fn one_node_keeps_all_groups_if_all_nodes_are_draining() {
     for seed in 1..20 {
-        let mut sim = together(seed);
+        let mut sim = cluster_with_common_leader(seed);
         let old = leader(&sim);
         let other = followers(&sim)[0];
         sim.transfer_leader(old, GROUP, other);
@@ -139,7 +139,7 @@ fn leaders_gather_and_stay_if_no_node_should_lead() {
 #[test]
 fn all_groups_leave_a_slow_disk() {
     for seed in 1..10 {
-        let mut sim = together(seed);
+        let mut sim = cluster_with_common_leader(seed);
         let old = leader(&sim);
         sim.set_write_delay(old, 800_000);
         let began = sim.now;
@@ -149,7 +149,7 @@ fn all_groups_leave_a_slow_disk() {
             sim.run_for(10_000).unwrap();
             assert!(sim.now - began < 20 * SECOND, "seed {seed}: the leaders have not moved");
         }
-        until(&mut sim, "everything is answered", |sim| sim.unanswered() == 0);
+        until(&mut sim, "everything is answered", |sim| sim.pending_commands() == 0);
         acknowledge(&mut sim, 5);
     }
 }

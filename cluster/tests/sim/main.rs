@@ -1,14 +1,14 @@
 //! The partition engine in a simulated cluster.
 //!
 //! ```text
-//! cargo test --release -p ironhub-cluster --test sim                          # scenarios, and a fixed set of seeds
-//! SEED=42 cargo test --release -p ironhub-cluster --test sim chaos            # one random run again, exactly
-//! SIM_SEEDS=1000 cargo test --release -p ironhub-cluster --test sim chaos     # that many runs from a random start
-//! SEED=42 DEFECT=LeaseRead cargo test --release -p ironhub-cluster --test sim chaos   # the same with a deliberate defect
-//! SIM_FOREVER=1 cargo test --release -p ironhub-cluster --test sim chaos      # until one fails
+//! cargo test --release -p ironhub-cluster --test sim                        # scenarios, and a fixed set of seeds
+//! SEED=42 cargo test --release -p ironhub-cluster --test sim chaos          # repeats one random run exactly
+//! SIM_SEEDS=1000 cargo test --release -p ironhub-cluster --test sim chaos   # that many runs from a random seed
+//! SIM_FOREVER=1 cargo test --release -p ironhub-cluster --test sim chaos    # runs until one fails
+//! SEED=42 DEFECT=LeaseRead cargo test --release -p ironhub-cluster --test sim chaos   # with a deliberate defect
 //! ```
 
-// Helpers of tests fail like tests.
+// Test helpers may panic, like tests.
 #![allow(clippy::unwrap_used)]
 
 mod chaos;

@@ -1,7 +1,7 @@
-//! Replicas that come and go.
+//! Replicas that are added and removed.
 
 use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, cluster, followers, leader, level, place, until,
+    Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, leader, place, until,
 };
 use ironhub_cluster::partition::MemberChange;
 use ironhub_cluster::testing::sim::SimOptions;
@@ -38,11 +38,11 @@ fn new_replica_catches_up_and_then_votes() {
     sim.run_for(SECOND).unwrap();
     assert_eq!(voters(&sim).len(), 3);
     change(&mut sim, &[MemberChange::AddLearner(replica)]);
-    level(&mut sim, &[NEW]);
+    await_catch_up(&mut sim, &[NEW]);
     change(&mut sim, &[MemberChange::AddVoter(replica)]);
     until(&mut sim, "four voters", |sim| voters(sim).len() == 4);
     acknowledge(&mut sim, 3);
-    level(&mut sim, &[NEW]);
+    await_catch_up(&mut sim, &[NEW]);
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn replica_moves_to_another_node_and_its_data_is_deleted() {
     sim.run_for(5 * SECOND).unwrap();
     assert!(sim.status(gone, GROUP).is_none());
     acknowledge(&mut sim, 5);
-    level(&mut sim, &stay);
+    await_catch_up(&mut sim, &stay);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn joint_change_survives_the_death_of_its_leader() {
         sim.create(NEW, GROUP, replica);
         sim.run_for(SECOND / 10).unwrap();
         change(&mut sim, &[MemberChange::AddLearner(replica)]);
-        level(&mut sim, &[NEW]);
+        await_catch_up(&mut sim, &[NEW]);
         let old = leader(&sim);
         let gone = *voters(&sim).iter().find(|voter| voter.node() != old).unwrap();
         change(&mut sim, &[MemberChange::AddVoter(replica), MemberChange::Remove(gone)]);
@@ -86,8 +86,8 @@ fn joint_change_survives_the_death_of_its_leader() {
         sim.crash(old, CrashKind::PowerCut);
         sim.run_for(2 * SECOND).unwrap();
         sim.restart(old).unwrap();
-        // Done or undone, never half: there is a leader and no joint state.
-        until(&mut sim, "whole again", |sim| voters(sim).len() == 3);
+        // The change is either complete or has no effect: there is a leader and no joint configuration.
+        until(&mut sim, "the group has three voters again", |sim| voters(sim).len() == 3);
         acknowledge(&mut sim, 3);
     }
 }

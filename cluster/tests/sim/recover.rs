@@ -1,10 +1,10 @@
-//! An operator continues with the only replica that is left.
+//! Recovery of a hub from the only replica that is left.
 
 use ironhub_cluster::NodeId;
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
 
-use crate::scenario::{Cluster, GROUP, SECOND, acknowledge, cluster, level, place, until};
+use crate::scenario::{Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, place, until};
 
 fn has_leaders(sim: &Cluster) -> bool {
     sim.groups().all(|group| sim.leader(group).is_some())
@@ -26,7 +26,7 @@ fn place_everywhere(sim: &mut Cluster) {
 }
 
 #[test]
-fn last_replica_continues_alone_and_gets_new_companions() {
+fn last_replica_continues_alone_and_gets_new_peers() {
     for seed in 1..20 {
         // The log of the survivor still has the membership changes with which the groups grew.
         let options = SimOptions { voters: 1, spares: 2, groups: 3, ..SimOptions::default() };
@@ -34,7 +34,7 @@ fn last_replica_continues_alone_and_gets_new_companions() {
         place_everywhere(&mut sim);
         acknowledge(&mut sim, 10);
         let all: Vec<NodeId> = sim.node_ids().collect();
-        level(&mut sim, &all);
+        await_catch_up(&mut sim, &all);
         let survivor = all[seed as usize % 3];
         sim.crash(survivor, CrashKind::PowerCut);
         for node in all.iter().filter(|node| **node != survivor) {
@@ -57,26 +57,26 @@ fn last_replica_continues_alone_and_gets_new_companions() {
             sim.restart(*node).unwrap();
         }
         place_everywhere(&mut sim);
-        level(&mut sim, &all);
+        await_catch_up(&mut sim, &all);
         sim.crash(survivor, CrashKind::PowerCut);
         until(&mut sim, "the new replicas continue without the survivor", has_leaders);
         acknowledge(&mut sim, 3);
     }
 }
 
-/// The node noticed that its disk was set back, and then the others were lost.
+/// The node noticed that its disk was rolled back, and then the other nodes were lost.
 #[test]
 fn old_copy_of_a_disk_continues_if_it_is_the_last_one() {
     let mut sim = cluster(1, SimOptions { groups: 2, ..SimOptions::default() });
     acknowledge(&mut sim, 5);
     let all: Vec<NodeId> = sim.node_ids().collect();
-    level(&mut sim, &all);
+    await_catch_up(&mut sim, &all);
     let follows = |node: &&NodeId| sim.groups().all(|group| sim.leader(group) != Some(**node));
     let survivor = *all.iter().find(follows).unwrap();
     let copy = sim.copy_disk(survivor);
-    // The log gets the last commit index, and no commands.
+    // The log is written meanwhile, but only with the commit index, so no command is lost.
     sim.run_for(10 * SECOND).unwrap();
-    sim.set_back(survivor, copy);
+    sim.roll_back(survivor, copy);
     sim.restart(survivor).unwrap();
     until(&mut sim, "the old disk is noticed", |sim| {
         sim.status(survivor, GROUP).is_some_and(|status| status.failure.is_some())

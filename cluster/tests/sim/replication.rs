@@ -1,6 +1,8 @@
 //! Acknowledged commands survive failures.
 
-use crate::scenario::{GROUP, SECOND, acknowledge, cluster, followers, leader, level, until};
+use crate::scenario::{
+    GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, leader, until,
+};
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
 
@@ -9,7 +11,7 @@ fn all_replicas_reach_the_same_state() {
     let mut sim = cluster(1, SimOptions::default());
     acknowledge(&mut sim, 20);
     let all: Vec<_> = sim.node_ids().collect();
-    level(&mut sim, &all);
+    await_catch_up(&mut sim, &all);
 }
 
 #[test]
@@ -27,22 +29,22 @@ fn nothing_acknowledged_is_lost_when_all_nodes_lose_power() {
         // The simulator checks that the next leader has all acknowledged commands.
         until(&mut sim, "a leader", |sim| sim.leader(GROUP).is_some());
         acknowledge(&mut sim, 1);
-        level(&mut sim, &all);
+        await_catch_up(&mut sim, &all);
     }
 }
 
 #[test]
-fn minority_decides_nothing() {
+fn minority_commits_nothing() {
     let mut sim = cluster(2, SimOptions::default());
     for node in followers(&sim) {
         sim.crash(node, CrashKind::Kill);
     }
     let last = leader(&sim);
-    let before = sim.acknowledged(GROUP).len();
+    let before = sim.acknowledged_commands(GROUP).len();
     sim.propose(last, GROUP);
     sim.run_for(30 * SECOND).unwrap();
-    assert_eq!(sim.acknowledged(GROUP).len(), before);
-    assert_eq!(sim.unanswered(), 0, "the proposer is told that the outcome is unknown");
+    assert_eq!(sim.acknowledged_commands(GROUP).len(), before);
+    assert_eq!(sim.pending_commands(), 0, "the proposer is told that the outcome is unknown");
 }
 
 #[test]
@@ -55,7 +57,7 @@ fn commands_that_wait_for_the_disk_share_one_entry() {
         sim.propose(node, GROUP);
         sim.run_for(500).unwrap();
     }
-    until(&mut sim, "all acknowledged", |sim| sim.acknowledged(GROUP).len() == 100);
+    until(&mut sim, "all acknowledged", |sim| sim.acknowledged_commands(GROUP).len() == 100);
     let entries = sim.status(node, GROUP).unwrap().last_index - before;
     assert!(entries < 20, "{entries} entries for 100 commands");
 }
@@ -71,13 +73,13 @@ fn full_disk_refuses_new_commands_and_loses_none() {
         sim.propose(node, GROUP);
         sim.run_for(5_000).unwrap();
     }
-    let during = sim.acknowledged(GROUP).len();
+    let during = sim.acknowledged_commands(GROUP).len();
     assert!(during < 405, "nothing was refused");
-    // Nobody waits for a disk to be cleaned up, not even for a command that is committed.
-    assert_eq!(sim.unanswered(), 0);
+    // No proposer waits for free disk space, even if its command is committed.
+    assert_eq!(sim.pending_commands(), 0);
     sim.set_full(node, false, false);
-    until(&mut sim, "everything is answered", |sim| sim.unanswered() == 0);
-    // Written state is tried again with the next ticks.
+    until(&mut sim, "everything is answered", |sim| sim.pending_commands() == 0);
+    // The next ticks retry the failed state writes.
     sim.run_for(1_000_000).unwrap();
     acknowledge(&mut sim, 5);
     sim.crash(node, CrashKind::PowerCut);
@@ -86,30 +88,34 @@ fn full_disk_refuses_new_commands_and_loses_none() {
 }
 
 #[test]
-fn read_barrier_sees_what_was_acknowledged_before_it() {
+fn read_barrier_sees_all_earlier_acknowledged_commands() {
     let mut sim = cluster(5, SimOptions::default());
     for _ in 0..20 {
         acknowledge(&mut sim, 1);
         let node = leader(&sim);
-        // The simulator looks at the state when the barrier is passed.
+        // The simulator checks the state when the barrier completes.
         sim.read_barrier(node, GROUP);
         until(&mut sim, "the barrier is passed", |sim| sim.open_barriers() == 0);
     }
 }
 
 #[test]
-fn leader_whose_store_flushes_for_long_stays_the_leader() {
+fn leader_stays_while_its_store_applies_backpressure() {
     let mut sim = cluster(6, SimOptions::default());
     let node = leader(&sim);
     let term = sim.status(node, GROUP).unwrap().leadership.term;
-    sim.set_crowded(node, true);
+    sim.set_backpressure(node, true);
     for _ in 0..20 {
         sim.propose(node, GROUP);
     }
     sim.run_for(5_000_000).unwrap();
-    assert_eq!(sim.acknowledged(GROUP).len(), 0, "applied although the store asked to wait");
-    sim.set_crowded(node, false);
-    until(&mut sim, "everything is answered", |sim| sim.unanswered() == 0);
-    assert_eq!(sim.acknowledged(GROUP).len(), 20);
+    assert_eq!(
+        sim.acknowledged_commands(GROUP).len(),
+        0,
+        "applied although the store asked to wait"
+    );
+    sim.set_backpressure(node, false);
+    until(&mut sim, "everything is answered", |sim| sim.pending_commands() == 0);
+    assert_eq!(sim.acknowledged_commands(GROUP).len(), 20);
     assert_eq!(sim.status(node, GROUP).unwrap().leadership.term, term);
 }

@@ -1,4 +1,4 @@
-//! Disks that are set back to an older copy.
+//! Disks that are rolled back to an older copy.
 
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
@@ -6,7 +6,7 @@ use ironhub_cluster::{NodeId, ReplicaId};
 use rand::Rng;
 
 use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, cluster, followers, isolate, leader, level, until,
+    Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, isolate, leader, until,
 };
 
 /// Lets the leaders replace the replicas.
@@ -19,7 +19,7 @@ fn heal(sim: &mut Cluster, seed: u64) {
     }
     let all: Vec<NodeId> = sim.node_ids().collect();
     acknowledge(sim, 3);
-    level(sim, &all);
+    await_catch_up(sim, &all);
 }
 
 /// Only the leader and the node with the old disk had confirmed the last writes, and the leader returns late.
@@ -37,7 +37,7 @@ fn node_with_an_old_disk_does_not_vote_for_a_leader_that_lacks_writes() {
         isolate(&mut sim, lagging);
         acknowledge(&mut sim, 5);
         sim.crash(away, CrashKind::PowerCut);
-        sim.set_back(old, copy);
+        sim.roll_back(old, copy);
         if seed % 2 == 0 {
             sim.crash(lagging, CrashKind::PowerCut);
             sim.restart(lagging).unwrap();
@@ -64,7 +64,7 @@ fn idle_hub_replaces_the_replicas_of_a_node_with_an_old_disk() {
         let before = sim.status(old, GROUP).unwrap().replica;
         let copy = sim.copy_disk(old);
         acknowledge(&mut sim, 5);
-        sim.set_back(old, copy);
+        sim.roll_back(old, copy);
         sim.run_for(5 * SECOND).unwrap();
         sim.restart(old).unwrap();
         sim.run_for(3 * SECOND).unwrap();
@@ -73,7 +73,8 @@ fn idle_hub_replaces_the_replicas_of_a_node_with_an_old_disk() {
     }
 }
 
-/// Only the leader and the node with the old disk had confirmed the last write. The leader notices the old disk and dies.
+/// Only the leader and the node with the old disk had confirmed the last write. The leader notices the old disk and
+/// dies.
 #[test]
 fn node_with_an_old_disk_remembers_it_after_a_restart() {
     for seed in 1..20 {
@@ -85,7 +86,7 @@ fn node_with_an_old_disk_remembers_it_after_a_restart() {
         acknowledge(&mut sim, 5);
         let copy = sim.copy_disk(old);
         acknowledge(&mut sim, 1);
-        sim.set_back(old, copy);
+        sim.roll_back(old, copy);
         sim.restart(old).unwrap();
         until(&mut sim, "the old disk is noticed", |sim| {
             sim.status(old, GROUP).is_some_and(|status| status.failure.is_some())
@@ -114,7 +115,7 @@ fn nodes_restart_while_the_replicas_of_an_old_disk_are_replaced() {
         let old = followers(&sim)[0];
         let copy = sim.copy_disk(old);
         acknowledge(&mut sim, 3);
-        sim.set_back(old, copy);
+        sim.roll_back(old, copy);
         sim.restart(old).unwrap();
         until(&mut sim, "the old disk is noticed", |sim| {
             sim.status(old, GROUP).is_some_and(|status| status.failure.is_some())

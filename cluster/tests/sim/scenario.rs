@@ -1,4 +1,4 @@
-//! Helpers of the scenario tests: a calm cluster and its usual requests.
+//! Helpers of the scenario tests: a cluster without faults, and common operations on it.
 
 use ironhub_cluster::testing::sim::{Sim, SimOptions};
 use ironhub_cluster::testing::workload::EventLogWorkload;
@@ -8,7 +8,7 @@ pub type Cluster = Sim<EventLogWorkload>;
 
 pub const GROUP: GroupId = GroupId(1);
 pub const SECOND: u64 = 1_000_000;
-/// Long enough for anything that happens at all.
+/// Timeout of all waits.
 pub const LONG: u64 = 60 * SECOND;
 
 /// A cluster whose groups have leaders.
@@ -20,9 +20,9 @@ pub fn cluster(seed: u64, options: SimOptions) -> Cluster {
     sim
 }
 
-/// Lets time pass until a condition holds.
+/// Advances time until a condition holds.
 pub fn until(sim: &mut Cluster, condition: &str, holds: impl FnMut(&Cluster) -> bool) {
-    assert!(sim.run_until(LONG, holds).unwrap(), "never: {condition}");
+    assert!(sim.run_until(LONG, holds).unwrap(), "timed out waiting until: {condition}");
 }
 
 pub fn leader(sim: &Cluster) -> NodeId {
@@ -42,19 +42,19 @@ pub fn isolate(sim: &mut Cluster, node: NodeId) {
 
 /// Proposes at the leader and waits for every acknowledgement.
 pub fn acknowledge(sim: &mut Cluster, count: usize) {
-    let wanted = sim.acknowledged(GROUP).len() + count;
+    let wanted = sim.acknowledged_commands(GROUP).len() + count;
     for _ in 0..count {
         let leader = leader(sim);
         sim.propose(leader, GROUP).expect("the leader runs");
-        let before = sim.acknowledged(GROUP).len();
-        until(sim, "acknowledged", |sim| sim.acknowledged(GROUP).len() > before);
+        let before = sim.acknowledged_commands(GROUP).len();
+        until(sim, "acknowledged", |sim| sim.acknowledged_commands(GROUP).len() > before);
     }
-    assert_eq!(sim.acknowledged(GROUP).len(), wanted);
+    assert_eq!(sim.acknowledged_commands(GROUP).len(), wanted);
 }
 
 /// Waits until these nodes have applied everything that the leader has. The simulator compares their states.
-pub fn level(sim: &mut Cluster, nodes: &[NodeId]) {
-    until(sim, "all replicas are level", |sim| {
+pub fn await_catch_up(sim: &mut Cluster, nodes: &[NodeId]) {
+    until(sim, "all replicas have caught up", |sim| {
         let Some(leader) = sim.leader(GROUP).and_then(|leader| sim.status(leader, GROUP)) else {
             return false;
         };
@@ -83,7 +83,7 @@ pub fn short_log() -> SimOptions {
     SimOptions { flush_bytes: 1 << 10, log_bytes_kept: 1 << 10, ..SimOptions::default() }
 }
 
-/// Lets the leader cut its log beyond the last entry of `node`.
+/// Writes until the leader has compacted its log beyond `reached`, the last entry of `node`.
 pub fn leave_behind(sim: &mut Cluster, node: NodeId, reached: u64) {
     for _ in 0..40 {
         acknowledge(sim, 20);
@@ -93,5 +93,5 @@ pub fn leave_behind(sim: &mut Cluster, node: NodeId, reached: u64) {
             return;
         }
     }
-    panic!("the log was not cut");
+    panic!("the log was not compacted");
 }

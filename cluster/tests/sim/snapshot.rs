@@ -1,7 +1,8 @@
-//! Replicas that are too far behind for the log.
+//! Replicas that need a snapshot, because the entries that they lack are compacted.
 
 use crate::scenario::{
-    GROUP, SECOND, acknowledge, cluster, followers, leader, leave_behind, level, short_log, until,
+    GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, leader, leave_behind,
+    short_log, until,
 };
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
@@ -16,7 +17,7 @@ fn follower_behind_the_log_gets_a_snapshot() {
     leave_behind(&mut sim, away, reached);
     sim.restart(away).unwrap();
     let all: Vec<_> = sim.node_ids().collect();
-    level(&mut sim, &all);
+    await_catch_up(&mut sim, &all);
     assert!(sim.snapshots > 0);
 }
 
@@ -29,11 +30,11 @@ fn follower_that_was_away_for_a_short_time_needs_no_snapshot() {
     acknowledge(&mut sim, 200);
     sim.restart(away).unwrap();
     let all: Vec<_> = sim.node_ids().collect();
-    level(&mut sim, &all);
+    await_catch_up(&mut sim, &all);
     assert_eq!(sim.snapshots, 0);
 }
 
-/// A snapshot used to be one message with the whole state.
+/// Regression test: a snapshot was a single message with the whole state.
 #[test]
 fn state_of_many_messages_arrives_although_both_sides_restart() {
     let mut sim = cluster(3, short_log());
@@ -54,7 +55,7 @@ fn state_of_many_messages_arrives_although_both_sides_restart() {
     }
     let all: Vec<_> = sim.node_ids().collect();
     sim.restart(away).unwrap();
-    level(&mut sim, &all);
+    await_catch_up(&mut sim, &all);
     assert!(sim.snapshots > 0);
     assert!(sim.message_bytes_max < 2 << 20, "{} bytes", sim.message_bytes_max);
 }
@@ -80,7 +81,7 @@ fn snapshot_interrupted_by_a_power_cut_is_installed_whole_or_not_at_all() {
         }
         sim.restart(away).unwrap();
         let all: Vec<_> = sim.node_ids().collect();
-        level(&mut sim, &all);
+        await_catch_up(&mut sim, &all);
     }
 }
 
@@ -96,5 +97,5 @@ fn lost_messages_of_a_snapshot_are_sent_again() {
     sim.run_for(10 * SECOND).unwrap();
     sim.network.loss = 0.0;
     let all: Vec<_> = sim.node_ids().collect();
-    level(&mut sim, &all);
+    await_catch_up(&mut sim, &all);
 }

@@ -1,11 +1,11 @@
-//! Damages every file of a closed database in many places. It must open again, and each group must have all of its rows or none, which
-//! the engine reports.
+//! Damages every file of a closed database in many places. The database must open again, and each group must have
+//! either all of its rows, or none, which the engine detects.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use ironhub_cluster::storage::{Area, Change, RocksStore, StateStore, StorageError};
+use ironhub_cluster::storage::{Area, Change, RocksStore, StateStore, StateView, StorageError};
 
 use crate::rocks::{Directory, row};
 
@@ -38,7 +38,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn any_damage_of_a_file_costs_no_more_than_replicas() {
+fn database_opens_after_any_damage_and_groups_are_complete_or_empty() {
     let origin = Directory::new("sound");
     let directory = Directory::new("any-damage");
     let store = origin.open();
@@ -83,7 +83,7 @@ fn any_damage_of_a_file_costs_no_more_than_replicas() {
             let _ = read(&directory.open());
             let found = read(&directory.open()).into_iter().collect::<Result<Vec<_>, _>>();
             let found = found.unwrap_or_else(|error| panic!("{file:?} {what}: {error}"));
-            // A manifest that was cut off leads to an older state, from which the log goes on.
+            // A truncated manifest results in an older state, from which the engine replays the log.
             let is_right = |state: &Vec<Vec<u8>>| {
                 found.iter().zip(state).all(|(found, rows)| found.is_empty() || found == rows)
             };

@@ -1,4 +1,4 @@
-//! The real log and the real store on a small file system that fills up. Needs the right to mount one; skips without.
+//! The real log and the real store on a small file system that fills up. Skipped without the permission to mount one.
 
 use std::ffi::CString;
 use std::os::unix::ffi::OsStrExt;
@@ -11,9 +11,11 @@ use ironhub_cluster::GroupId;
 use ironhub_cluster::log::{
     EntryKind, FileDisk, GroupWrite, LogEntry, LogError, LogOptions, LogStore, LogWrite, SegmentLog,
 };
-use ironhub_cluster::storage::{Area, Change, RocksOptions, RocksStore, StateStore, StorageError};
+use ironhub_cluster::storage::{
+    Area, Change, RocksOptions, RocksStore, StateStore, StateView, StorageError,
+};
 
-/// Longest wait for RocksDB to notice that there is room again; it looks every 5 seconds.
+/// Longest wait until RocksDB notices the free space. It checks every 5 seconds.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 /// A file system in memory, gone when dropped.
@@ -51,7 +53,7 @@ fn c_path(path: &Path) -> CString {
 }
 
 #[test]
-fn log_on_a_full_disk_refuses_and_goes_on_when_there_is_room() {
+fn log_on_a_full_disk_refuses_writes_until_space_is_freed() {
     let Some(mount) = Mount::new("log", 12) else { return };
     std::fs::write(mount.0.join("ballast"), vec![1; 5 << 20]).expect("ballast");
     let path = mount.0.join("log");

@@ -1,4 +1,4 @@
-//! Recovery from every way in which the last frame can be torn, and from damage that no crash explains.
+//! Recovery from every kind of torn write, and from damage that a crash cannot explain.
 
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ pub fn write(log: &SegmentLog, index: u64) {
     log.write(&LogWrite { groups: vec![(GROUP, group)] }).unwrap();
 }
 
-/// A damaged log opens. Either the group is reported as damaged, or its newest vote and its entries are as written and only the
-/// oldest ones are missing. Returns the number of missing entries; `None` for a damaged group.
+/// Checks that a damaged log opens. Either the group is reported as damaged, or it has its newest vote and entries and
+/// lacks only the oldest entries. Returns the number of missing entries, or `None` for a damaged group.
 fn check_damaged(disk: &SimDisk, count: u64, at: &str) -> Option<u64> {
     let log = open(disk).unwrap_or_else(|error| panic!("{at}: {error}"));
     let found = log.group(GROUP).unwrap_or_else(|| panic!("{at}: the group is unknown"));
@@ -43,7 +43,7 @@ fn check_damaged(disk: &SimDisk, count: u64, at: &str) -> Option<u64> {
     for entry in read {
         assert_eq!(entry.data, format!("the data of entry {}", entry.index), "{at}");
     }
-    // It continues from there, through another restart.
+    // The log accepts another write, which survives a restart.
     write(&log, count + 1);
     drop(log);
     disk.crash(5);
@@ -51,7 +51,7 @@ fn check_damaged(disk: &SimDisk, count: u64, at: &str) -> Option<u64> {
     Some(found.start.index)
 }
 
-/// The indexes that a log holds, after checking that they read back.
+/// The last index of the log. Also checks that all entries can be read.
 fn last_index(log: &SegmentLog) -> u64 {
     let last = log.groups().first().map_or(0, |(_, log)| log.last_index);
     assert_eq!(log.entries(GROUP, 1, last + 1, u64::MAX).map_or(0, |read| read.len() as u64), last);
@@ -63,8 +63,8 @@ fn newest(disk: &SimDisk) -> String {
     disk.list().unwrap().pop().unwrap()
 }
 
-/// A disk with `count` writes, and where the last frame stands: file, from, to.
-pub fn written(count: u64) -> (SimDisk, String, usize, usize) {
+/// A disk with `count` writes, and the file, start and end of the last frame.
+pub fn disk_with_writes(count: u64) -> (SimDisk, String, usize, usize) {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap();
     let end = |disk: &SimDisk, name: &str| frames_end(&disk.contents(name).unwrap());
@@ -88,7 +88,7 @@ pub fn frames_end(bytes: &[u8]) -> usize {
 }
 
 /// Changes one file of a copy of the disk.
-pub fn damaged(disk: &SimDisk, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> SimDisk {
+pub fn damage_copy(disk: &SimDisk, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> SimDisk {
     let copy = disk.fork();
     let mut bytes = copy.contents(name).unwrap();
     change(&mut bytes);
@@ -96,7 +96,7 @@ pub fn damaged(disk: &SimDisk, name: &str, change: impl FnOnce(&mut Vec<u8>)) ->
     copy
 }
 
-/// The last write is gone, the rest is there, and the log goes on from there through another restart.
+/// Checks that the log ends at index `before`, has a zeroed tail, and accepts a write that survives a restart.
 pub fn check_cut(disk: &SimDisk, before: u64) {
     let log = open(disk).unwrap();
     assert_eq!(last_index(&log), before);
@@ -110,20 +110,20 @@ pub fn check_cut(disk: &SimDisk, before: u64) {
 
 #[test]
 fn last_frame_cut_off_at_any_byte_is_dropped_whole() {
-    let (disk, name, from, to) = written(20);
+    let (disk, name, from, to) = disk_with_writes(20);
     for cut in from..to {
-        check_cut(&damaged(&disk, &name, |bytes| bytes[cut..].fill(0)), 19);
+        check_cut(&damage_copy(&disk, &name, |bytes| bytes[cut..].fill(0)), 19);
     }
-    check_cut(&damaged(&disk, &name, |_| {}), 20);
+    check_cut(&damage_copy(&disk, &name, |_| {}), 20);
 }
 
 #[test]
-fn changed_byte_before_the_last_frame_costs_the_entries_up_to_it() {
-    let (disk, name, from, _) = written(20);
+fn changed_byte_before_the_last_frame_loses_the_entries_up_to_it() {
+    let (disk, name, from, _) = disk_with_writes(20);
     let mut missing = Vec::new();
     for at in 0..from {
         for change in [0x01, 0x80, 0xff] {
-            let copy = damaged(&disk, &name, |bytes| bytes[at] ^= change);
+            let copy = damage_copy(&disk, &name, |bytes| bytes[at] ^= change);
             missing.extend(check_damaged(&copy, 20, &format!("byte {at}")));
         }
     }
@@ -132,23 +132,23 @@ fn changed_byte_before_the_last_frame_costs_the_entries_up_to_it() {
 }
 
 #[test]
-fn damage_in_an_older_segment_costs_the_entries_up_to_it() {
-    let (disk, name, ..) = written(130);
+fn damage_in_an_older_segment_loses_the_entries_up_to_it() {
+    let (disk, name, ..) = disk_with_writes(130);
     let older = "00000002.log";
     assert!(older < name.as_str());
     let used = frames_end(&disk.contents(older).unwrap());
     for at in (0..used).step_by(7).chain(used - 30..used) {
-        let copy = damaged(&disk, older, |bytes| bytes[at] ^= 0x10);
+        let copy = damage_copy(&disk, older, |bytes| bytes[at] ^= 0x10);
         assert!(check_damaged(&copy, 130, &format!("byte {at}")).is_some());
-        let copy = damaged(&disk, older, |bytes| bytes[at..].fill(0));
+        let copy = damage_copy(&disk, older, |bytes| bytes[at..].fill(0));
         assert!(check_damaged(&copy, 130, &format!("cut at {at}")).is_some());
     }
 }
 
 #[test]
-fn missing_segment_costs_the_entries_up_to_it() {
+fn missing_segment_loses_the_entries_up_to_it() {
     use ironhub_cluster::log::Disk;
-    let (disk, ..) = written(130);
+    let (disk, ..) = disk_with_writes(130);
     let names = disk.list().unwrap();
     assert!(names.len() > 2);
     for name in &names[..names.len() - 1] {
@@ -159,7 +159,7 @@ fn missing_segment_costs_the_entries_up_to_it() {
 }
 
 #[test]
-fn damaged_frame_costs_only_the_groups_that_need_it() {
+fn damaged_frame_affects_only_the_groups_that_need_it() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap();
     let append = |group, index: u64| {
@@ -174,7 +174,7 @@ fn damaged_frame_costs_only_the_groups_that_need_it() {
     let name = newest(&disk);
     let bytes = disk.contents(&name).unwrap();
     let damage = |at: usize| {
-        let copy = damaged(&disk, &name, |bytes| bytes[at] ^= 0x5a);
+        let copy = damage_copy(&disk, &name, |bytes| bytes[at] ^= 0x5a);
         let log = open(&copy).unwrap();
         (1..4)
             .map(|group| log.group(GroupId(group)).map(|log| (log.start.index, log.is_damaged)))
@@ -185,7 +185,7 @@ fn damaged_frame_costs_only_the_groups_that_need_it() {
     let lost = Some((0, true));
     assert_eq!(damage(data_of(2)), [fine, lost, fine], "its newest entry is lost");
     assert_eq!(damage(data_of(1)), [Some((1, false)), fine, fine], "an older entry is lost");
-    // The header of the frame: nobody knows any more that group 2 was part of it.
+    // With a damaged frame header, it is unknown that the frame had a part for group 2.
     let header = data_of(1) - 28;
     let found = damage(header - 61 - 30);
     assert_eq!((found[0], found[2]), (Some((1, false)), Some((1, false))));
@@ -207,7 +207,7 @@ fn log_of_the_first_version_is_read_and_continued() {
     assert_eq!(last_index(&log), 3);
     // Its frames do not tell which groups a damaged one concerned.
     drop(log);
-    let copy = damaged(&disk, "00000001.log", |bytes| bytes[60] ^= 1);
+    let copy = damage_copy(&disk, "00000001.log", |bytes| bytes[60] ^= 1);
     assert!(matches!(open(&copy), Err(LogError::Damaged { .. })));
 }
 
@@ -254,7 +254,7 @@ fn first_version_segment() -> Vec<u8> {
 
 #[test]
 fn unfinished_new_segment_is_dropped() {
-    let (disk, name, ..) = written(130);
+    let (disk, name, ..) = disk_with_writes(130);
     let next = format!("{:08x}.log", u32::from_str_radix(&name[..8], 16).unwrap() + 1);
     for bytes in [vec![], vec![0; 4096], vec![0x5a; 100]] {
         let copy = disk.fork();
@@ -264,10 +264,10 @@ fn unfinished_new_segment_is_dropped() {
 }
 
 #[test]
-fn bytes_of_another_segment_are_no_frames() {
-    let (disk, name, _, to) = written(130);
+fn bytes_of_another_segment_are_not_valid_frames() {
+    let (disk, name, _, to) = disk_with_writes(130);
     let old = disk.contents("00000002.log").unwrap();
-    let copy = damaged(&disk, &name, |bytes| {
+    let copy = damage_copy(&disk, &name, |bytes| {
         let length = bytes.len();
         bytes[to..].copy_from_slice(&old[to..length]);
     });
@@ -275,8 +275,8 @@ fn bytes_of_another_segment_are_no_frames() {
 }
 
 #[test]
-fn damage_that_appears_while_running_shows_at_the_read() {
-    let (disk, name, from, to) = written(20);
+fn damage_after_the_start_is_reported_by_the_read() {
+    let (disk, name, from, to) = disk_with_writes(20);
     let log = open(&disk).unwrap();
     let mut bytes = disk.contents(&name).unwrap();
     bytes[from..to].iter_mut().for_each(|byte| *byte ^= 1);
@@ -287,7 +287,7 @@ fn damage_that_appears_while_running_shows_at_the_read() {
 }
 
 #[test]
-fn full_disk_refuses_the_write_and_takes_it_later() {
+fn full_disk_refuses_the_write_and_accepts_it_later() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap();
     disk.set_capacity(Some(disk.used()));
@@ -346,8 +346,8 @@ proptest! {
 
     #[test]
     fn any_sectors_of_the_last_frame_may_be_lost(kept in proptest::collection::vec(any::<bool>(), 8)) {
-        let (disk, name, from, _) = written(60);
-        let copy = damaged(&disk, &name, |bytes| {
+        let (disk, name, from, _) = disk_with_writes(60);
+        let copy = damage_copy(&disk, &name, |bytes| {
             for at in from..bytes.len() {
                 if !kept[at / 512] {
                     bytes[at] = 0;

@@ -1,13 +1,13 @@
-//! The end of the log: a write that a crash tore is dropped, damage is reported.
+//! The end of the log: a torn write is dropped, and damage is reported.
 
 use bytes::Bytes;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::log::{Disk, EntryKind, GroupWrite, HardState, LogEntry, LogStore, LogWrite};
 use ironhub_cluster::testing::SimDisk;
 
-use crate::log_damage::{GROUP, check_cut, damaged, frames_end, open, written};
+use crate::log_damage::{GROUP, check_cut, damage_copy, disk_with_writes, frames_end, open};
 
-/// The groups are damaged, and still are after a write and another restart.
+/// Checks that the group is reported as damaged, also after a write and another restart.
 pub fn check_lost(disk: &SimDisk, at: &str) {
     for crash in [7, 8] {
         let log = open(disk).unwrap_or_else(|error| panic!("{at}: {error}"));
@@ -21,8 +21,8 @@ pub fn check_lost(disk: &SimDisk, at: &str) {
 }
 
 #[test]
-fn last_frame_without_some_sectors_is_dropped_and_with_a_changed_bit_it_is_damage() {
-    let (disk, name, _, from) = written(5);
+fn last_frame_is_dropped_if_it_is_torn_and_reported_if_it_is_damaged() {
+    let (disk, name, _, from) = disk_with_writes(5);
     let log = open(&disk).unwrap();
     let data = Bytes::from((0..2000).map(|at| at as u8 | 1).collect::<Vec<_>>());
     let entry = LogEntry { index: 6, term: 1, kind: EntryKind::Normal, data };
@@ -33,7 +33,7 @@ fn last_frame_without_some_sectors_is_dropped_and_with_a_changed_bit_it_is_damag
     let to = frames_end(&whole);
     let sectors: Vec<_> = (from / 512..=(to - 1) / 512).collect();
     for lost in 1..1_u32 << sectors.len() {
-        let torn = damaged(&disk, &name, |bytes| {
+        let torn = damage_copy(&disk, &name, |bytes| {
             for sector in sectors.iter().filter(|sector| lost >> (*sector - sectors[0]) & 1 == 1) {
                 bytes[from.max(sector * 512)..to.min((sector + 1) * 512)].fill(0);
             }
@@ -41,7 +41,7 @@ fn last_frame_without_some_sectors_is_dropped_and_with_a_changed_bit_it_is_damag
         check_cut(&torn, 5);
     }
     for at in (from..from + 200).chain((from + 200..to).step_by(50)).chain(to - 20..to) {
-        let copy = damaged(&disk, &name, |bytes| bytes[at] ^= 1 << (at % 8));
+        let copy = damage_copy(&disk, &name, |bytes| bytes[at] ^= 1 << (at % 8));
         match at {
             // Header and directory are corrected.
             _ if at < from + 28 || at >= to - 13 => {
@@ -52,17 +52,17 @@ fn last_frame_without_some_sectors_is_dropped_and_with_a_changed_bit_it_is_damag
         }
         // A wrong length can look like a frame that was cut off.
         if !(from + 20..from + 24).contains(&at) {
-            let copy = damaged(&disk, &name, |bytes| bytes[at] ^= 0x5a);
+            let copy = damage_copy(&disk, &name, |bytes| bytes[at] ^= 0x5a);
             check_lost(&copy, &format!("several bits of byte {at}"));
         }
     }
 }
 
 #[test]
-fn end_of_the_log_that_is_missing_is_noticed() {
-    let (disk, name, from, to) = written(130);
+fn missing_end_of_the_log_is_detected() {
+    let (disk, name, from, to) = disk_with_writes(130);
     for length in from..to {
-        check_lost(&damaged(&disk, &name, |bytes| bytes.truncate(length)), "a short file");
+        check_lost(&damage_copy(&disk, &name, |bytes| bytes.truncate(length)), "a short file");
     }
     disk.delete(&name).unwrap();
     check_lost(&disk, "the newest segment is gone");

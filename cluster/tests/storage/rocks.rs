@@ -5,7 +5,9 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use ironhub_cluster::storage::{Area, Change, RocksOptions, RocksStore, StateStore, StorageError};
+use ironhub_cluster::storage::{
+    Area, Change, RocksOptions, RocksStore, StateStore, StateView, StorageError,
+};
 
 pub struct Directory(pub PathBuf);
 
@@ -69,7 +71,7 @@ fn new_rows_of_a_deleted_range_survive_the_next_flush() {
         store.write(&rows(1, round * 64..(round + 1) * 64, 16 << 10)).unwrap();
         store.flush().unwrap();
     }
-    // As a snapshot replaces the rows of a replica.
+    // Replaces the rows of a group, as a snapshot does.
     let from = 1_u32.to_be_bytes().to_vec();
     let to = 2_u32.to_be_bytes().to_vec();
     let mut changes = vec![Change::DeleteRange(Area::Events, from, to)];
@@ -92,10 +94,10 @@ fn writers_are_asked_to_wait_and_never_blocked() {
     let few = rows(1, 64..66, 1 << 20);
     assert!(store.has_room());
     store.write(&many).unwrap();
-    // RocksDB begins to flush, and counts, with the next write.
+    // The next write starts the flush and checks the size of the memtables.
     store.write(&few).unwrap();
     assert!(!store.has_room(), "64 MiB wait for a flush");
-    // Still possible, for those who cannot wait.
+    // A writer that cannot wait is not blocked.
     store.write(&rows(2, 0..1, 10)).unwrap();
     let start = Instant::now();
     while !store.has_room() {
@@ -110,7 +112,7 @@ fn tables(path: &Path) -> BTreeSet<PathBuf> {
 }
 
 #[test]
-fn damaged_table_costs_its_group_only() {
+fn damaged_table_affects_only_its_group() {
     let directory = Directory::new("salvage");
     let store = directory.open();
     let mut damaged = BTreeSet::new();

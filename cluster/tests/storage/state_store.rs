@@ -15,7 +15,7 @@ const SMALL: RocksOptions = RocksOptions {
     background_jobs: 2,
     events_file_bytes: 256 << 10,
 };
-/// Set in the process that is to be killed: where its store is.
+/// Environment variable with the path of the store. It is set only in the process that is killed.
 const VICTIM: &str = "IRONHUB_TEST_VICTIM_STORE";
 
 struct Directory(PathBuf);
@@ -97,7 +97,7 @@ fn write_batch(store: &dyn StateStore, batch: u64) {
     store.write(&changes).unwrap();
 }
 
-/// How many batches the store has; checks that they are a prefix, each whole.
+/// The number of batches in the store. Also checks that they are a prefix, and that each is complete.
 fn batches(store: &dyn StateStore) -> u64 {
     let count = |area, from: &[u8], to: &[u8]| {
         let mut rows = 0;
@@ -119,7 +119,7 @@ fn batches(store: &dyn StateStore) -> u64 {
     left
 }
 
-/// Not a test of its own: the process that [`killed_process_leaves_a_prefix_of_whole_batches`] starts and kills.
+/// Not a real test: the child process that [`killed_process_leaves_a_prefix_of_whole_batches`] starts and kills.
 #[test]
 fn victim() {
     let Some(path) = std::env::var_os(VICTIM) else { return };

@@ -14,8 +14,8 @@ const ADDRESSES_MAX: usize = 1000;
 /// Filled only between the switch to a new authority and the end of the old one.
 #[derive(Debug, Default)]
 pub(super) struct Acceptance {
-    /// The number of the current observation: odd while it lasts, and even between two of them. Connections that are admitted
-    /// meanwhile have verified the certificate, because TLS sessions end when it changes.
+    /// The number of the current observation: odd while it lasts, and even between two of them. Connections that are
+    /// admitted meanwhile have verified the certificate, because TLS sessions end when it changes.
     observation: AtomicU64,
     /// Hashes of devices.
     devices: Mutex<HashSet<u64>>,
@@ -67,13 +67,13 @@ impl Login {
         gate.map(|gate| gate.acceptance.refusals.lock().clone()).unwrap_or_default()
     }
 
-    fn observed(&self) -> Option<&Entry> {
+    fn observed_entry(&self) -> Option<&Entry> {
         self.0.as_deref().filter(|entry| is_observed(entry.observation))
     }
 
     /// Registers a login on a connection whose client has accepted the certificate.
     pub(super) fn note_acceptance(&self, identity: Identity<'_>) {
-        let Some(entry) = self.observed() else { return };
+        let Some(entry) = self.observed_entry() else { return };
         let acceptance = &entry.gate.acceptance;
         if matches!(identity, Identity::Device(_)) && entry.observation == acceptance.observation()
         {
@@ -83,7 +83,7 @@ impl Login {
 
     /// Registers a client that refused the certificate.
     pub(crate) fn note_refusal(&self, address: IpAddr) {
-        let Some(entry) = self.observed() else { return };
+        let Some(entry) = self.observed_entry() else { return };
         let mut refusals = entry.gate.acceptance.refusals.lock();
         if refusals.len() < ADDRESSES_MAX || refusals.contains_key(&address) {
             *refusals.entry(address).or_default() += 1;

@@ -1,8 +1,8 @@
 //! Counts the memory that clients use after their login, and decides which connections must close.
 //!
 //! Each identity has a limit over all its connections, and all clients together have one. Above them, the identity that
-//! uses most loses its largest connections. A connection reports only changes of at least [`STEP_BYTES`], so an ordinary
-//! device never takes the lock.
+//! uses most loses its largest connections. A connection reports only changes of at least [`STEP_BYTES`], so an
+//! ordinary device never takes the lock.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,8 +19,8 @@ pub(super) const STEP_BYTES: usize = 64 * 1024;
 /// Part of the node's memory limit that all clients may use together. The count does not include the overhead of
 /// the allocator and of TLS, and the hub needs memory, too.
 const ALL_PART: usize = 4;
-/// Part of this that one device may use, unless one connection is permitted more. A policy may use twice as much, because
-/// many services and gateways can share it.
+/// Part of this that one device may use, unless one connection is permitted more. A policy may use twice as much,
+/// because many services and gateways can share it.
 const IDENTITY_PART: usize = 4;
 /// When the memory of the process runs out, only identities that use more than this lose connections.
 const RELEASED_MIN: usize = CLIENT_BYTES / 2;
@@ -66,8 +66,8 @@ impl ClientMemory {
     }
 
     /// Closes the largest connections of the identities that use most, until they have released `bytes`. If all clients
-    /// together use less than half of their limit, the memory is in use for something else, and none closes. Returns the
-    /// number of connections.
+    /// together use less than half of their limit, the memory is in use for something else, and none closes. Returns
+    /// the number of connections.
     pub fn release(&self, bytes: usize) -> usize {
         let mut closing = Vec::new();
         {
@@ -114,7 +114,7 @@ fn users(identity: u64) -> usize {
 
 fn close(closing: &[Weak<Entry>]) {
     for entry in closing.iter().filter_map(Weak::upgrade) {
-        connections::expired("memory");
+        connections::count_expiry("memory");
         entry.memory.close();
     }
 }
@@ -179,8 +179,9 @@ impl Accounts {
             .max_by_key(|(_, bytes)| *bytes)
     }
 
-    /// Closes connections until all clients together use at most `limit`. Devices lose theirs first, unless the policies use more
-    /// than half: many devices together must not displace a service. Spares identities that use at most `spared`.
+    /// Closes connections until all clients together use at most `limit`. Devices lose theirs first, unless the
+    /// policies use more than half: many devices together must not displace a service. Spares identities that use at
+    /// most `spared`.
     fn close_largest(&mut self, limit: usize, spared: usize, closing: &mut Vec<Weak<Entry>>) {
         while self.bytes > limit {
             let policies = self.identities.iter().filter(|(id, _)| is_policy(**id));

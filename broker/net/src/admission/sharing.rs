@@ -33,7 +33,7 @@ impl Slot {
         if let Some(pending) = &mut self.pending
             && self.entry.identity.load(Ordering::Relaxed) == PENDING
         {
-            pending.received += turns::received();
+            pending.received += turns::received_bytes();
             if pending.received > ANONYMOUS_BYTES_MAX {
                 self.entry.gate.ledger.lock().displace(self.entry.number);
             }

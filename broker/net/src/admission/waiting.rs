@@ -16,7 +16,7 @@ impl Gate {
         let mut slot = match self.admit(Some(client)) {
             Ok(slot) => slot,
             Err(reason) => {
-                connections::refused(reason.label());
+                connections::count_refusal(reason.label());
                 return false;
             }
         };
@@ -24,7 +24,7 @@ impl Gate {
         tokio::select! {
             data = stream.peek(&mut first) => data.is_ok_and(|bytes| bytes > 0),
             expired = poll_fn(|context| slot.poll_expired(context)) => {
-                connections::expired(expired.label());
+                connections::count_expiry(expired.label());
                 false
             }
         }

@@ -5,11 +5,11 @@ use rustls::pki_types::pem::PemObject as _;
 
 use super::*;
 use crate::test_certificates::{
-    DAY_MS, Made, NOW, VERSION_1, at, authority, device, self_signed, signed,
+    DAY_MS, NOW, TestCertificate, VERSION_1, at, authority, device, self_signed, sign,
 };
 use crate::x509::{UploadedAuthority, peer_certificate};
 
-fn registered(made: &Made) -> Authority {
+fn registered(made: &TestCertificate) -> Authority {
     registered_pem(&made.pem())
 }
 
@@ -28,13 +28,13 @@ fn registered_pem(pem: &str) -> Authority {
     }
 }
 
-fn shown(chain: &[&Made]) -> PeerCertificate {
+fn shown(chain: &[&TestCertificate]) -> PeerCertificate {
     let chain: Vec<_> = chain.iter().map(|made| made.der.clone()).collect();
     peer_certificate(&chain).unwrap()
 }
 
 /// `why` is a part of the expected error text, or empty if the chain is valid.
-fn check(authorities: &[Authority], chain: &[&Made], now: UnixMs, why: &str) {
+fn check(authorities: &[Authority], chain: &[&TestCertificate], now: UnixMs, why: &str) {
     let found = verify(authorities, &shown(chain), now);
     match (&found, why) {
         (Ok(thumbprint), "") => {
@@ -50,13 +50,13 @@ fn a_device_is_certified_by_an_authority_or_by_one_that_it_certified() {
     let root = self_signed(authority("root"));
     let other = self_signed(authority("other"));
     let all = [registered(&other), registered(&root)];
-    check(&all, &[&signed(device("dev1"), &root)], NOW, "");
+    check(&all, &[&sign(device("dev1"), &root)], NOW, "");
     let mut plain = device("dev1");
     plain.extended_key_usages.clear();
-    check(&all, &[&signed(plain, &root)], NOW, "");
+    check(&all, &[&sign(plain, &root)], NOW, "");
 
-    let middle = signed(authority("middle"), &root);
-    let leaf = signed(device("dev1"), &middle);
+    let middle = sign(authority("middle"), &root);
+    let leaf = sign(device("dev1"), &middle);
     check(&all, &[&leaf, &middle], NOW, "");
     check(&all, &[&leaf, &other, &middle, &root], NOW, "");
     check(&all, &[&leaf], NOW, "UnknownIssuer");
@@ -65,8 +65,9 @@ fn a_device_is_certified_by_an_authority_or_by_one_that_it_certified() {
 
 #[test]
 fn what_nobody_registered_certified_is_refused() {
-    let (root, other) = (self_signed(authority("root")), self_signed(authority("root")));
-    let leaf = signed(device("dev1"), &root);
+    let root = self_signed(authority("root"));
+    let other = self_signed(authority("root"));
+    let leaf = sign(device("dev1"), &root);
     // An authority with the same name, but another key.
     check(&[registered(&other)], &[&leaf, &root], NOW, "Signature");
     let stranger = self_signed(authority("stranger"));
@@ -85,16 +86,16 @@ fn what_nobody_registered_certified_is_refused() {
 fn only_an_authority_certifies() {
     let root = self_signed(authority("root"));
     let all = [registered(&root)];
-    let device_as_authority = signed(device("dev1"), &root);
-    let leaf = signed(device("dev2"), &device_as_authority);
+    let device_as_authority = sign(device("dev1"), &root);
+    let leaf = sign(device("dev2"), &device_as_authority);
     check(&all, &[&leaf, &device_as_authority], NOW, "EndEntityUsedAsCa");
     let mut short = authority("short");
     short.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    let short = signed(short, &root);
-    let below = signed(authority("below"), &short);
-    let leaf = signed(device("dev1"), &below);
+    let short = sign(short, &root);
+    let below = sign(authority("below"), &short);
+    let leaf = sign(device("dev1"), &below);
     check(&all, &[&leaf, &below, &short], NOW, "PathLen");
-    check(&all, &[&signed(authority("an authority"), &root)], NOW, "CaUsedAsEndEntity");
+    check(&all, &[&sign(authority("an authority"), &root)], NOW, "CaUsedAsEndEntity");
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn a_servers_certificate_is_no_clients() {
     let root = self_signed(authority("root"));
     let mut server = device("dev1");
     server.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    check(&[registered(&root)], &[&signed(server, &root)], NOW, "Eku");
+    check(&[registered(&root)], &[&sign(server, &root)], NOW, "Eku");
 }
 
 #[test]
@@ -112,13 +113,13 @@ fn all_of_the_chain_counts_now() {
     let mut short = device("dev1");
     short.not_before = at(UnixMs(NOW.0 - DAY_MS / 2));
     short.not_after = at(UnixMs(NOW.0 + DAY_MS / 2));
-    let leaf = signed(short, &root);
+    let leaf = sign(short, &root);
     check(&all, &[&leaf], NOW, "");
     check(&all, &[&leaf], UnixMs(NOW.0 + DAY_MS / 2 + 1000), "Expired");
     check(&all, &[&leaf], UnixMs(NOW.0 - DAY_MS / 2 - 1000), "NotValidYet");
     let mut long = device("dev2");
     long.not_after = at(UnixMs(NOW.0 + 9 * DAY_MS));
-    let leaf = signed(long, &root);
+    let leaf = sign(long, &root);
     check(&all, &[&leaf], UnixMs(NOW.0 + DAY_MS - 1), "");
     check(&all, &[&leaf], UnixMs(NOW.0 + DAY_MS), "no verified certificate authority");
 }
@@ -128,7 +129,7 @@ fn the_outcome_names_the_authority_that_certified() {
     let old = self_signed(authority("root"));
     let new = self_signed(authority("root"));
     let all = [registered(&old), registered(&new)];
-    let leaf = signed(device("dev1"), &new);
+    let leaf = sign(device("dev1"), &new);
     assert_eq!(verify(&all, &shown(&[&leaf]), NOW), Ok(all[1].thumbprint.clone()));
 }
 
@@ -137,7 +138,7 @@ fn certificates_that_issue_each_other_make_no_paths_to_search() {
     let root = self_signed(authority("root"));
     for name in ["loop", "root"] {
         let ring: Vec<_> = (0..9).map(|_| self_signed(authority(name))).collect();
-        let leaf = signed(device("dev1"), &ring[0]);
+        let leaf = sign(device("dev1"), &ring[0]);
         let shown = shown(&std::iter::once(&leaf).chain(&ring).collect::<Vec<_>>());
         assert_eq!(shown.chain.len(), 2, "no subject twice");
         assert!(verify(&[registered(&root)], &shown, NOW).is_err());
@@ -145,9 +146,9 @@ fn certificates_that_issue_each_other_make_no_paths_to_search() {
     // A chain that is too long. All its certificates have different names.
     let mut issuers = vec![self_signed(authority("0"))];
     for n in 1..9 {
-        issuers.push(signed(authority(&n.to_string()), &issuers[n - 1]));
+        issuers.push(sign(authority(&n.to_string()), &issuers[n - 1]));
     }
-    let leaf = signed(device("dev1"), &issuers[8]);
+    let leaf = sign(device("dev1"), &issuers[8]);
     assert_eq!(shown(&std::iter::once(&leaf).chain(&issuers).collect::<Vec<_>>()).chain.len(), 4);
 }
 

@@ -1,8 +1,8 @@
 //! The certificates of the hub's authorities.
 //!
-//! An authority keeps its key and its name for ever. If its certificate is not valid, it gets a new one. Clients that trust
-//! the old certificate still accept everything that the authority signs, so nothing is lost if the clock of the hub was wrong
-//! and not the certificate.
+//! An authority keeps its key and its name for ever. If its certificate is not valid, it gets a new one. Clients that
+//! trust the old certificate still accept everything that the authority signs, so nothing is lost if the clock of the
+//! hub was wrong and not the certificate.
 
 use std::fs;
 use std::path::Path;
@@ -18,8 +18,8 @@ use time::{Duration, OffsetDateTime};
 use super::{CLOCK_MIN, Family};
 use crate::{metrics, x509};
 
-/// Certificates of authorities do not depend on the clock, so that they are valid even if it was wrong. They end with the
-/// last year that X.509 writes with two digits, because some TLS libraries cannot read later dates.
+/// Certificates of authorities do not depend on the clock, so that they are valid even if it was wrong. They end with
+/// the last year that X.509 writes with two digits, because some TLS libraries cannot read later dates.
 const START: OffsetDateTime = datetime!(2000-01-01 00:00 UTC);
 const END: OffsetDateTime = datetime!(2049-12-31 23:59:59 UTC);
 /// A certificate is valid for at least this time.
@@ -58,8 +58,8 @@ pub(super) fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
 }
 
 impl Family {
-    /// Returns a new certificate of the authority in PEM. Creates its key if it has none. `served` is the file with the last
-    /// server certificate.
+    /// Returns a new certificate of the authority in PEM. Creates its key if it has none. `served` is the file with the
+    /// last server certificate.
     pub(super) fn issue_authority(
         &self,
         ca_key: &Path,

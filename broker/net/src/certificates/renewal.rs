@@ -1,16 +1,16 @@
 //! Renews the hub's own certificate authorities, while clients use them.
 //!
-//! 1. [`start`] creates the new authorities. `ca.pem` contains the old and the new ones, for clients to fetch. The old ones still
-//!    sign the server certificates, so nothing changes for clients that do not have it yet.
+//! 1. [`start`] creates the new authorities. `ca.pem` contains the old and the new ones, for clients to fetch. The old
+//!    ones still sign the server certificates, so nothing changes for clients that do not have it yet.
 //! 2. [`switch`] lets the new authorities sign the server certificates. It can be reversed.
 //! 3. [`end`] removes the old ones.
 //!
-//! One file contains the state and all keys, so that a crash or a failover never leaves keys and certificates that do not belong
-//! together. `ensure` derives the other files from it.
+//! One file contains the state and all keys, so that a crash or a failover never leaves keys and certificates that do
+//! not belong together. `ensure` derives the other files from it.
 
 use std::fs;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context;
 use ironhub_client::atomic_file::write_secret;
@@ -71,10 +71,10 @@ impl Renewal {
     /// Writes the keys and certificates of the authorities that sign, unless the directory has them.
     pub(super) fn apply(&self, dir: &Path) -> anyhow::Result<()> {
         let paths = FAMILIES.map(|family| dir.join(family.file("ca.key")));
-        let has_key = |(path, authority): (&PathBuf, &Authority)| {
-            fs::read_to_string(path).is_ok_and(|key| key == authority.key)
-        };
-        if paths.iter().zip(self.signing()).all(has_key) {
+        let mut keys = paths.iter().zip(self.signing());
+        if keys
+            .all(|(path, authority)| fs::read_to_string(path).is_ok_and(|key| key == authority.key))
+        {
             return Ok(());
         }
         let trusted: String = self.signing().iter().map(|it| it.certificate.as_str()).collect();

@@ -55,7 +55,7 @@ fn a_certificate_that_expires_soon_is_renewed_by_the_same_authority() {
     let dir = dir("renew");
     ensure(&dir, "localhost", now()).unwrap();
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
-    let (ca, server, rsa) = (read("ca.pem"), read("server.pem"), read("server-rsa.pem"));
+    let [ca, server, rsa] = ["ca.pem", "server.pem", "server-rsa.pem"].map(read);
     let names = read("server.names");
     let soon = (OffsetDateTime::now_utc() + SERVER_RENEWAL).unix_timestamp();
     let (names, _) = names.split_once('\n').unwrap();

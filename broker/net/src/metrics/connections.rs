@@ -26,18 +26,18 @@ pub fn describe() {
 }
 
 /// Counts a refused connection. Reasons: `full`, `address`, `identity`, `memory`, `proxy`, `stopping`.
-pub(crate) fn refused(reason: &'static str) {
+pub(crate) fn count_refusal(reason: &'static str) {
     counter!(REFUSED, "reason" => reason).increment(1);
 }
 
-/// Counts a connection that was closed before its login (`deadline`, `displaced`), or because its identity uses too much
-/// memory (`memory`).
-pub(crate) fn expired(reason: &'static str) {
+/// Counts a connection that was closed before its login (`deadline`, `displaced`), or because its identity uses too
+/// much memory (`memory`).
+pub(crate) fn count_expiry(reason: &'static str) {
     counter!(EXPIRED, "reason" => reason).increment(1);
 }
 
 /// Counts a failed TLS handshake.
-pub(crate) fn tls_failed(reason: &'static str) {
+pub(crate) fn count_tls_failure(reason: &'static str) {
     counter!(TLS_FAILED, "reason" => reason).increment(1);
 }
 

@@ -59,6 +59,12 @@ pub enum ConnectError {
     },
 }
 
+impl ConnectError {
+    fn io(host: &str, source: io::Error) -> Self {
+        Self::Io { host: host.to_owned(), source }
+    }
+}
+
 impl Outbound {
     /// Reads the additional certificate authorities, a PEM file.
     pub fn new(networks: Networks, ca_file: Option<PathBuf>) -> io::Result<Self> {
@@ -79,12 +85,13 @@ impl Outbound {
 
     /// Connects to a permitted address of the host. An IPv6 address may be in brackets.
     pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
-        let failed = |source| ConnectError::Io { host: host.to_owned(), source };
         let connected = timeout(CONNECT_TIME_MAX, async {
             let addresses = self.resolve(host, port).await?;
-            TcpStream::connect(&*addresses).await.map_err(failed)
+            TcpStream::connect(&*addresses).await.map_err(|source| ConnectError::io(host, source))
         });
-        let stream = connected.await.map_err(|_| failed(io::ErrorKind::TimedOut.into()))??;
+        let stream = connected
+            .await
+            .map_err(|_| ConnectError::io(host, io::ErrorKind::TimedOut.into()))??;
         // Requests are small and callers wait for them, so they are sent without delay.
         let _ = stream.set_nodelay(true);
         Ok(stream)
@@ -93,12 +100,14 @@ impl Outbound {
     /// The permitted addresses of a host, at least one.
     async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, ConnectError> {
         let name = host.trim_start_matches('[').trim_end_matches(']');
-        let failed = |source| ConnectError::Io { host: host.to_owned(), source };
-        let found: Vec<SocketAddr> = lookup_host((name, port)).await.map_err(failed)?.collect();
-        let is_permitted = |address: &SocketAddr| self.networks.permit(address.ip());
-        let permitted: Vec<SocketAddr> = found.iter().copied().filter(is_permitted).collect();
+        let found: Vec<SocketAddr> = lookup_host((name, port))
+            .await
+            .map_err(|source| ConnectError::io(host, source))?
+            .collect();
+        let permitted: Vec<SocketAddr> =
+            found.iter().copied().filter(|address| self.networks.permit(address.ip())).collect();
         match found.first() {
-            None => Err(failed(io::ErrorKind::NotFound.into())),
+            None => Err(ConnectError::io(host, io::ErrorKind::NotFound.into())),
             Some(first) if permitted.is_empty() => {
                 Err(ConnectError::Refused { host: host.to_owned(), address: first.ip() })
             }

@@ -54,18 +54,21 @@ impl Default for Networks {
 #[error("{0:?} is not an IP address or a network such as 10.0.0.0/8")]
 pub struct InvalidNetwork(String);
 
+/// Parses a network, or a single address.
+fn parse_network(text: &str) -> Result<IpNet, InvalidNetwork> {
+    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    network.map_err(|_| InvalidNetwork(text.to_owned()))
+}
+
 impl Networks {
     /// Permits public addresses and these networks, such as `10.0.0.0/8`, or single addresses. Skips empty texts.
     pub fn parse<T: AsRef<str>>(
         allowed: impl IntoIterator<Item = T>,
     ) -> Result<Self, InvalidNetwork> {
-        let network = |text: T| {
-            let text = text.as_ref().trim();
-            let address = || text.parse::<IpAddr>().map(IpNet::from);
-            text.parse().or_else(|_| address()).map_err(|_| InvalidNetwork(text.to_owned()))
-        };
         let allowed = allowed.into_iter().filter(|text| !text.as_ref().trim().is_empty());
-        Ok(Self::Public(allowed.map(network).collect::<Result<_, _>>()?))
+        Ok(Self::Public(
+            allowed.map(|text| parse_network(text.as_ref().trim())).collect::<Result<_, _>>()?,
+        ))
     }
 
     /// Returns whether connections to an address are permitted.

@@ -80,7 +80,7 @@ impl HttpConnector for ObjectClient {
 impl HttpService for ObjectClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         self.check_literal(&request.uri().to_string())?;
-        let (head, body) = self.client.call(request).await.map_err(refused)?.into_parts();
+        let (head, body) = self.client.call(request).await.map_err(extract_refusal)?.into_parts();
         let is_trusted = self.outbound.networks == Networks::Any;
         if !is_trusted && !head.status.is_success() {
             // The body is not used: it would become part of an error text that services can read, and it may come from
@@ -101,7 +101,7 @@ impl HttpService for ObjectClient {
 
 /// Finds the error for a refused address among the causes of an error, and returns it directly, so that the request is
 /// not retried.
-fn refused(error: HttpError) -> HttpError {
+fn extract_refusal(error: HttpError) -> HttpError {
     let mut cause = error.source();
     while let Some(found) = cause {
         if let Some(ConnectError::Refused { host, address }) = found.downcast_ref() {

@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::client_auth::CLIENT_CHAIN_MAX;
-use crate::test_certificates::{Made, VERSION_1, authority, device, self_signed, signed};
+use crate::test_certificates::{TestCertificate, VERSION_1, authority, device, self_signed, sign};
 use crate::{certificates, handshake};
 
 const VERSIONS: [&SupportedProtocolVersion; 2] = [&version::TLS12, &version::TLS13];
@@ -100,7 +100,7 @@ impl ResolvesClientCert for Shows {
     }
 }
 
-fn shows(chain: &[&Made], key: &Made) -> Option<Arc<dyn ResolvesClientCert>> {
+fn shows(chain: &[&TestCertificate], key: &TestCertificate) -> Option<Arc<dyn ResolvesClientCert>> {
     let key = PrivateKeyDer::try_from(key.key.serialize_der()).unwrap();
     let key = ring::sign::any_supported_type(&key).unwrap();
     let chain = chain.iter().map(|made| made.der.clone()).collect();
@@ -112,7 +112,7 @@ async fn a_client_may_show_a_certificate_or_none() {
     let server = Server::new("shown");
     let root = self_signed(authority("CA"));
     let alone = self_signed(device("dev1"));
-    let leaf = signed(device("dev1"), &root);
+    let leaf = sign(device("dev1"), &root);
     for version in VERSIONS {
         for (resolver, expected) in
             [(None, 0), (shows(&[&alone], &alone), 1), (shows(&[&leaf, &root], &leaf), 2)]

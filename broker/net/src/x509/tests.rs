@@ -3,7 +3,7 @@ use base64::prelude::BASE64_STANDARD;
 use rcgen::{DnType, IsCa, KeyUsagePurpose};
 
 use super::*;
-use crate::test_certificates::{DAY_MS, NOW, authority, device, self_signed, signed};
+use crate::test_certificates::{DAY_MS, NOW, authority, device, self_signed, sign};
 
 #[test]
 fn thumbprints_are_upper_case_hex_of_the_der_form() {
@@ -21,7 +21,7 @@ fn the_common_name_is_the_clients_own() {
     for name in ["dev1", "dev-1.a:b", "gr\u{fc}n"] {
         let issuer = self_signed(authority("CA"));
         let other = self_signed(authority("other"));
-        let own = signed(device(name), &issuer);
+        let own = sign(device(name), &issuer);
         let shown = [&own, &other, &issuer].map(|made| made.der.clone());
         let shown = peer_certificate(&shown).unwrap();
         assert_eq!(shown.common_name.as_deref(), Some(name));

@@ -12,47 +12,47 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use crate::limits::{COPY_BYTES, STALL_TIME};
-use crate::socket::{has_ended, unacknowledged};
+use crate::socket::{has_ended, unacknowledged_bytes};
 
-/// Time in which a client closes its connection after the leader has ended it.
+/// Time that a client has to close its connection after the leader has ended it.
 const CLOSE_TIME: Duration = Duration::from_secs(3);
 
 thread_local! {
-    /// Read by all connections of a thread, one after the other.
+    /// The read buffer that all connections of a thread share.
     static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; COPY_BYTES]);
 }
 
-/// Copies in both directions until the leader has ended its direction. When the client ends its direction or `leave` ends,
-/// the leader gets the end of the client's data, and can still send.
+/// Copies in both directions until the leader has closed its direction. When the client closes its direction or `leave`
+/// completes, the connection to the leader is half-closed, so that the leader can still send.
 pub(super) async fn copy_both(
     client: &mut TcpStream,
     leader: &mut TcpStream,
     leave: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let mut there = Direction::default();
-    let mut back = Direction::default();
+    let mut to_leader = Direction::default();
+    let mut to_client = Direction::default();
     let mut leave = pin!(leave);
     let mut has_left = false;
     let mut stall: Option<Stall> = None;
     poll_fn(|context| {
         if !has_left && leave.as_mut().poll(context).is_ready() {
             has_left = true;
-            there.end();
+            to_leader.end();
         }
-        if let Poll::Ready(Err(_)) = there.poll(context, client, leader) {
-            // The leader has closed the connection. The client has not yet got everything that it sent before.
-            there = Direction { state: State::Done, ..Direction::default() };
+        if let Poll::Ready(Err(_)) = to_leader.poll(context, client, leader) {
+            // The leader has closed the connection. Its last data must still be copied to the client.
+            to_leader = Direction { state: State::Done, ..Direction::default() };
         }
-        if let Poll::Ready(ended) = back.poll(context, leader, client) {
+        if let Poll::Ready(ended) = to_client.poll(context, leader, client) {
             return Poll::Ready(ended);
         }
-        if back.rest.is_none() {
+        if to_client.rest.is_none() {
             stall = None;
             return Poll::Pending;
         }
         let stall = stall.get_or_insert_with(Stall::default);
         stall
-            .poll(context, client, leader, back.copied)
+            .poll(context, client, leader, to_client.copied)
             .map(|()| Err(io::ErrorKind::TimedOut.into()))
     })
     .await
@@ -61,7 +61,7 @@ pub(super) async fn copy_both(
 /// Waits until the client closes the connection, for at most [`CLOSE_TIME`]. If data of the client is unread when this
 /// node closes it, the system resets the connection, and the client can lose the last data of the leader.
 pub(super) async fn wait_for_close(client: &TcpStream) {
-    // A failed connection is closed, too.
+    // An error also means that the connection is closed.
     let _ = timeout(CLOSE_TIME, poll_fn(|context| poll_discard(context, client))).await;
 }
 
@@ -78,15 +78,16 @@ fn poll_discard(context: &mut Context<'_>, from: &TcpStream) -> Poll<io::Result<
     }
 }
 
-/// Finds clients that take no data after the leader has ended the connection. Before, the leader decides how long it waits.
+/// Detects a client that stops reading after the leader has closed the connection. Until then, the leader's own
+/// timeouts apply.
 struct Stall {
-    look: Pin<Box<Sleep>>,
+    next_check: Pin<Box<Sleep>>,
     progress: Progress,
 }
 
 impl Default for Stall {
     fn default() -> Self {
-        Self { look: Box::pin(sleep(STALL_TIME)), progress: Progress::default() }
+        Self { next_check: Box::pin(sleep(STALL_TIME)), progress: Progress::default() }
     }
 }
 
@@ -99,24 +100,25 @@ impl Stall {
         leader: &TcpStream,
         copied: u64,
     ) -> Poll<()> {
-        while self.look.as_mut().poll(context).is_ready() {
-            if has_ended(leader) && !self.progress.continues(copied, unacknowledged(client)) {
+        while self.next_check.as_mut().poll(context).is_ready() {
+            if has_ended(leader) && !self.progress.continues(copied, unacknowledged_bytes(client)) {
                 // Otherwise the system would keep the unsent data for minutes.
                 let _ = client.set_zero_linger();
                 return Poll::Ready(());
             }
-            self.look.as_mut().reset(Instant::now() + STALL_TIME);
+            self.next_check.as_mut().reset(Instant::now() + STALL_TIME);
         }
         Poll::Pending
     }
 }
 
-/// Bytes that a client had acknowledged at the last look.
+/// Bytes that a client had acknowledged at the last check.
 #[derive(Default)]
 struct Progress(Option<u64>);
 
 impl Progress {
-    /// Whether the client has acknowledged more since the last look. The unacknowledged bytes alone do not tell: new ones follow.
+    /// Whether the client has acknowledged more bytes since the last check. The number of unacknowledged bytes alone
+    /// does not show this, because the send buffer is refilled.
     fn continues(&mut self, copied: u64, unacknowledged: usize) -> bool {
         let acknowledged = Some(copied.saturating_sub(unacknowledged as u64));
         std::mem::replace(&mut self.0, acknowledged) != acknowledged
@@ -126,7 +128,7 @@ impl Progress {
 /// One direction of a pair.
 #[derive(Default)]
 struct Direction {
-    /// Bytes that the receiver did not take yet. Allocated only then.
+    /// Bytes that could not be written to the receiver yet. Allocated only if there are any.
     rest: Option<Rest>,
     /// Bytes that were written to the receiver's connection.
     copied: u64,
@@ -142,13 +144,13 @@ struct Rest {
 enum State {
     #[default]
     Open,
-    /// The sender has ended, the receiver does not know yet.
+    /// The sender has closed its direction, but the receiver's connection is not shut down yet.
     Ended,
     Done,
 }
 
 impl Direction {
-    /// Stops reading. The receiver learns of it after the data that was read.
+    /// Stops reading. The receiver's connection is shut down after the data that was already read.
     fn end(&mut self) {
         if self.state == State::Open {
             self.state = State::Ended;

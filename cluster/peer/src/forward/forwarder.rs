@@ -22,7 +22,7 @@ use crate::socket::{keep_alive, limit_unsent};
 const IDLE_SECONDS: libc::c_int = 60;
 /// Time after which clients are disconnected if the hub has no leader.
 const ELECTION_TIME: Duration = Duration::from_secs(5);
-/// Time in which a former leader closes the connections of its clients.
+/// Time that a former leader has to close the connections of its clients.
 const FORMER_LEADER_TIME: Duration = Duration::from_secs(20);
 /// Interval between checks whether a former leader can still be reached.
 const FORMER_LEADER_CHECK: Duration = Duration::from_millis(250);
@@ -40,13 +40,20 @@ pub struct Leader {
     pub term: u64,
 }
 
+impl Leader {
+    /// Whether `other` is the same node in the same term.
+    fn is_same(&self, other: &Option<Self>) -> bool {
+        other.as_ref().is_some_and(|other| other.node == self.node && other.term == self.term)
+    }
+}
+
 /// How forwarding ended.
 #[derive(Debug)]
 pub enum ForwardOutcome {
     /// Client and leader have closed the connection.
     Closed,
-    /// The leadership moved. Nobody serves the client's connection any longer: close it, so that the client connects
-    /// again.
+    /// The leadership moved, so no node serves the client's connection any longer. The caller must close it, so that
+    /// the client reconnects.
     Moved(TcpStream),
     /// This node leads now. The connection is untouched, and must be served here.
     Here(TcpStream),
@@ -89,7 +96,7 @@ pub struct Forwarder {
     is_connected: IsConnected,
     /// The addresses of the last leader, so that not every client needs a name resolution.
     resolved: Arc<Mutex<Resolved>>,
-    /// Places for connections that the leader has ended.
+    /// Limits the connections that the leader has closed, and that wait for their clients to close.
     ended: Arc<Semaphore>,
 }
 
@@ -109,8 +116,8 @@ impl Forwarder {
     /// Forwards a client until the leader closes the connection. If there is no leader, or it cannot be reached,
     /// waits for another one for some seconds. Both connections are closed when the future is dropped.
     ///
-    /// When `leave` ends, the leader gets the end of the client's data. It then closes the connection as its protocol
-    /// requires. If the leadership moves, the former leader has some time to do the same.
+    /// When `leave` completes, the connection to the leader is half-closed. The leader then closes it as the client's
+    /// protocol requires. If the leadership moves, the former leader has some time to do the same.
     ///
     /// `listener` names the listener that the client connected to, and `client_address` its address, which may come
     /// from the header of a load balancer.
@@ -127,7 +134,8 @@ impl Forwarder {
         let mut changes = self.leader.clone();
         let deadline = Instant::now() + LEADER_TIME;
         let (leader, mut server) = loop {
-            let leader = leader_of(&mut changes, deadline).await.ok_or(ForwardError::NoLeader)?;
+            let leader =
+                wait_for_leader(&mut changes, deadline).await.ok_or(ForwardError::NoLeader)?;
             if leader.node == self.node {
                 return Ok(ForwardOutcome::Here(client));
             }
@@ -140,7 +148,7 @@ impl Forwarder {
                 return Err(ForwardError::Connect { address: leader.address, error });
             }
             // The leader may have died, and the others may not know it yet.
-            let _ = timeout(CONNECT_PAUSE, changed(&mut changes, &leader)).await;
+            let _ = timeout(CONNECT_PAUSE, wait_for_change(&mut changes, &leader)).await;
         };
         let header = Header {
             client: client_address,
@@ -156,25 +164,27 @@ impl Forwarder {
         let _counted = Forwarding::new();
         tokio::select! {
             copied = copy_both(&mut client, &mut server, leave) => copied?,
-            () = self.gone(&mut changes, &leader) => return Ok(ForwardOutcome::Moved(client)),
+            () = self.wait_until_leader_is_gone(&mut changes, &leader) => return Ok(ForwardOutcome::Moved(client)),
         }
-        if let Ok(_place) = self.ended.try_acquire() {
+        if let Ok(_permit) = self.ended.try_acquire() {
             wait_for_close(&client).await;
         }
         Ok(ForwardOutcome::Closed)
     }
 
-    /// Waits until another node leads, and the former leader cannot or did not close its connections.
-    async fn gone(&self, changes: &mut watch::Receiver<Option<Leader>>, leader: &Leader) {
-        let is_same = |now: &Option<Leader>| {
-            now.as_ref().is_some_and(|now| now.node == leader.node && now.term == leader.term)
-        };
+    /// Waits until the leadership has moved, and the former leader is unreachable or has had time to close its
+    /// connections.
+    async fn wait_until_leader_is_gone(
+        &self,
+        changes: &mut watch::Receiver<Option<Leader>>,
+        leader: &Leader,
+    ) {
         loop {
             // Fails when the sender is gone.
-            let _ = changes.wait_for(|now| !is_same(now)).await;
+            let _ = changes.wait_for(|now| !leader.is_same(now)).await;
             // The same leader may return after it was out of reach for a moment.
             match timeout(ELECTION_TIME, changes.wait_for(Option::is_some)).await {
-                Ok(Ok(now)) if is_same(&now) => {}
+                Ok(Ok(now)) if leader.is_same(&now) => {}
                 _ => break,
             }
         }
@@ -204,7 +214,7 @@ impl Forwarder {
 }
 
 /// Waits for a leader until the deadline.
-async fn leader_of(
+async fn wait_for_leader(
     changes: &mut watch::Receiver<Option<Leader>>,
     deadline: Instant,
 ) -> Option<Leader> {
@@ -215,7 +225,7 @@ async fn leader_of(
 }
 
 /// Waits until the leadership has moved, or until this node stops.
-async fn changed(changes: &mut watch::Receiver<Option<Leader>>, leader: &Leader) {
+async fn wait_for_change(changes: &mut watch::Receiver<Option<Leader>>, leader: &Leader) {
     // Fails when the sender is gone.
     let _ = changes.wait_for(|now| now.as_ref() != Some(leader)).await;
 }

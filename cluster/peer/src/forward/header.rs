@@ -1,5 +1,5 @@
-//! The signed PROXY protocol header of a forwarded connection (haproxy.org/download/3.2/doc/proxy-protocol.txt, version
-//! 2).
+//! The signed header of a forwarded connection, in version 2 of the PROXY protocol
+//! (haproxy.org/download/3.2/doc/proxy-protocol.txt).
 
 use std::fmt;
 use std::io;
@@ -28,7 +28,8 @@ const LISTENER: u8 = 0xe0;
 const ROUTE: u8 = 0xe1;
 const SIGNATURE: u8 = 0xe2;
 
-/// Sign the headers of forwarded connections. All members derive them from their authorities. Clones change together.
+/// The keys that sign the headers of forwarded connections. All members derive them from their authorities. Clones
+/// share the keys.
 #[derive(Clone, Default)]
 pub struct ForwardingKeys(Arc<RwLock<Vec<hmac::Key>>>);
 
@@ -41,12 +42,7 @@ impl ForwardingKeys {
     }
 
     pub(crate) fn replace(&self, secrets: &Secrets) {
-        let key = |authority: &Authority| {
-            let secret = hmac::Key::new(hmac::HMAC_SHA256, authority.key.trim().as_bytes());
-            let key = hmac::sign(&secret, b"ironhub forwarded connections");
-            hmac::Key::new(hmac::HMAC_SHA256, key.as_ref())
-        };
-        *self.0.write() = secrets.authorities.iter().map(key).collect();
+        *self.0.write() = secrets.authorities.iter().map(derive_key).collect();
     }
 
     /// Signs with the oldest key, which every member knows, even if it missed a renewal.
@@ -57,6 +53,12 @@ impl ForwardingKeys {
     fn verify(&self, text: &[u8], signature: &[u8]) -> bool {
         self.0.read().iter().any(|key| hmac::verify(key, text, signature).is_ok())
     }
+}
+
+fn derive_key(authority: &Authority) -> hmac::Key {
+    let secret = hmac::Key::new(hmac::HMAC_SHA256, authority.key.trim().as_bytes());
+    let key = hmac::sign(&secret, b"ironhub forwarded connections");
+    hmac::Key::new(hmac::HMAC_SHA256, key.as_ref())
 }
 
 impl fmt::Debug for ForwardingKeys {
@@ -72,7 +74,7 @@ pub(super) struct Header {
     pub(super) client: SocketAddr,
     /// Address that the client connected to.
     pub(super) local: SocketAddr,
-    /// Name of the listener there.
+    /// Name of the listener that the client connected to.
     pub(super) listener: String,
     pub(super) from: NodeId,
     pub(super) to: NodeId,
@@ -84,7 +86,7 @@ pub(super) fn invalid(reason: &str) -> io::Error {
 }
 
 impl Header {
-    /// Encodes and signs the header. The name of the listener is cut if it is too long.
+    /// Encodes and signs the header. The name of the listener is truncated if it is too long.
     pub(super) fn encode(&self, keys: &ForwardingKeys) -> io::Result<Vec<u8>> {
         let (client, local) = same_family(self.client, self.local);
         let mut header = ProxyHeader::with_address(ProxiedAddress::stream(client, local));
@@ -115,25 +117,25 @@ impl Header {
         if length != bytes.len() {
             return None;
         }
-        let field = |kind| {
-            header.tlvs().find_map(|field| match field {
-                Ok(Tlv::Custom(it, value)) if it == kind => Some(value),
-                _ => None,
-            })
-        };
         let addresses = header.proxied_address()?;
-        let route = field(ROUTE)?;
-        let number =
-            |at: usize| Some(u64::from_be_bytes(route.get(at * 8..at * 8 + 8)?.try_into().ok()?));
+        let route = find_field(&header, ROUTE)?;
+        let ([from, to, term, ..], _) = route.as_chunks() else { return None };
         Some(Self {
             client: canonical(addresses.source),
             local: canonical(addresses.destination),
-            listener: String::from_utf8(field(LISTENER)?.into_owned()).ok()?,
-            from: NodeId(number(0)?),
-            to: NodeId(number(1)?),
-            term: number(2)?,
+            listener: String::from_utf8(find_field(&header, LISTENER)?).ok()?,
+            from: NodeId(u64::from_be_bytes(*from)),
+            to: NodeId(u64::from_be_bytes(*to)),
+            term: u64::from_be_bytes(*term),
         })
     }
+}
+
+fn find_field(header: &ProxyHeader<'_>, kind: u8) -> Option<Vec<u8>> {
+    header.tlvs().find_map(|field| match field {
+        Ok(Tlv::Custom(it, value)) if it == kind => Some(value.into_owned()),
+        _ => None,
+    })
 }
 
 /// Reads a header, but no bytes after it.
@@ -155,18 +157,22 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// The header has room for addresses of one family. A load balancer may report an IPv4 client on an IPv6 connection.
+/// Converts two addresses to the same family, as the header requires. A load balancer may report an IPv4 client on an
+/// IPv6 connection.
 fn same_family(one: SocketAddr, other: SocketAddr) -> (SocketAddr, SocketAddr) {
     let one = canonical(one);
     let other = canonical(other);
     if one.is_ipv4() == other.is_ipv4() {
         return (one, other);
     }
-    let mapped = |address: SocketAddr| match address.ip() {
+    (to_ipv6(one), to_ipv6(other))
+}
+
+fn to_ipv6(address: SocketAddr) -> SocketAddr {
+    match address.ip() {
         IpAddr::V4(ip) => SocketAddr::new(ip.to_ipv6_mapped().into(), address.port()),
         IpAddr::V6(_) => address,
-    };
-    (mapped(one), mapped(other))
+    }
 }
 
 #[cfg(test)]
@@ -230,7 +236,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn headers_survive_their_encoding(
+        fn headers_round_trip(
             client in address(), local in address(), listener in "[a-z/]{0,64}", numbers: [u64; 3],
         ) {
             let [from, to, term] = numbers;
@@ -240,7 +246,7 @@ mod tests {
         }
 
         #[test]
-        fn signed_nonsense_does_no_harm(mut bytes in prop::collection::vec(any::<u8>(), 0..300), fields: bool) {
+        fn signed_random_bytes_cause_no_panic(mut bytes in prop::collection::vec(any::<u8>(), 0..300), fields: bool) {
             let key = keys(&["secret"]);
             if fields {
                 let valid = header().encode(&key).unwrap();

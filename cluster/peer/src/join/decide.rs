@@ -1,13 +1,13 @@
 //! Decides which node creates a hub.
 //!
-//! A second hub beside an existing one would be the worst outcome: half of the devices would be unknown to each.
-//! Therefore a node creates a hub only if every node in its list answers, none of them belongs to a hub, and every one
-//! of them sees the same nodes. Then all of them agree on the lowest node id.
+//! A second hub beside an existing one would be a split brain: each hub would know only some of the devices. Therefore
+//! a node creates a hub only if every node in its list answers, none of them belongs to a hub, and all of them see the
+//! same nodes. Then they all agree that the node with the lowest id creates it.
 
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::HubId;
 
-use super::ask::ProbeError;
+use super::probe::ProbeError;
 use super::search::JoinError;
 
 /// Answer of a node.
@@ -18,7 +18,7 @@ pub(super) struct ProbeAnswer {
     pub(super) instance: [u8; 16],
     /// Its hub, if it belongs to one.
     pub(super) hub: Option<HubId>,
-    /// The result of its own last [`seen`].
+    /// The nodes that it saw in its last round of probes; see [`nodes_without_hub`].
     pub(super) sees: Vec<NodeId>,
 }
 
@@ -29,21 +29,21 @@ pub(super) type Probe = (String, Result<ProbeAnswer, ProbeError>);
 pub(super) enum Decision {
     /// Create a hub.
     Create,
-    /// Apply at one of the addresses with a hub.
+    /// Send a join request to one of the addresses with a hub.
     Join,
-    /// Ask again. The text says what is missing.
+    /// Probe again. The text says what is missing.
     Wait(String),
     /// Give up.
     Fail(JoinError),
 }
 
-/// The nodes at all addresses, in order. Empty if one does not answer or belongs to a hub.
-pub(super) fn seen(probes: &[Probe]) -> Vec<NodeId> {
-    let free = |(_, probe): &Probe| match probe {
+/// The sorted ids of the nodes at all addresses. Empty if one does not answer or belongs to a hub.
+pub(super) fn nodes_without_hub(probes: &[Probe]) -> Vec<NodeId> {
+    let nodes = probes.iter().map(|(_, probe)| match probe {
         Ok(ProbeAnswer { node, hub: None, .. }) => Some(*node),
         _ => None,
-    };
-    let nodes: Option<Vec<NodeId>> = probes.iter().map(free).collect();
+    });
+    let nodes: Option<Vec<NodeId>> = nodes.collect();
     let mut nodes = nodes.unwrap_or_default();
     nodes.sort_unstable();
     nodes.dedup();
@@ -52,8 +52,8 @@ pub(super) fn seen(probes: &[Probe]) -> Vec<NodeId> {
 
 /// Decides from the answers of all addresses in the join list.
 pub(super) fn decide(node: NodeId, instance: [u8; 16], probes: &[Probe]) -> Decision {
-    let answers = || probes.iter().filter_map(|(_, probe)| probe.as_ref().ok());
-    let mut hubs: Vec<HubId> = answers().filter_map(|it| it.hub).collect();
+    let answers: Vec<_> = probes.iter().filter_map(|(_, probe)| probe.as_ref().ok()).collect();
+    let mut hubs: Vec<HubId> = answers.iter().filter_map(|it| it.hub).collect();
     hubs.dedup();
     match hubs.len() {
         0 => {}
@@ -70,18 +70,20 @@ pub(super) fn decide(node: NodeId, instance: [u8; 16], probes: &[Probe]) -> Deci
     if !missing.is_empty() {
         return Decision::Wait(format!("no hub found; {}", missing.join(", ")));
     }
-    if !answers().any(|it| it.instance == instance) {
+    if !answers.iter().any(|it| it.instance == instance) {
         let text = "no hub found, and this node may not create one, because its own address is not in its join list";
         return Decision::Wait(text.into());
     }
-    let twin = |it: &ProbeAnswer| {
-        answers().any(|other| other.node == it.node && other.instance != it.instance)
-    };
-    if let Some(it) = answers().find(|it| twin(it)) {
-        return Decision::Wait(format!("two nodes without a hub have the node id {}", it.node.0));
+    for it in &answers {
+        if answers.iter().any(|other| other.node == it.node && other.instance != it.instance) {
+            return Decision::Wait(format!(
+                "two nodes without a hub have the node id {}",
+                it.node.0
+            ));
+        }
     }
-    let nodes = seen(probes);
-    if let Some(it) = answers().find(|it| it.instance != instance && it.sees != nodes) {
+    let nodes = nodes_without_hub(probes);
+    if let Some(it) = answers.iter().find(|it| it.instance != instance && it.sees != nodes) {
         let text = format!(
             "node {} does not reach the same nodes yet; all nodes need the same join list",
             it.node.0
@@ -100,11 +102,11 @@ pub(super) fn decide(node: NodeId, instance: [u8; 16], probes: &[Probe]) -> Deci
 /// Returns an error if this node has the wrong token. If nodes have different tokens, that of a member is right,
 /// otherwise that of the majority.
 fn wrong_token(probes: &[Probe]) -> Option<JoinError> {
-    let refusal = |(address, probe): &Probe| match probe {
+    let refusals = probes.iter().filter_map(|(address, probe)| match probe {
         Err(ProbeError::OtherToken { member }) => Some((address.clone(), *member)),
         _ => None,
-    };
-    let refusals: Vec<(String, bool)> = probes.iter().filter_map(refusal).collect();
+    });
+    let refusals: Vec<(String, bool)> = refusals.collect();
     let by_member = refusals.iter().find(|(_, member)| *member);
     let (address, _) = match by_member {
         Some(refusal) => refusal,
@@ -135,7 +137,7 @@ mod tests {
         free(node, &[]).map(|it| ProbeAnswer { hub: Some(HubId([hub; 16])), ..it })
     }
 
-    /// Node 1 decides.
+    /// The decision of node 1.
     fn decision<const N: usize>(probes: [Result<ProbeAnswer, ProbeError>; N]) -> Decision {
         let address = |at| format!("address {at}");
         let probes: Vec<Probe> =
@@ -202,7 +204,7 @@ mod tests {
                 }
                 let probes: Vec<Probe> = lists[node].iter().map(probe).collect();
                 let decision = decide(NodeId(node as u64), instance(node as u64), &probes);
-                sees[node] = seen(&probes).into_iter().map(|it| it.0).collect();
+                sees[node] = nodes_without_hub(&probes).into_iter().map(|it| it.0).collect();
                 if decision == Decision::Create {
                     creators.push(node);
                 }

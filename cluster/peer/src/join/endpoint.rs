@@ -14,8 +14,8 @@ use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
 use super::messages::{
-    ADMIT_METHOD, JoinRequest, answer_admission, read_admission, read_admission_answer, to_answer,
-    write_admission,
+    ADMIT_METHOD, JoinRequest, read_admission, read_admission_answer, to_answer, write_admission,
+    write_admission_answer,
 };
 use super::token::{Proofs, Side};
 use super::{ADMISSION_TIME, Grant, JOIN_PROTOCOL_VERSION, JoinToken, Refusal, frame};
@@ -27,7 +27,7 @@ use crate::metrics;
 use crate::port::Shared;
 use crate::tls::JoinTls;
 
-/// Reads the questions of new nodes and checks that the senders know the join token.
+/// Reads the probes and join requests of new nodes, and checks that the senders know the join token.
 pub(crate) struct JoinEndpoint {
     pub(super) node: NodeId,
     /// The valid tokens, the newest one first.
@@ -40,7 +40,7 @@ pub(crate) struct JoinEndpoint {
     log: LogLimit,
 }
 
-/// A question of a node that knows the join token.
+/// A probe or join request of a node that knows the join token.
 pub(crate) struct Question {
     stream: TlsStream<TcpStream>,
     proof: Vec<u8>,
@@ -69,23 +69,24 @@ impl JoinEndpoint {
         Arc::clone(&self.tls.server)
     }
 
-    /// Reads a question. If the sender does not know the token, answers with the reason and returns nothing.
-    pub(crate) async fn question(
+    /// Reads a probe or join request. If it is refused, for example because of a wrong token, answers with the reason
+    /// and returns `None`.
+    pub(crate) async fn read_question(
         &self,
         mut stream: TlsStream<TcpStream>,
         from: IpAddr,
         is_member: bool,
     ) -> Option<Question> {
         let tokens = self.tokens.read().clone();
-        let proofs = |token: &JoinToken| Proofs::of_server(token, stream.get_ref().1);
-        let proofs: Vec<Proofs> = tokens.iter().map(proofs).collect::<Result<_, _>>().ok()?;
+        let proofs = tokens.iter().map(|token| Proofs::of_server(token, stream.get_ref().1));
+        let proofs: Vec<Proofs> = proofs.collect::<Result<_, _>>().ok()?;
         let question: proto::JoinQuestion =
             frame::read(&mut stream, JOIN_QUESTION_BYTES_MAX).await.ok()?;
         let proto::JoinQuestion { protocol, program, proof, node, application } = question;
-        let known = proofs.iter().position(|proofs| proofs.check(Side::Asks, &proof));
+        let known = proofs.iter().position(|proofs| proofs.check(Side::Client, &proof));
         let refusal = if protocol != JOIN_PROTOCOL_VERSION {
             JoinRefusal::Version
-        } else if self.wrong_tokens.counted(&from) >= WRONG_TOKENS_MAX {
+        } else if self.wrong_tokens.get(&from) >= WRONG_TOKENS_MAX {
             JoinRefusal::Retry
         } else if let Some(known) = known {
             if known > 0 && self.log.is_due(format!("{from} old token")) {
@@ -96,8 +97,8 @@ impl JoinEndpoint {
                 Some(Some(request)) => Some(request),
                 None => None,
             };
-            metrics::join_attempt("accepted");
-            return Some(Question { stream, proof: proofs[known].make(Side::Answers), request });
+            metrics::count_join_attempt("accepted");
+            return Some(Question { stream, proof: proofs[known].make(Side::Server), request });
         } else {
             self.wrong_tokens.count(from);
             JoinRefusal::Token
@@ -107,7 +108,7 @@ impl JoinEndpoint {
             JoinRefusal::Retry => "too many attempts with a wrong join token; wait a minute",
             _ => "the join token is wrong",
         };
-        metrics::join_attempt("refused");
+        metrics::count_join_attempt("refused");
         if self.log.is_due(format!("{from} {reason}")) {
             // The sender of these texts is not authenticated.
             let program: String =
@@ -118,7 +119,7 @@ impl JoinEndpoint {
             refusal: refusal.into(),
             reason: reason.into(),
             member: is_member,
-            ..self.signature()
+            ..self.version_fields()
         };
         // The other node may have gone.
         let _ = frame::write(&mut stream, &answer).await;
@@ -129,9 +130,9 @@ impl JoinEndpoint {
     /// Answers a question.
     pub(super) async fn answer(&self, question: Question, mut answer: proto::JoinAnswer) {
         let Question { mut stream, proof, .. } = question;
-        let signature = self.signature();
-        answer.protocol = signature.protocol;
-        answer.program = signature.program;
+        let version = self.version_fields();
+        answer.protocol = version.protocol;
+        answer.program = version.program;
         answer.proof = proof.into();
         answer.instance = Bytes::copy_from_slice(&self.instance);
         answer.node = self.node.0;
@@ -141,7 +142,7 @@ impl JoinEndpoint {
         }
     }
 
-    fn signature(&self) -> proto::JoinAnswer {
+    fn version_fields(&self) -> proto::JoinAnswer {
         proto::JoinAnswer {
             protocol: JOIN_PROTOCOL_VERSION,
             program: self.program.clone(),
@@ -183,10 +184,10 @@ impl Shared {
             return self.handler.call(from, method, body).await;
         }
         let request = read_admission(body).ok_or("the request to join is invalid")?;
-        Ok(answer_admission(self.handler.admit(request).await))
+        Ok(write_admission_answer(self.handler.admit(request).await))
     }
 
-    /// Decides here, or asks the leader.
+    /// Decides on a join request if this node leads, and forwards it to the leader otherwise.
     async fn admit(self: &Arc<Self>, request: JoinRequest) -> Result<Grant, Refusal> {
         let leader = match self.handler.admit(request.clone()).await {
             Err(Refusal::NotLeader(Some(leader))) if leader != self.name.node => leader,

@@ -1,4 +1,4 @@
-//! Messages with their length, on connections of nodes that have not joined yet.
+//! Length-prefixed messages, for the connections of nodes that have not joined yet.
 
 use std::io;
 
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_survives_and_longer_ones_are_refused() {
+    fn a_message_round_trips_and_longer_ones_are_refused() {
         let runtime = Builder::new_current_thread().build().unwrap();
         let answer =
             |length| proto::JoinAnswer { reason: "x".repeat(length), ..Default::default() };
@@ -66,7 +66,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_bytes_do_no_harm(mut bytes: Vec<u8>, length in 0u32..300) {
+        fn arbitrary_bytes_cause_no_panic(mut bytes: Vec<u8>, length in 0u32..300) {
             let _ = read_all(&bytes);
             bytes.splice(0..0, length.to_be_bytes());
             let _ = read_all(&bytes);

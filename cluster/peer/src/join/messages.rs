@@ -20,13 +20,13 @@ pub struct JoinRequest {
     pub address: String,
     /// Its failure domain.
     pub zone: String,
-    /// Random number of its process. A repeated request has the same.
+    /// Random number of its process. It is the same in a repeated request.
     pub instance: [u8; 16],
     /// Version of its program.
     pub program: String,
 }
 
-/// Admits a node to a hub.
+/// The admission of a node to a hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
     /// The hub.
@@ -134,7 +134,7 @@ pub(super) fn read_admission(body: Bytes) -> Option<JoinRequest> {
 }
 
 /// Encodes the result of [`ADMIT_METHOD`].
-pub(super) fn answer_admission(outcome: Result<Grant, Refusal>) -> Bytes {
+pub(super) fn write_admission_answer(outcome: Result<Grant, Refusal>) -> Bytes {
     to_answer(outcome).encode_to_vec().into()
 }
 

@@ -8,15 +8,15 @@
 //! ```
 //!
 //! The proofs are bound to the keys of the TLS connection (RFC 8446 section 7.5), so they are worthless on any other
-//! connection: somebody in the middle has two connections with different keys. The token itself is never sent.
+//! connection: a man in the middle has two connections with different keys. The token itself is never sent.
 //!
-//! Nodes without a hub ask each other; `decide.rs` says which of them may create the hub.
+//! Nodes without a hub probe each other. `decide.rs` determines which of them creates the hub.
 
-mod ask;
 mod decide;
 mod endpoint;
 mod frame;
 mod messages;
+mod probe;
 mod search;
 mod token;
 

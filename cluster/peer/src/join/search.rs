@@ -15,9 +15,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 use tokio_rustls::LazyConfigAcceptor;
 
-use super::ask::{ProbeError, ask};
-use super::decide::{Decision, Probe, ProbeAnswer, decide, seen};
+use super::decide::{Decision, Probe, ProbeAnswer, decide, nodes_without_hub};
 use super::messages::from_answer;
+use super::probe::{ProbeError, send_request};
 use super::{Grant, JoinEndpoint, JoinRequest, JoinToken, Question, Refusal};
 use crate::accept::{ConnectionHandler, accept};
 use crate::identity::IdentityError;
@@ -26,8 +26,8 @@ use crate::metrics;
 use crate::port_handler::{TLS_FIRST_BYTE, first_byte};
 use crate::tls::{NODE_PROTOCOL, offers};
 
-/// A node that is alone in its join list creates no hub before this time, in which the members of an existing hub that expect this
-/// node would try to connect to it.
+/// A node that is alone in its join list waits this long before it creates a hub. If an existing hub expects this node,
+/// its members try to connect meanwhile.
 const EXPECTED_TIME: Duration = Duration::from_secs(2);
 /// A log line that has not changed is repeated after this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(30);
@@ -97,7 +97,7 @@ impl Eq for JoinError {}
 /// caller then uses for [`ClusterPort::start`](crate::ClusterPort::start).
 ///
 /// # Errors
-/// See [`JoinError`]. Unreachable nodes are no errors.
+/// See [`JoinError`]. An unreachable node is not an error.
 pub async fn find_hub(
     config: JoinConfig,
     listener: &std::net::TcpListener,
@@ -125,9 +125,10 @@ pub async fn find_hub(
 /// A node without a hub.
 struct Searcher {
     endpoint: JoinEndpoint,
-    /// See [`seen`].
+    /// See [`nodes_without_hub`].
     sees: Mutex<Vec<NodeId>>,
-    /// When and from where a member of a hub last tried to connect. This is not authenticated, and can only make this node wait.
+    /// When and from where a member of a hub last tried to connect. This is not authenticated, and can only make this
+    /// node wait.
     expected: Mutex<Option<(Instant, IpAddr)>>,
 }
 
@@ -144,16 +145,22 @@ async fn search(config: &JoinConfig, searcher: &Searcher) -> Result<JoinOutcome,
     let start = Instant::now();
     loop {
         let probe = async |address: &String| {
-            let answer = ask(endpoint, address, None, PROBE_TIME).await;
-            (address.clone(), answer.and_then(probe_answer))
+            let answer = send_request(endpoint, address, None, PROBE_TIME).await;
+            (
+                address.clone(),
+                answer.and_then(|answer| {
+                    probe_answer(answer)
+                        .ok_or_else(|| ProbeError::Silent("the answer is invalid".into()))
+                }),
+            )
         };
         let probes: Vec<Probe> = join_all(config.join.iter().map(probe)).await;
-        *searcher.sees.lock() = seen(&probes);
+        *searcher.sees.lock() = nodes_without_hub(&probes);
         match decide(config.node, endpoint.instance, &probes) {
             Decision::Create => {
                 let expected = *searcher.expected.lock();
                 match expected.filter(|(at, _)| at.elapsed() < 2 * EXPECTED_TIME) {
-                    Some((_, from)) => log.waits(&format!(
+                    Some((_, from)) => log.log_wait(&format!(
                         "a hub with a node at {from} expects this node; add the address of that node to the join list"
                     )),
                     None if config.join.len() == 1 && start.elapsed() < EXPECTED_TIME => {}
@@ -161,17 +168,20 @@ async fn search(config: &JoinConfig, searcher: &Searcher) -> Result<JoinOutcome,
                 }
             }
             Decision::Fail(error) => return Err(error),
-            Decision::Wait(reason) => log.waits(&reason),
+            Decision::Wait(reason) => log.log_wait(&reason),
             Decision::Join => {
-                let has_hub = |(_, probe): &&Probe| probe.as_ref().is_ok_and(|it| it.hub.is_some());
-                for (address, _) in probes.iter().filter(has_hub) {
-                    let answer = ask(endpoint, address, Some(&request), JOIN_REQUEST_TIME).await;
+                for (address, _) in probes
+                    .iter()
+                    .filter(|(_, probe)| probe.as_ref().is_ok_and(|it| it.hub.is_some()))
+                {
+                    let answer =
+                        send_request(endpoint, address, Some(&request), JOIN_REQUEST_TIME).await;
                     match answer.map(from_answer) {
                         Ok(Ok(grant)) => return Ok(JoinOutcome::Joined(grant)),
                         Ok(Err(Refusal::Denied(reason))) => return Err(JoinError::Denied(reason)),
-                        Ok(Err(Refusal::Retry(reason))) => log.waits(&reason),
-                        Ok(Err(Refusal::NotLeader(_))) => log.waits("the hub has no leader"),
-                        Err(error) => log.waits(&format!("{address} {error}")),
+                        Ok(Err(Refusal::Retry(reason))) => log.log_wait(&reason),
+                        Ok(Err(Refusal::NotLeader(_))) => log.log_wait("the hub has no leader"),
+                        Err(error) => log.log_wait(&format!("{address} {error}")),
                     }
                 }
             }
@@ -180,15 +190,14 @@ async fn search(config: &JoinConfig, searcher: &Searcher) -> Result<JoinOutcome,
     }
 }
 
-fn probe_answer(answer: ironhub_proto::JoinAnswer) -> Result<ProbeAnswer, ProbeError> {
-    let invalid = || ProbeError::Silent("the answer is invalid".into());
+fn probe_answer(answer: ironhub_proto::JoinAnswer) -> Option<ProbeAnswer> {
     let hub = match answer.hub.as_ref() {
         [] => None,
-        hub => Some(HubId(hub.try_into().map_err(|_| invalid())?)),
+        hub => Some(HubId(hub.try_into().ok()?)),
     };
-    Ok(ProbeAnswer {
+    Some(ProbeAnswer {
         node: NodeId(answer.node),
-        instance: answer.instance.as_ref().try_into().map_err(|_| invalid())?,
+        instance: answer.instance.as_ref().try_into().ok()?,
         hub,
         sees: answer.sees.into_iter().map(NodeId).collect(),
     })
@@ -199,7 +208,7 @@ fn probe_answer(answer: ironhub_proto::JoinAnswer) -> Result<ProbeAnswer, ProbeE
 struct Progress(Option<(String, Instant)>);
 
 impl Progress {
-    fn waits(&mut self, reason: &str) {
+    fn log_wait(&mut self, reason: &str) {
         let repeated = self
             .0
             .as_ref()
@@ -223,7 +232,7 @@ impl ConnectionHandler for Searcher {
             *self.expected.lock() = Some((Instant::now(), from.ip()));
         }
         let stream = hello.into_stream(self.endpoint.server()).await.ok()?;
-        self.endpoint.question(stream, from.ip(), false).await
+        self.endpoint.read_question(stream, from.ip(), false).await
     }
 
     async fn serve(&self, question: Question) {

@@ -1,4 +1,4 @@
-//! The join token, and proofs of its knowledge.
+//! The join token, and proofs that a node knows it.
 
 use std::fmt;
 
@@ -53,11 +53,11 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// The side of a connection that proves its knowledge. Otherwise a proof could be sent back as its own answer.
+/// The side of the connection that a proof is for. Without it, a server could return the client's proof as its own.
 #[derive(Clone, Copy)]
 pub(super) enum Side {
-    Asks,
-    Answers,
+    Client,
+    Server,
 }
 
 /// Proofs that are valid on one connection only.
@@ -94,8 +94,8 @@ impl Proofs {
 
     fn text(&self, side: Side) -> Vec<u8> {
         let side: &[u8] = match side {
-            Side::Asks => b"asks",
-            Side::Answers => b"answers",
+            Side::Client => b"asks",
+            Side::Server => b"answers",
         };
         [&self.keys, side].concat()
     }

@@ -40,7 +40,7 @@ fn foreign_and_former_nodes_are_refused() {
 
 /// A node with an old copy of its data knows fewer members, and may have an identity that the hub has replaced.
 #[test]
-fn a_node_with_old_data_hears_of_newer_members() {
+fn a_node_with_old_data_learns_of_newer_members() {
     for incarnation in [0, 3] {
         let hub = TestHub::new();
         let old = TestHub { members: Default::default(), ..hub.clone() };
@@ -158,7 +158,7 @@ fn only_certificates_of_nodes_open_the_service() {
 }
 
 #[test]
-fn garbage_is_closed_and_does_no_harm() {
+fn connections_that_send_garbage_are_closed() {
     let hub = TestHub::new();
     let one = hub.start(1);
     let two = hub.start(2);
@@ -199,7 +199,7 @@ fn garbage_is_closed_and_does_no_harm() {
         let _ = stream.read_to_end(&mut answer);
         assert!(answer.len() < 200, "{answer:?}");
     }
-    // A member that speaks HTTP/2 badly.
+    // A member that sends invalid HTTP/2.
     let name = hub.identity(2, 1).name().to_string();
     for garbage in [&random[..], &[HTTP2, &random].concat()] {
         let names = vec![SanType::URI(name.clone().try_into().unwrap())];

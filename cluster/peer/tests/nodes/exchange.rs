@@ -88,7 +88,7 @@ fn a_peer_that_stops_reading_costs_bounded_memory_and_is_disconnected() {
     let two = hub.start(2);
     let proxy = Proxy::start(two.address());
     hub.admit(2, 1, proxy.address);
-    eventually("messages take the new way", || {
+    eventually("messages arrive through the proxy", || {
         one.send(2, MessageKind::Append, "hello");
         !two.engine.received.lock().is_empty()
     });
@@ -114,7 +114,7 @@ fn removed_nodes_lose_their_connections() {
     let two = hub.start(2);
     one.reaches(&two);
     two.reaches(&one);
-    // Node 2 does not learn of its removal, and goes on.
+    // Node 2 does not learn of its removal, and keeps running.
     let own_view = TestHub { members: Default::default(), ..hub.clone() };
     own_view.admit(1, 1, one.address());
     hub.remove(2);

@@ -61,7 +61,7 @@ impl Setup {
 }
 
 #[tokio::test]
-async fn bytes_and_ends_travel_in_both_directions() {
+async fn data_and_half_closes_are_forwarded_in_both_directions() {
     let mut setup = Setup::new().await;
     let (mut client, forwarding) = setup.client().await;
     let (mut server, forwarded) = setup.forwarded().await;

@@ -72,7 +72,7 @@ impl TestHub {
         Self { id: HubId([7; 16]), secrets: Arc::new(watch::Sender::new(secrets)), members }
     }
 
-    /// The same hub as somebody with these secrets sees it.
+    /// The same hub, as a node with these secrets sees it.
     pub fn seen_with(&self, secrets: Arc<Secrets>) -> Self {
         Self { secrets: Arc::new(watch::Sender::new(secrets)), ..self.clone() }
     }
@@ -177,11 +177,11 @@ impl Engine for Recorder {
         self.received.lock().extend(envelope.messages.into_iter().map(|it| (node, it)));
     }
 
-    fn unreachable(&self, node: NodeId) {
+    fn on_unreachable(&self, node: NodeId) {
         *self.unreachable.lock().entry(node).or_default() += 1;
     }
 
-    fn disconnected(&self, node: NodeId) {
+    fn on_disconnected(&self, node: NodeId) {
         *self.disconnected.lock().entry(node).or_default() += 1;
     }
 }

@@ -65,7 +65,7 @@ async fn three_new_nodes_make_one_hub_in_any_order() {
         let mut nodes = JoinSet::new();
         for (started, at) in order.into_iter().enumerate() {
             if started == 2 {
-                // Nobody may create a hub while one is missing. Its port accepts connections, but nobody answers.
+                // No node may create a hub while one is missing. Its port accepts connections, but does not answer.
                 sleep(Duration::from_millis(500)).await;
                 assert!(nodes.try_join_next().is_none());
             }
@@ -127,7 +127,7 @@ async fn members_forward_join_requests_to_the_leader() {
 }
 
 #[tokio::test]
-async fn refusals_end_the_search_or_not() {
+async fn only_a_denial_ends_the_search() {
     let hub = TestHub::new();
     let one = hub.start(1);
     let (listener, address) = listener();
@@ -152,7 +152,7 @@ async fn a_wrong_token_ends_the_search() {
     assert!(one.handler.requests.lock().is_empty());
 }
 
-/// Somebody in the middle ends the TLS connections of both sides, and passes on all messages.
+/// A man in the middle terminates the TLS connections of both sides, and relays all messages.
 #[tokio::test]
 async fn proofs_cannot_be_relayed() {
     let hub = TestHub::new();

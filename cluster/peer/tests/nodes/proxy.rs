@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub struct Proxy {
     pub address: SocketAddr,
-    /// While set, bytes stay where they are.
+    /// While set, the proxy reads nothing.
     pub stalled: Arc<AtomicBool>,
 }
 

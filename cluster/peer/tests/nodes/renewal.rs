@@ -53,7 +53,7 @@ fn members_work_together_during_a_renewal_and_afterwards() {
         two.reaches(&late);
         late.reaches(&one);
     }
-    // The connections of the old authority are closed after 5 s. Nobody may take this for the end of a node.
+    // The connections of the old authority are closed after 5 s. No node may mistake this for the failure of a peer.
     std::thread::sleep(Duration::from_secs(6));
     for node in [&one, &two, &late] {
         assert!(node.engine.disconnected.lock().is_empty());
@@ -61,13 +61,13 @@ fn members_work_together_during_a_renewal_and_afterwards() {
 }
 
 #[test]
-fn an_ended_authority_opens_nothing_and_its_connections_are_closed() {
+fn certificates_of_a_retired_authority_are_refused_and_disconnected() {
     let hub = TestHub::new();
     let old = authority();
     let new = authority();
     let before = secrets(vec![old], &[TOKEN]);
     let (view, one) = start(&hub, 1, &before);
-    // Somebody who copied the files of node 2.
+    // An attacker who copied the files of node 2.
     let (_, thief) = start(&hub, 2, &before);
     thief.reaches(&one);
     view.secrets.send_replace(secrets(vec![new], &[TOKEN]));
@@ -87,7 +87,7 @@ fn an_ended_authority_opens_nothing_and_its_connections_are_closed() {
 }
 
 #[tokio::test]
-async fn both_join_tokens_work_until_the_old_one_is_ended() {
+async fn both_join_tokens_work_until_the_old_one_is_retired() {
     let hub = TestHub::new();
     let one = hub.start(1);
     let join = async |node: u64, token: &str| {
@@ -120,7 +120,7 @@ async fn both_join_tokens_work_until_the_old_one_is_ended() {
 }
 
 #[tokio::test]
-async fn an_ended_authority_forwards_no_clients() {
+async fn keys_of_a_retired_authority_cannot_forward_clients() {
     let hub = TestHub::new();
     let old = authority();
     let new = authority();

@@ -1,4 +1,5 @@
-//! Bytes of a segment: frames, and in each frame a part for every group that it concerns. Little-endian throughout.
+//! The format of a segment: a sequence of frames, each with a part for every group that it changes. All numbers are
+//! little-endian.
 //!
 //! ```text
 //! frame     = magic u32, kind u32, sequence u64, parts u32, length u32, crc u32, part*, directory, end
@@ -6,12 +7,10 @@
 //! part      = record*
 //! ```
 //!
-//! The frame's checksum covers its header, its directory, the segment's id and the frame's offset, so bytes that were written
-//! elsewhere or by an earlier attempt never pass. Each part has a checksum of its own: a damaged part costs one group, not
-//! all of them. The end is a byte other than zero, so a write that a full disk broke off is never whole. Sequence numbers
-//! continue over all segments without a gap, which shows missing frames.
-//!
-//! Frames of the first version ([`v1`](super::v1)) can still be read.
+//! The frame's checksum covers its header, its directory, the segment's id and the frame's offset, so a misplaced frame
+//! is never valid. Each part has its own checksum, so a damaged part affects only one group. The last byte is not zero,
+//! so a write that failed on a full disk never looks complete. Sequence numbers are consecutive across all segments,
+//! which reveals missing frames.
 
 use std::ops::Range;
 
@@ -25,13 +24,13 @@ pub(super) const MAGIC: [u8; 4] = *b"IrLg";
 pub(super) const HEADER_BYTES: usize = 28;
 /// Bytes that the directory has for each part.
 pub(super) const DIRECTORY_BYTES: usize = 12;
-/// Bytes of the end.
+/// Length of the end marker.
 pub(super) const END_BYTES: usize = 1;
 
 const END: u8 = 0xff;
-/// Directories with more entries are not searched for a changed bit.
-const MENDED_PARTS_MAX: u32 = 1 << 10;
-/// A disk writes a sector whole or not at all. Some have larger ones, which are multiples of this.
+/// Maximum number of directory entries in which [`repair_bit_flip`] looks for a flipped bit.
+const REPAIR_PARTS_MAX: u32 = 1 << 10;
+/// A disk writes a sector atomically. Larger sectors are multiples of this size.
 const SECTOR_BYTES: usize = 512;
 
 /// The purpose of a frame.
@@ -52,7 +51,7 @@ pub(super) struct Part<'a> {
     pub at: usize,
     pub bytes: &'a [u8],
     /// The checksum matches.
-    pub is_sound: bool,
+    pub is_intact: bool,
 }
 
 impl<'a> Part<'a> {
@@ -61,20 +60,20 @@ impl<'a> Part<'a> {
     }
 }
 
-/// A frame whose header and directory are sound.
+/// A frame whose header and directory are intact.
 pub(super) struct Frame<'a> {
     pub sequence: u64,
     pub kind: FrameKind,
-    /// Bytes from its start to its end.
+    /// Length of the whole frame.
     pub bytes: usize,
     pub parts: Vec<Part<'a>>,
 }
 
 impl Frame<'_> {
-    /// Whether a damaged part of this frame, which is at `offset` of `bytes`, has a sector that was never written. Otherwise no
-    /// crash explains the damage.
+    /// Whether a damaged part of this frame, which is at `offset` of `bytes`, contains a sector that was never written.
+    /// Only then can a crash explain the damage.
     pub fn has_gap(&self, bytes: &[u8], offset: usize) -> bool {
-        let damaged = self.parts.iter().filter(|part| !part.is_sound);
+        let damaged = self.parts.iter().filter(|part| !part.is_intact);
         damaged
             .map(|part| offset + part.at..offset + part.at + part.bytes.len())
             .any(|part| has_empty_sector(bytes, &(offset..offset + self.bytes), part))
@@ -85,7 +84,7 @@ impl Frame<'_> {
 #[derive(Default)]
 pub(super) struct FrameBuffer {
     bytes: Vec<u8>,
-    /// Group, and the end of its part.
+    /// The group and the end offset of each part.
     parts: Vec<(GroupId, usize)>,
 }
 
@@ -146,7 +145,7 @@ impl FrameBuffer {
             group: Some(*group),
             at: from,
             bytes: &self.bytes[from..*to],
-            is_sound: true,
+            is_intact: true,
         })
     }
 }
@@ -159,7 +158,7 @@ fn checksum(segment: u32, offset: u64, header: &[u8], directory: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, directory)
 }
 
-/// The frame at `offset` of a segment's bytes, or the reason why it is not one. Its parts may be damaged.
+/// Parses the frame at `offset` of a segment, or returns why there is none. The parts of the frame may be damaged.
 pub(super) fn parse(bytes: &[u8], segment: u32, offset: usize) -> Result<Frame<'_>, &'static str> {
     let rest = bytes.get(offset..).unwrap_or_default();
     if rest.starts_with(&v1::MAGIC) {
@@ -198,14 +197,15 @@ pub(super) fn parse(bytes: &[u8], segment: u32, offset: usize) -> Result<Frame<'
         let length = fields.u32()? as usize;
         let crc = fields.u32()?;
         let bytes = body[..directory].get(from..from + length).ok_or("a part exceeds its frame")?;
-        let is_sound = crc32c::crc32c(bytes) == crc;
-        parts.push(Part { group: Some(group), at: HEADER_BYTES + from, bytes, is_sound });
+        let is_intact = crc32c::crc32c(bytes) == crc;
+        parts.push(Part { group: Some(group), at: HEADER_BYTES + from, bytes, is_intact });
         from += length;
     }
     Ok(Frame { sequence, kind, bytes: HEADER_BYTES + length, parts })
 }
 
-/// Whether a sector that `part` touches has only zeros where `frame` is. The room of a frame has only zeros before.
+/// Whether a sector that overlaps `part` has only zeros within `frame`. Segments are zero-filled, so such a sector was
+/// never written.
 fn has_empty_sector(bytes: &[u8], frame: &Range<usize>, part: Range<usize>) -> bool {
     (part.start / SECTOR_BYTES..part.end.div_ceil(SECTOR_BYTES)).any(|sector| {
         let from = frame.start.max(sector * SECTOR_BYTES);
@@ -214,37 +214,44 @@ fn has_empty_sector(bytes: &[u8], frame: &Range<usize>, part: Range<usize>) -> b
     })
 }
 
-/// Corrects a frame at `offset` of which one bit in the header or directory has changed. `sequence` is its number, if it is known.
-pub(super) fn mend(bytes: &mut [u8], segment: u32, offset: usize, sequence: Option<u64>) -> bool {
+/// Repairs a single flipped bit in the header or directory of the frame at `offset`, and returns whether it did.
+/// `sequence` is the expected sequence number, if it is known.
+pub(super) fn repair_bit_flip(
+    bytes: &mut [u8],
+    segment: u32,
+    offset: usize,
+    sequence: Option<u64>,
+) -> bool {
     let Some(header) = bytes.get(offset..offset + HEADER_BYTES) else { return false };
     let mut fields = Fields(&header[16..]);
     let (Ok(count), Ok(length)) = (fields.u32(), fields.u32()) else { return false };
     let end = offset + HEADER_BYTES + length as usize;
-    let directory = DIRECTORY_BYTES * count.min(MENDED_PARTS_MAX) as usize + END_BYTES;
-    let directory = match end <= bytes.len() {
-        true => end.saturating_sub(directory).max(offset + HEADER_BYTES)..end,
-        false => 0..0,
+    let directory = DIRECTORY_BYTES * count.min(REPAIR_PARTS_MAX) as usize + END_BYTES;
+    let directory = if end <= bytes.len() {
+        end.saturating_sub(directory).max(offset + HEADER_BYTES)..end
+    } else {
+        0..0
     };
     (offset..offset + HEADER_BYTES).chain(directory).any(|at| {
         (0..8).any(|bit| {
             bytes[at] ^= 1 << bit;
-            let is_right = |frame: Frame<'_>| sequence.is_none_or(|known| known == frame.sequence);
-            let is_mended = parse(bytes, segment, offset).is_ok_and(is_right);
-            if !is_mended {
+            let is_repaired = parse(bytes, segment, offset)
+                .is_ok_and(|frame| sequence.is_none_or(|known| known == frame.sequence));
+            if !is_repaired {
                 bytes[at] ^= 1 << bit;
             }
-            is_mended
+            is_repaired
         })
     })
 }
 
-/// Whether a frame that cannot be read was written completely at `offset`, so that no crash explains the damage.
+/// Whether the unreadable frame at `offset` was written completely, so that a crash cannot explain the damage.
 pub(super) fn is_written(bytes: &[u8], offset: usize) -> bool {
     let rest = &bytes[offset..];
     let Some(used) = rest.iter().rposition(|byte| *byte != 0).map(|last| last + 1) else {
         return false;
     };
-    // The file was cut off here.
+    // The file is truncated.
     let Some(header) = rest.first_chunk::<HEADER_BYTES>() else { return true };
     let length = match header[..4] {
         [b'I', b'r', b'L', b'g'] => {
@@ -256,7 +263,7 @@ pub(super) fn is_written(bytes: &[u8], offset: usize) -> bool {
         _ => used,
     };
     let frame = offset..offset + length;
-    // A frame never exceeds its segment, whose length is fixed before.
+    // A frame never exceeds its preallocated segment, so a longer one means damage.
     length > rest.len()
         || used >= length
             && length > HEADER_BYTES
@@ -264,9 +271,9 @@ pub(super) fn is_written(bytes: &[u8], offset: usize) -> bool {
             && !has_empty_sector(bytes, &frame, frame.clone())
 }
 
-/// Offset of the first frame after `offset` whose header is sound and whose sequence number is above `sequence`.
+/// Offset of the first frame after `offset` whose header is intact and whose sequence number is above `sequence`.
 ///
-/// One frame is being written at a time, so no crash leaves such a frame behind a broken one.
+/// Frames are written one at a time, so a crash cannot leave such a frame after a torn one.
 pub(super) fn later_frame(
     bytes: &[u8],
     segment: u32,

@@ -1,4 +1,4 @@
-//! The log's contents in memory: where each live entry of each group is, and how much of each segment is live.
+//! The in-memory index of the log: the location of each live entry, and the live bytes of each segment.
 //!
 //! Normal operation and recovery change it through the same [`Index::apply`], so a restart finds the same log.
 
@@ -14,9 +14,9 @@ use crate::machine::{GroupId, ReplicaId};
 /// Position of one entry's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Location {
-    /// 0 if the entry is absent and its term unknown.
+    /// 0 if the entry is absent and its term is unknown.
     pub term: u64,
-    /// 0: no segment with this entry has been read.
+    /// 0 if the entry is absent: recovery has not found it in any segment.
     pub segment: u32,
     pub offset: u32,
     pub bytes: u32,
@@ -36,7 +36,7 @@ pub(super) struct GroupIndex {
     pub entries: VecDeque<Location>,
     /// Sequence number of the frame with the newest [`Head`].
     pub head: u64,
-    /// Sequence number of the newest frame that confirms this state.
+    /// Sequence number of the newest frame that states the group's hard state and last entry.
     pub confirmed: u64,
     /// Votes or entries of this group are lost.
     pub is_damaged: bool,
@@ -107,13 +107,13 @@ impl GroupIndex {
 pub(super) struct Segment {
     pub file: Arc<dyn DiskFile>,
     pub bytes: u64,
-    /// Bytes of entries in it that some group needs, as far as the disk knows.
+    /// Bytes of its entries that are live. Compacted entries count until their compaction is on disk.
     pub live: u64,
 }
 
 /// Position of a part that is being applied.
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct FramePosition {
     pub segment: u32,
     /// Offset of the frame in its segment.
     pub frame: u64,
@@ -126,19 +126,19 @@ pub(super) struct Place {
 pub(super) struct Index {
     pub groups: BTreeMap<GroupId, GroupIndex>,
     pub segments: BTreeMap<u32, Segment>,
-    /// Groups whose `start` moved since it was last written.
-    pub moved_starts: BTreeSet<GroupId>,
-    /// Live bytes per segment that are dead once those starts are on disk.
+    /// Groups whose log was compacted, but whose new start is not on disk yet.
+    pub pending_compactions: BTreeSet<GroupId>,
+    /// Bytes of each segment that are no longer live once the new starts of those groups are on disk.
     pub released: BTreeMap<u32, u64>,
 }
 
 impl Index {
     /// Applies one part of a frame.
     ///
-    /// `is_first` is true for the frame that recovery begins with: groups are taken from it, their entries as absent.
+    /// `is_first` marks the first frame of a recovery. Its checkpoints create the groups, with absent entries.
     pub fn apply(
         &mut self,
-        place: Place,
+        place: FramePosition,
         part: &Part<'_>,
         is_first: bool,
     ) -> Result<(), &'static str> {
@@ -146,7 +146,7 @@ impl Index {
         for record in part.records() {
             match record? {
                 Record::Checkpoint { group, checkpoint } if is_first => {
-                    self.found(group, checkpoint, place.sequence)?;
+                    self.create_group(group, checkpoint, place.sequence)?;
                 }
                 Record::Checkpoint { group, checkpoint } => {
                     self.confirm(group, checkpoint, place.sequence);
@@ -154,7 +154,7 @@ impl Index {
                 _ if place.kind == FrameKind::Checkpoint => {
                     return Err("a checkpoint holds another record");
                 }
-                Record::Head { group, head } => self.head(group, head, place.sequence),
+                Record::Head { group, head } => self.apply_head(group, head, place.sequence),
                 Record::HardState { group, state } => {
                     self.groups.entry(group).or_default().hard_state = state;
                 }
@@ -169,7 +169,7 @@ impl Index {
                 Record::Reset { group, start } => self.reset(group, start),
                 Record::Start { group, start } => {
                     for location in self.advance(group, start)? {
-                        self.kill(&location);
+                        self.subtract_live(&location);
                     }
                 }
                 Record::Remove { group } => self.remove(group, place.sequence),
@@ -178,8 +178,8 @@ impl Index {
         Ok(())
     }
 
-    /// Takes a group from the first checkpoint that recovery reads.
-    fn found(
+    /// Creates a group from the first checkpoint that recovery reads.
+    fn create_group(
         &mut self,
         group: GroupId,
         checkpoint: Checkpoint,
@@ -208,8 +208,8 @@ impl Index {
         Ok(())
     }
 
-    /// Compares a group with a later checkpoint. If they differ, writes in between are lost and the log continues behind the
-    /// checkpoint's last entry.
+    /// Compares a group with a later checkpoint. If they differ, writes in between are lost, and the log continues
+    /// after the checkpoint's last entry.
     fn confirm(&mut self, group: GroupId, checkpoint: Checkpoint, sequence: u64) {
         let log = self.groups.entry(group).or_default();
         let same = log.head == checkpoint.head
@@ -224,18 +224,18 @@ impl Index {
         log.hard_state = checkpoint.state;
         log.confirmed = sequence;
         log.is_removed = checkpoint.is_removed;
-        // The first version did not store the last term.
+        // Without the term of its last entry, the log cannot be continued.
         let is_term_lost = !same && checkpoint.last.term == 0 && checkpoint.last.index > 0;
         log.is_damaged |= checkpoint.is_damaged || is_term_lost;
         if same && let Ok(dropped) = self.advance(group, checkpoint.start) {
-            dropped.iter().for_each(|location| self.kill(location));
+            dropped.iter().for_each(|location| self.subtract_live(location));
         }
     }
 
-    fn head(&mut self, group: GroupId, head: Head, sequence: u64) {
+    fn apply_head(&mut self, group: GroupId, head: Head, sequence: u64) {
         let log = self.groups.entry(group).or_default();
         if log.head != head.previous {
-            // A write before this one is lost, and nobody knows which entries it changed.
+            // An earlier write is lost, and it is unknown which entries it changed.
             self.reset(group, head.base);
         } else if let Some(place) = head.base.index.checked_sub(log.start.index + 1)
             && let Some(entry) = log.entries.get_mut(place as usize)
@@ -255,20 +255,20 @@ impl Index {
         let log = self.groups.entry(group).or_default();
         log.start = start;
         let dropped = std::mem::take(&mut log.entries);
-        dropped.iter().for_each(|location| self.kill(location));
+        dropped.iter().for_each(|location| self.subtract_live(location));
     }
 
     fn remove(&mut self, group: GroupId, sequence: u64) {
         let removed = GroupIndex { is_removed: true, confirmed: sequence, ..GroupIndex::default() };
         if let Some(log) = self.groups.insert(group, removed) {
-            log.entries.iter().for_each(|location| self.kill(location));
+            log.entries.iter().for_each(|location| self.subtract_live(location));
         }
     }
 
-    /// Forgets a group altogether.
+    /// Removes a group without leaving a record of its removal.
     pub fn forget(&mut self, group: GroupId) {
         if let Some(log) = self.groups.remove(&group) {
-            log.entries.iter().for_each(|location| self.kill(location));
+            log.entries.iter().for_each(|location| self.subtract_live(location));
         }
     }
 
@@ -288,12 +288,12 @@ impl Index {
         }
         let cut = log.entries.split_off(keep as usize);
         log.entries.push_back(location);
-        cut.iter().for_each(|location| self.kill(location));
-        self.revive(&location);
+        cut.iter().for_each(|location| self.subtract_live(location));
+        self.add_live(&location);
         Ok(())
     }
 
-    /// Replaces an original by its copy; one that was compacted or cut meanwhile is ignored.
+    /// Points an entry to its copy in a newer segment. Ignores the copy of an entry that was compacted meanwhile.
     fn replace(
         &mut self,
         group: GroupId,
@@ -308,12 +308,12 @@ impl Index {
             return Err("a copy differs from its entry");
         }
         let original = std::mem::replace(slot, location);
-        self.kill(&original);
-        self.revive(&location);
+        self.subtract_live(&original);
+        self.add_live(&location);
         Ok(())
     }
 
-    /// Moves a start forward and returns the entries that this drops.
+    /// Moves the start of a group's log forward, and returns the entries that this drops.
     pub fn advance(
         &mut self,
         group: GroupId,
@@ -335,29 +335,29 @@ impl Index {
         Ok(dropped)
     }
 
-    fn kill(&mut self, location: &Location) {
+    fn subtract_live(&mut self, location: &Location) {
         if let Some(segment) = self.segments.get_mut(&location.segment) {
             segment.live -= u64::from(location.bytes);
         }
     }
 
-    fn revive(&mut self, location: &Location) {
+    fn add_live(&mut self, location: &Location) {
         if let Some(segment) = self.segments.get_mut(&location.segment) {
             segment.live += u64::from(location.bytes);
         }
     }
 
-    /// Removes a group's entries up to `start` from memory. The next frame with starts releases them on disk.
+    /// Drops a group's entries up to `start` from memory. Their bytes stay live until a frame records the new start.
     pub fn compact(&mut self, group: GroupId, start: LogStart) -> Result<(), &'static str> {
         for location in self.advance(group, start)? {
             *self.released.entry(location.segment).or_default() += u64::from(location.bytes);
         }
-        self.moved_starts.insert(group);
+        self.pending_compactions.insert(group);
         Ok(())
     }
 
-    /// Counts the released bytes as unused, because the starts are on disk now.
-    pub fn bury(&mut self, released: &BTreeMap<u32, u64>) {
+    /// Subtracts the bytes of compacted entries from their segments, after the new starts were written.
+    pub fn apply_released(&mut self, released: &BTreeMap<u32, u64>) {
         for (segment, bytes) in released {
             if let Some(segment) = self.segments.get_mut(segment) {
                 segment.live -= bytes;
@@ -367,19 +367,19 @@ impl Index {
 
     /// Removes the oldest segments that no group needs from the list, and returns them. The newest segment always
     /// stays.
-    pub fn take_dead(&mut self) -> Vec<u32> {
-        let mut dead = Vec::new();
+    pub fn take_unused(&mut self) -> Vec<u32> {
+        let mut unused = Vec::new();
         while self.segments.len() > 1 {
             match self.segments.first_entry() {
-                Some(oldest) if oldest.get().live == 0 => dead.push(oldest.remove_entry().0),
+                Some(oldest) if oldest.get().live == 0 => unused.push(oldest.remove_entry().0),
                 _ => break,
             }
         }
-        dead
+        unused
     }
 
-    /// Whether writing the moved starts would free the oldest segment.
-    pub fn starts_would_free(&self) -> bool {
+    /// Whether writing the pending compactions to disk would free the oldest segment.
+    pub fn compactions_would_free(&self) -> bool {
         self.segments.len() > 1
             && self.segments.first_key_value().is_some_and(|(id, segment)| {
                 segment.live == self.released.get(id).copied().unwrap_or(0)

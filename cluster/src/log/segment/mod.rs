@@ -1,16 +1,16 @@
 //! The log of all groups in append-only segment files: one write, one `fdatasync`.
 //!
-//! A [`LogWrite`] becomes one frame ([`frame`]): a crash leaves the whole frame or nothing. Segments are preallocated, so
-//! an append inside one does not meet a full disk. Each begins with a checkpoint of every group's start, end and hard
-//! state. This allows the segments before it to be deleted, oldest first, once no entry in them is needed.
+//! A [`LogWrite`] becomes one frame ([`frame`]), and recovery finds either the whole frame or nothing. Segments are
+//! preallocated, so an append inside one cannot fail on a full disk. Each segment begins with a checkpoint of every
+//! group's start, end and hard state. Older segments can therefore be deleted, oldest first, once no entry in them is
+//! needed.
 //!
-//! A group that lags or idles would pin old segments for ever. So when more than [`LogOptions::rewrite_after`] segments
-//! exist and less than half of their bytes are needed, each new segment begins with copies of the live entries of the oldest
-//! one, which is then deleted. [`SegmentLog::pinned_by`] lists the groups that hold it.
+//! A lagging or idle group would pin old segments forever. So if there are more than [`LogOptions::rewrite_after`]
+//! segments and less than half of their bytes are live, each new segment begins with copies of the live entries of the
+//! oldest one, which is then deleted. [`SegmentLog::pinned_by`] lists the groups that pin it.
 //!
-//! A failed write or sync poisons the log: every later write fails too. A full disk does not: the write leaves nothing
-//! behind and may be repeated. Damage costs the groups whose records are lost, not the whole log. Read [`frame`], then
-//! `recovery`.
+//! A failed write or sync poisons the log: every later write fails too. A full disk does not: the write has no effect
+//! and may be retried. Damage affects only the groups whose records are lost. Read [`frame`], then `recovery`.
 //!
 //! Threads: one mutex for the writer, one read-write lock for the index; no lock is held while reading files.
 
@@ -39,20 +39,23 @@ use crate::machine::GroupId;
 pub const SEGMENT_BYTES_MIN: u64 = 4 << 10;
 /// Largest allowed [`LogOptions::segment_bytes`]; positions inside a segment are 32 bits.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-/// Largest [`LogWrite`], encoded. One that is larger is refused as fatal: no batch limit of the engine comes near it.
+/// Maximum size of an encoded [`LogWrite`]. A larger one is a fatal error; the limits of the engine are far below it.
 pub const WRITE_BYTES_MAX: u64 = 1 << 30;
 
-/// Last bytes of a segment that another one follows. They show that the newest segment is missing.
+/// Written at the end of a segment when the next one is created. In the newest segment, it shows that a file is
+/// missing.
 const FOOTER: [u8; 4] = *b"IrNx";
 
 /// How a [`SegmentLog`] uses its disk.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOptions {
-    /// Size of one file, clamped to [`SEGMENT_BYTES_MIN`]..=[`SEGMENT_BYTES_MAX`]; a larger write gets a file of its own size.
+    /// Size of one file, clamped to [`SEGMENT_BYTES_MIN`]..=[`SEGMENT_BYTES_MAX`]; a larger write gets a file of its
+    /// own size.
     pub segment_bytes: u64,
     /// Segments that may exist before live entries of the oldest are copied forward. At least 2.
     pub rewrite_after: usize,
-    /// No other node has this log. If its end is damaged, the node continues without it, because nobody could replace it.
+    /// No other node has this log. If its end is damaged, the node discards the end and continues, because no replica
+    /// could replace it.
     pub is_only_copy: bool,
 }
 
@@ -84,8 +87,8 @@ pub struct SegmentLog {
 impl SegmentLog {
     /// Opens the log in `disk`, a directory of its own, and recovers it after a crash; a missing log is created.
     ///
-    /// A torn tail is cut off and wiped, and everything found is synced before this returns, so no record that was read can
-    /// vanish later. Groups whose newest records are lost are reported as [`GroupLog::is_damaged`].
+    /// A torn write at the end is overwritten with zeros. Everything else is synced before this returns, so no record
+    /// that was read can be lost later. Groups whose newest records are lost are reported as [`GroupLog::is_damaged`].
     pub fn open(disk: Arc<dyn Disk>, options: LogOptions) -> Result<SegmentLog, LogError> {
         let options = LogOptions {
             segment_bytes: options.segment_bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX),
@@ -106,9 +109,9 @@ impl SegmentLog {
         }
         let Some((&oldest, _)) = index.segments.first_key_value() else { return Vec::new() };
         let pins = index.groups.iter().map(|(&group, log)| {
-            let held = || log.entries.iter().filter(|location| location.segment == oldest);
-            let bytes = held().map(|location| u64::from(location.bytes)).sum();
-            Pin { group, entries: held().count() as u64, bytes }
+            let held = log.entries.iter().filter(|location| location.segment == oldest);
+            let bytes = held.clone().map(|location| u64::from(location.bytes)).sum();
+            Pin { group, entries: held.count() as u64, bytes }
         });
         pins.filter(|pin| pin.entries > 0).collect()
     }

@@ -1,4 +1,4 @@
-//! Reading entries back: neighbors with one `pread`.
+//! Reads entries. Entries that are close together in a segment are read with one `pread`.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::log::disk::DiskFile;
 use crate::log::{LogEntry, LogError};
 use crate::machine::GroupId;
 
-/// Bytes of other groups that one read may include.
+/// Largest gap between two entries that are read together.
 const GAP_BYTES_MAX: u32 = 4 << 10;
 /// Bytes of one read, unless a single entry is larger.
 const RUN_BYTES_MAX: u32 = 1 << 20;
@@ -42,18 +42,18 @@ pub(super) fn entries(
         buffer.truncate(count);
         let buffer = Bytes::from(buffer);
         for (at, location) in &run.entries {
-            let damaged = |what: &str| LogError::Damaged {
+            let begin = (location.offset - run.from) as usize;
+            let end = begin + location.bytes as usize;
+            let entry = if end > buffer.len() {
+                Err("the file ends before this entry")
+            } else {
+                record::entry(buffer.slice(begin..end), group, *at, location.term)
+            };
+            found.push(entry.map_err(|what| LogError::Damaged {
                 segment: segment_name(run.segment),
                 offset: u64::from(location.offset),
                 what: what.into(),
-            };
-            let begin = (location.offset - run.from) as usize;
-            let end = begin + location.bytes as usize;
-            if end > buffer.len() {
-                return Err(damaged("the file ends before this entry"));
-            }
-            let entry = record::entry(buffer.slice(begin..end), group, *at, location.term);
-            found.push(entry.map_err(damaged)?);
+            })?);
         }
     }
     Ok(found)

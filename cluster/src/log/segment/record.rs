@@ -1,4 +1,4 @@
-//! Records, of which the parts of a frame consist.
+//! The records in the parts of a frame.
 //!
 //! ```text
 //! entry = tag u8, kind u8, group u32, index u64, term u64, data length u32, crc u32, data
@@ -33,26 +33,26 @@ const CHECKPOINT: u8 = 9;
 /// One record of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Record {
-    /// An entry at `at..at + bytes` of the part; it cuts the group's log at its index.
+    /// An entry at `at..at + bytes` of the part. It replaces the group's entries with the same or higher indexes.
     Entry { group: GroupId, index: u64, term: u64, at: usize, bytes: usize },
-    /// A copy of a live entry, so that the older segment can be deleted. It does not cut the log.
+    /// A copy of a live entry, so that the older segment can be deleted. It does not affect other entries.
     Moved { group: GroupId, index: u64, term: u64, at: usize, bytes: usize },
-    /// Begins what one write changes in a group's log.
+    /// The first record of a group's changes in one write.
     Head { group: GroupId, head: Head },
     /// New hard state, as the first version wrote it.
     HardState { group: GroupId, state: HardState },
-    /// Forget all entries; the log starts after this position.
+    /// Discards all entries. The log continues after this position.
     Reset { group: GroupId, start: LogStart },
     /// The log was compacted up to this position.
     Start { group: GroupId, start: LogStart },
-    /// Forget the group.
+    /// Deletes the group's log.
     Remove { group: GroupId },
-    /// A group's log when the segment began.
+    /// The state of a group's log, at the beginning of a segment or after a compaction.
     Checkpoint { group: GroupId, checkpoint: Checkpoint },
 }
 
-/// Replica, hard state and position of a group at one write. The chain of `previous` numbers shows missing writes, and
-/// `base` allows the log to continue after one.
+/// Replica, hard state and position of a group at one write. The chain of `previous` numbers reveals lost writes, and
+/// `base` allows the log to continue after such a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     pub replica: Option<ReplicaId>,
@@ -70,7 +70,7 @@ pub(super) struct Checkpoint {
     /// Sequence number of the frame with the group's newest head.
     pub head: u64,
     pub start: LogStart,
-    /// The last entry, or `start`. The first version did not store its term: 0.
+    /// The last entry, or `start` if the log is empty.
     pub last: LogStart,
     pub state: HardState,
     /// Records of the group are lost.
@@ -247,7 +247,7 @@ pub(super) fn entry(
     Ok(LogEntry { index, term, kind, data: record.slice(ENTRY_HEADER_BYTES..) })
 }
 
-/// Reads fixed-size fields off the front.
+/// Reads fixed-size fields from the front of a slice.
 pub(super) struct Fields<'a>(pub &'a [u8]);
 
 impl Fields<'_> {

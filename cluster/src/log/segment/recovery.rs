@@ -1,13 +1,13 @@
-//! Opening: reads the segments and finds the position of the next frame.
+//! Recovery: replays the segments and finds the position of the next frame.
 //!
-//! A crash can leave a last frame of which whole sectors were not written, a newest segment whose first frame is torn, and
-//! older segments whose deletion was undone. Everything else is damage. It costs the groups whose records are lost, and only
-//! if these records are still needed: see [`Replay::settle`].
+//! A crash can leave three things: a last frame with unwritten sectors, a newest segment whose first frame is torn, and
+//! older segments whose deletion was undone. Everything else is damage. It affects only the groups that still need the
+//! lost records: see [`Replay::finish`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::frame::{self, Frame, FrameBuffer, FrameKind};
-use super::index::{Index, Place, Segment};
+use super::index::{FramePosition, Index, Segment};
 use super::roll::create_segment;
 use super::writer::Writer;
 use super::{FOOTER, LogOptions, segment_id, segment_name};
@@ -15,7 +15,7 @@ use crate::log::disk::{Disk, DiskFile};
 use crate::log::{LogError, LogStart};
 use crate::machine::GroupId;
 
-/// Bytes that are lost together if the disk cannot read them.
+/// Size of the blocks in which a file is read again after a read error.
 const READ_BYTES: usize = 4 << 10;
 /// Zeros written at once when a torn tail is wiped.
 const WIPE_CHUNK_BYTES: usize = 64 << 10;
@@ -24,12 +24,13 @@ pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, W
     let names = disk.list().map_err(fatal("list"))?;
     let mut ids: Vec<u32> = names.iter().filter_map(|name| segment_id(name)).collect();
     ids.sort_unstable();
-    let mut doomed = Vec::new();
-    drop_torn_newest(disk, &mut ids, &mut doomed)?;
-    // Deletions go oldest first and are not synced, so a crash may undo some and leave holes. The segments behind the
-    // last hole count. If the hole is a lost file instead, entries are missing and `settle` notices.
+    let mut obsolete = Vec::new();
+    drop_torn_newest(disk, &mut ids, &mut obsolete)?;
+    // Segments are deleted oldest first and without a sync, so a crash may undo some deletions and leave gaps. Only the
+    // segments after the last gap are replayed. If the gap is a lost file instead, `Replay::finish` finds that entries
+    // are missing.
     let gap = ids.windows(2).rposition(|pair| pair[1] != pair[0] + 1);
-    doomed.extend(ids.drain(..gap.map_or(0, |place| place + 1)));
+    obsolete.extend(ids.drain(..gap.map_or(0, |place| place + 1)));
 
     let mut replay = Replay::default();
     let mut writer = None;
@@ -39,12 +40,12 @@ pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, W
         let length = bytes.len() as u64;
         replay.index.segments.insert(id, Segment { file: file.clone(), bytes: length, live: 0 });
         let is_newest = ids.last() == Some(&id);
-        let tail = replay.segment(id, &mut bytes, is_newest)?;
+        let tail = replay.apply_segment(id, &mut bytes, is_newest)?;
         if is_newest {
             let end = length.saturating_sub(FOOTER.len() as u64);
             let offset = if replay.is_end_lost(id, &bytes, tail, options.is_only_copy) {
-                // The damage stays as it is, so that another start finds it, too. The next write begins a segment, whose
-                // checkpoint names the damaged groups.
+                // The damage is left in place, so that the next start finds it too. The next write begins a new
+                // segment, whose checkpoint marks the damaged groups.
                 file.sync_data().map_err(fatal("fdatasync"))?;
                 length
             } else {
@@ -54,12 +55,12 @@ pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, W
             writer = Some(Writer::new(id, file, offset, end, replay.sequence));
         }
     }
-    let mut index = replay.settle();
+    let mut index = replay.finish();
     let writer = match writer {
         Some(writer) => writer,
         None => {
-            // A first segment that a crash tore while it was created is created again.
-            for id in doomed.drain(..) {
+            // There is no segment, or the first one was torn by a crash during its creation.
+            for id in obsolete.drain(..) {
                 disk.delete(&segment_name(id)).map_err(fatal("delete"))?;
             }
             let mut checkpoint = FrameBuffer::default();
@@ -70,25 +71,26 @@ pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, W
             Writer::new(1, file, offset, end, 1)
         }
     };
-    for id in doomed {
+    for id in obsolete {
         disk.delete(&segment_name(id)).map_err(fatal("delete"))?;
     }
     disk.sync_dir().map_err(fatal("fsync of the directory"))?;
     Ok((index, writer))
 }
 
-/// A newest segment without any frame was being created during the crash: nothing in it was acknowledged.
+/// Drops the newest segment if it has no complete frame. A crash interrupted its creation, so nothing in it was
+/// acknowledged.
 fn drop_torn_newest(
     disk: &dyn Disk,
     ids: &mut Vec<u32>,
-    doomed: &mut Vec<u32>,
+    obsolete: &mut Vec<u32>,
 ) -> Result<(), LogError> {
     let Some(&newest) = ids.last() else { return Ok(()) };
     let file = disk.open(&segment_name(newest)).map_err(fatal("open"))?;
     let mut bytes = read_all(file.as_ref())?;
     let is_torn = match frame::parse(&bytes, newest, 0) {
         Ok(frame) => frame.has_gap(&bytes, 0),
-        Err(_) => !frame::mend(&mut bytes, newest, 0, None),
+        Err(_) => !frame::repair_bit_flip(&mut bytes, newest, 0, None),
     };
     if is_torn && frame::later_frame(&bytes, newest, 1, 0).is_none() {
         let name = segment_name(newest);
@@ -98,12 +100,12 @@ fn drop_torn_newest(
             tracing::info!(segment = name, "unfinished log segment is dropped");
         }
         ids.pop();
-        doomed.push(newest);
+        obsolete.push(newest);
     }
     Ok(())
 }
 
-/// Reads segments in order and notes what is lost.
+/// Replays the segments in order, and tracks which frames are lost.
 #[derive(Default)]
 struct Replay {
     index: Index,
@@ -112,15 +114,20 @@ struct Replay {
     is_started: bool,
     /// Highest sequence number of a frame that cannot be read.
     lost: u64,
-    /// The same for each group's parts of readable frames.
+    /// For each group, the highest sequence number of a frame whose part for this group is damaged.
     lost_parts: BTreeMap<GroupId, u64>,
     /// Frames of the first version were read. They have no chain that shows which group a lost frame concerned.
     has_v1: bool,
 }
 
 impl Replay {
-    /// Applies the frames of a segment. Returns the offset behind the last one.
-    fn segment(&mut self, id: u32, bytes: &mut [u8], is_newest: bool) -> Result<usize, LogError> {
+    /// Applies the frames of a segment. Returns the offset after the last one.
+    fn apply_segment(
+        &mut self,
+        id: u32,
+        bytes: &mut [u8],
+        is_newest: bool,
+    ) -> Result<usize, LogError> {
         let mut offset = 0;
         loop {
             let why = match frame::parse(bytes, id, offset) {
@@ -132,14 +139,14 @@ impl Replay {
                     if is_torn {
                         return Ok(offset);
                     }
-                    self.frame(id, offset, &frame)?;
+                    self.apply_frame(id, offset, &frame)?;
                     offset = end;
                     continue;
                 }
                 Err(why) => why,
             };
             let next = self.is_started.then_some(self.sequence + 1);
-            if frame::mend(bytes, id, offset, next) {
+            if frame::repair_bit_flip(bytes, id, offset, next) {
                 let segment = segment_name(id);
                 tracing::warn!(segment, offset, "a changed bit in the log was corrected");
                 continue;
@@ -157,8 +164,8 @@ impl Replay {
         }
     }
 
-    /// Whether frames are missing behind the last one that can be read, at `tail` of the newest segment. Nobody knows which groups
-    /// they concerned, so all groups are damaged.
+    /// Whether frames are lost after the last readable one, which ends at `tail` of the newest segment. It is unknown
+    /// which groups they changed, so all groups count as damaged.
     fn is_end_lost(&mut self, id: u32, bytes: &[u8], tail: usize, is_only_copy: bool) -> bool {
         let what = if bytes.ends_with(&FOOTER) {
             "the next segment is missing"
@@ -181,15 +188,20 @@ impl Replay {
         true
     }
 
-    fn frame(&mut self, segment: u32, offset: usize, frame: &Frame<'_>) -> Result<(), LogError> {
+    fn apply_frame(
+        &mut self,
+        segment: u32,
+        offset: usize,
+        frame: &Frame<'_>,
+    ) -> Result<(), LogError> {
         let is_first = !std::mem::replace(&mut self.is_started, true);
         let is_v1 = frame.parts.iter().any(|part| part.group.is_none());
         if !is_first && frame.sequence <= self.sequence {
-            return Err(damaged(segment, offset, "frames are out of order"));
+            return Err(damage_error(segment, offset, "frames are out of order"));
         }
         if !is_first && frame.sequence > self.sequence + 1 {
             if is_v1 || self.has_v1 {
-                return Err(damaged(segment, offset, "frames are missing before this one"));
+                return Err(damage_error(segment, offset, "frames are missing before this one"));
             }
             self.lost = frame.sequence - 1;
         }
@@ -198,23 +210,28 @@ impl Replay {
         }
         self.sequence = frame.sequence;
         self.has_v1 |= is_v1;
-        let place =
-            Place { segment, frame: offset as u64, sequence: frame.sequence, kind: frame.kind };
+        let place = FramePosition {
+            segment,
+            frame: offset as u64,
+            sequence: frame.sequence,
+            kind: frame.kind,
+        };
         for part in &frame.parts {
-            let applied = match part.is_sound {
-                true => self.index.apply(place, part, is_first),
-                false => Err("part checksum does not match"),
+            let applied = if part.is_intact {
+                self.index.apply(place, part, is_first)
+            } else {
+                Err("part checksum does not match")
             };
             let Err(what) = applied else { continue };
-            let Some(group) = part.group else { return Err(damaged(segment, offset, what)) };
+            let Some(group) = part.group else { return Err(damage_error(segment, offset, what)) };
             let name = segment_name(segment);
             tracing::error!(segment = name, offset, group = group.0, "log is damaged: {what}");
             self.lost_parts.insert(group, frame.sequence);
-            // The next head of the group must not appear to follow this one.
+            // Breaks the chain of heads, so that the group's next write detects the loss.
             self.index.groups.entry(group).or_default().head = u64::MAX;
         }
         if frame.kind == FrameKind::Checkpoint && !is_v1 {
-            // Forget groups that the checkpoint does not list: they are known only from lost frames.
+            // A checkpoint lists all groups. Any other group in the index is stale, because of lost frames.
             let listed: BTreeSet<_> = frame.parts.iter().filter_map(|part| part.group).collect();
             let known: Vec<_> = self.index.groups.keys().copied().collect();
             for group in known.into_iter().filter(|group| !listed.contains(group)) {
@@ -224,9 +241,10 @@ impl Replay {
         Ok(())
     }
 
-    /// Decides which groups are damaged. A group is intact if a later write or checkpoint confirms it. Its log then starts
-    /// behind the loss, which does no harm if the state behind that start is on disk.
-    fn settle(mut self) -> Index {
+    /// Decides which groups are damaged, and returns the index. A group is intact if a write or checkpoint after the
+    /// loss confirms it. Its log then starts after the lost entries, which is harmless if their effects were flushed to
+    /// the state store.
+    fn finish(mut self) -> Index {
         for group in self.lost_parts.keys() {
             self.index.groups.entry(*group).or_default();
         }
@@ -234,7 +252,7 @@ impl Replay {
         for (group, log) in &mut self.index.groups {
             let lost = self.lost_parts.get(group).copied().unwrap_or(0).max(self.lost);
             log.is_damaged |= lost > log.confirmed;
-            // Entries whose segment is lost.
+            // Finds the newest entry that is absent because its frame or segment is lost.
             let Some(place) = log.entries.iter().rposition(|entry| entry.segment == 0) else {
                 continue;
             };
@@ -261,7 +279,7 @@ impl Replay {
     }
 }
 
-/// Makes the newest segment clean: zeros after its last whole frame, and everything on disk.
+/// Overwrites everything after the last complete frame of the newest segment with zeros, and syncs the file.
 fn wipe(file: &dyn DiskFile, segment: u32, bytes: &mut [u8], tail: usize) -> Result<(), LogError> {
     if let Some(last) = bytes[tail..].iter().rposition(|byte| *byte != 0) {
         let length = last + 1;
@@ -280,8 +298,8 @@ fn wipe(file: &dyn DiskFile, segment: u32, bytes: &mut [u8], tail: usize) -> Res
             done += part;
         }
     }
-    // A killed process may have left frames that are only in the page cache. They count now, so a power cut must not
-    // remove them.
+    // A killed process may have left frames that are only in the page cache. Recovery has accepted them, so they must
+    // survive a power cut.
     file.sync_data().map_err(fatal("fdatasync"))
 }
 
@@ -296,7 +314,7 @@ fn read_all(file: &dyn DiskFile) -> Result<Vec<u8>, LogError> {
             tracing::error!(%error, "log is damaged: a part cannot be read");
             for (place, part) in bytes.chunks_mut(READ_BYTES).enumerate() {
                 if file.read_at((place * READ_BYTES) as u64, part).is_err() {
-                    // Not zeros, which would look like a write that a crash tore.
+                    // Zeros would look like a torn write instead of damage.
                     part.fill(0xff);
                 }
             }
@@ -305,11 +323,11 @@ fn read_all(file: &dyn DiskFile) -> Result<Vec<u8>, LogError> {
     Ok(bytes)
 }
 
-fn fatal(operation: &'static str) -> impl Fn(std::io::Error) -> LogError {
+pub(super) fn fatal(operation: &'static str) -> impl Fn(std::io::Error) -> LogError {
     move |source| LogError::Fatal { operation, source }
 }
 
-fn damaged(segment: u32, offset: usize, what: &str) -> LogError {
+fn damage_error(segment: u32, offset: usize, what: &str) -> LogError {
     LogError::Damaged {
         segment: segment_name(segment),
         offset: offset as u64,

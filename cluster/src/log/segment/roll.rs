@@ -1,4 +1,4 @@
-//! New segments: created when the last one is full, and old ones deleted or rewritten.
+//! Creates a new segment when the last one is full, and deletes or rewrites old segments.
 
 use std::io;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::frame::{DIRECTORY_BYTES, END_BYTES, FrameBuffer, FrameKind, HEADER_BYTES};
 use super::index::Segment;
 use super::record::{self, CHECKPOINT_BYTES, ENTRY_HEADER_BYTES};
+use super::recovery::fatal;
 use super::writer::Writer;
 use super::{FOOTER, LogOptions, SegmentLog, segment_name};
 use crate::log::LogError;
@@ -16,10 +17,10 @@ use crate::machine::GroupId;
 const REWRITE_FRAME_BYTES_MAX: usize = 4 << 20;
 
 impl SegmentLog {
-    /// Continues in a new segment with room for a frame of `bytes`, and frees old ones.
-    pub(super) fn make_room(&self, writer: &mut Writer, bytes: usize) -> Result<(), LogError> {
+    /// Continues in a new segment with space for a frame of `bytes`, and frees old segments.
+    pub(super) fn make_space(&self, writer: &mut Writer, bytes: usize) -> Result<(), LogError> {
         match self.roll(writer, bytes) {
-            Err(LogError::Full { .. }) if self.starts_would_help(writer) => {
+            Err(LogError::Full { .. }) if self.can_free_segment(writer) => {
                 let mut frame = FrameBuffer::default();
                 frame.begin();
                 self.put(writer, &mut frame)?;
@@ -32,15 +33,17 @@ impl SegmentLog {
         if writer.fits(bytes) { Ok(()) } else { self.roll(writer, bytes) }
     }
 
-    /// Whether writing the moved starts into the reserve would free a segment.
-    fn starts_would_help(&self, writer: &Writer) -> bool {
+    /// Whether the pending compactions fit into the reserve of the current segment, and writing them would free a
+    /// segment.
+    fn can_free_segment(&self, writer: &Writer) -> bool {
         let index = self.index.read();
-        let starts = index.moved_starts.len() * (DIRECTORY_BYTES + CHECKPOINT_BYTES);
-        let bytes = HEADER_BYTES + END_BYTES + starts;
-        writer.offset + bytes as u64 <= writer.end && index.starts_would_free()
+        let compaction_bytes =
+            index.pending_compactions.len() * (DIRECTORY_BYTES + CHECKPOINT_BYTES);
+        let bytes = HEADER_BYTES + END_BYTES + compaction_bytes;
+        writer.offset + bytes as u64 <= writer.end && index.compactions_would_free()
     }
 
-    /// Continues in a new segment that has room for a frame of `bytes`.
+    /// Continues in a new segment that has space for a frame of `bytes`.
     fn roll(&self, writer: &mut Writer, bytes: usize) -> Result<(), LogError> {
         let mut frame = FrameBuffer::default();
         frame.begin();
@@ -50,7 +53,7 @@ impl SegmentLog {
                 let checkpoint = log.checkpoint();
                 frame.part(*group, |buffer| record::put_checkpoint(buffer, *group, &checkpoint));
             }
-            let groups = std::mem::take(&mut index.moved_starts);
+            let groups = std::mem::take(&mut index.pending_compactions);
             (groups, std::mem::take(&mut index.released))
         };
         let created = create_segment(
@@ -65,7 +68,7 @@ impl SegmentLog {
         let (file, offset, end) = match created {
             Ok(created) => created,
             Err(error) => {
-                index.moved_starts.extend(released.0);
+                index.pending_compactions.extend(released.0);
                 for (segment, bytes) in released.1 {
                     *index.released.entry(segment).or_default() += bytes;
                 }
@@ -76,7 +79,7 @@ impl SegmentLog {
             }
         };
         if writer.offset <= writer.end {
-            // Without a sync: if a crash undoes it, only the loss of the new segment would go unnoticed.
+            // Not synced. If a crash undoes it, recovery only cannot detect that the new segment is missing.
             let _ = writer.file.write_at(writer.end, &FOOTER);
         }
         writer.segment += 1;
@@ -87,10 +90,10 @@ impl SegmentLog {
         writer.end = end;
         let bytes = end + FOOTER.len() as u64;
         index.segments.insert(writer.segment, Segment { file, bytes, live: 0 });
-        index.bury(&released.1);
-        let dead = index.take_dead();
+        index.apply_released(&released.1);
+        let unused = index.take_unused();
         drop(index);
-        self.delete(&dead);
+        self.delete(&unused);
         Ok(())
     }
 
@@ -104,7 +107,7 @@ impl SegmentLog {
         }
     }
 
-    /// Copies the live entries of the oldest segment into the newest, if most of the log is dead.
+    /// Copies the live entries of the oldest segment into the newest, if less than half of the log is live.
     fn rewrite_oldest(&self, writer: &mut Writer) -> Result<(), LogError> {
         let mut work: Vec<(GroupId, Vec<u64>)> = Vec::new();
         {
@@ -130,9 +133,9 @@ impl SegmentLog {
         {
             let entry = match super::read::entries(&self.index, group, at, at + 1, u64::MAX) {
                 Ok(entries) => entries,
-                // Compacted meanwhile: nothing to keep.
+                // The entry was compacted meanwhile.
                 Err(LogError::Compacted { .. }) => continue,
-                // Its segment stays. The replica that needs the entry notices the damage when it reads the entry.
+                // The old segment is kept. The replica that needs the entry finds the damage when it reads the entry.
                 Err(LogError::Damaged { .. }) => continue,
                 Err(error) => return Err(error),
             };
@@ -152,8 +155,8 @@ impl SegmentLog {
     }
 }
 
-/// Creates a durable segment that begins with `checkpoint` and has room for one more frame of `bytes`. Returns the file, the
-/// offset behind the checkpoint, and the end of the room for frames.
+/// Creates a durable segment that begins with `checkpoint` and has space for one more frame of `bytes`. Returns the
+/// file, the offset after the checkpoint, and the end of the space for frames.
 pub(super) fn create_segment(
     disk: &dyn Disk,
     options: &LogOptions,
@@ -163,11 +166,10 @@ pub(super) fn create_segment(
     bytes: usize,
 ) -> Result<(Arc<dyn DiskFile>, u64, u64), LogError> {
     let name = segment_name(segment);
-    // A sixteenth or less is reserved.
+    // Up to a sixteenth of the segment is its reserve.
     let wanted = (checkpoint.sealed_bytes() + bytes + FOOTER.len()) as u64 * 16 / 15 + 1;
     let length = options.segment_bytes.max(wanted);
     let checkpoint = checkpoint.seal(segment, 0, sequence, FrameKind::Checkpoint);
-    let fatal = |operation| move |source| LogError::Fatal { operation, source };
     let created = disk.create(&name, length).map_err(|error| ("create", error)).and_then(|file| {
         file.write_at(0, checkpoint).map_err(|error| ("write", error))?;
         Ok(file)

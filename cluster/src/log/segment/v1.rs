@@ -28,7 +28,7 @@ pub(super) fn parse(rest: &[u8], segment: u32, offset: usize) -> Result<Frame<'_
         _ => return Err("frame kind is unknown"),
     };
     let bytes = &body[..body.len().saturating_sub(END_BYTES)];
-    let part = Part { group: None, at: HEADER_BYTES, bytes, is_sound: true };
+    let part = Part { group: None, at: HEADER_BYTES, bytes, is_intact: true };
     Ok(Frame { sequence, kind, bytes: HEADER_BYTES + body.len(), parts: vec![part] })
 }
 

@@ -1,32 +1,33 @@
-//! Appending: one frame, one sync, then the index; a new segment when the last is full.
+//! Appends to the log: writes one frame, syncs it, and then updates the index.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::sync::Arc;
 
 use super::frame::{DIRECTORY_BYTES, END_BYTES, FrameBuffer, FrameKind, HEADER_BYTES};
-use super::index::{GroupIndex, Index, Place};
+use super::index::{FramePosition, GroupIndex, Index};
 use super::record::{self, CHECKPOINT_BYTES, ENTRY_HEADER_BYTES, HEAD_BYTES, Head, RESET_BYTES};
 use super::{SegmentLog, WRITE_BYTES_MAX};
 use crate::log::disk::{DiskFile, is_full};
 use crate::log::{GroupWrite, LogError, LogStart, LogWrite};
 use crate::machine::GroupId;
 
-/// Space at the end of each segment, reserved for compacted starts. On a full disk, writing them frees old segments.
+/// Space at the end of each segment that is reserved for recording compactions. On a full disk, this frees old
+/// segments.
 const RESERVE_BYTES_MAX: u64 = 256 << 10;
 /// A larger encode buffer than this is not kept between writes.
 const BUFFER_BYTES_KEPT: usize = 8 << 20;
 
-/// Position of the next frame.
+/// The current segment, and the position of the next frame in it.
 pub(super) struct Writer {
     pub segment: u32,
     pub file: Arc<dyn DiskFile>,
     pub offset: u64,
-    /// End of the room for frames.
+    /// End of the space for frames.
     pub end: u64,
     /// Sequence number of the last frame.
     pub sequence: u64,
-    /// Bytes behind `offset` that a refused write may have filled.
+    /// Bytes after `offset` that a write may have changed before it failed on a full disk.
     pub refused: usize,
     frame: FrameBuffer,
     /// The first failure; nothing is written after it.
@@ -45,7 +46,7 @@ impl Writer {
         Self { segment, file, offset, end, sequence, refused: 0, frame, failed: None }
     }
 
-    /// Refuses once anything has failed.
+    /// Fails if an earlier write or sync has failed.
     pub fn check(&self) -> Result<(), LogError> {
         match &self.failed {
             None => Ok(()),
@@ -68,7 +69,7 @@ impl Writer {
     /// Writes and syncs a frame at the tail.
     fn put(&mut self, frame: &mut FrameBuffer) -> Result<(), LogError> {
         if self.refused > 0 {
-            // Recovery takes everything behind the last frame that is not zero for a part of the next one.
+            // Erases the rest of the failed write. Recovery would mistake it for a part of a later frame.
             self.write(&vec![0; self.refused])?;
             self.refused = 0;
         }
@@ -81,8 +82,8 @@ impl Writer {
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), LogError> {
         if let Err(error) = self.file.write_at(self.offset, bytes) {
-            // A copying file system can fill up inside preallocated room. The part that was written is not a whole frame: its
-            // end is missing.
+            // A copy-on-write file system can run out of space even inside a preallocated file. The bytes that were
+            // written are not a valid frame, because the end marker is missing.
             if is_full(&error) {
                 self.refused = self.refused.max(bytes.len());
                 return Err(LogError::Full { needed: bytes.len() as u64 });
@@ -104,7 +105,7 @@ fn is_empty(write: &GroupWrite) -> bool {
         && write.entries.is_empty()
 }
 
-/// Checks a write before anything is written, and works out the head of each group that it changes.
+/// Validates a write, and computes the [`Head`] of each group that it changes.
 pub(super) fn heads(write: &LogWrite, index: &Index) -> Result<Vec<Option<Head>>, LogError> {
     let entries = write.groups.iter().flat_map(|(_, group)| &group.entries);
     let bytes: u64 = entries.map(|entry| entry.data.len() as u64 + 64).sum();
@@ -121,14 +122,14 @@ pub(super) fn heads(write: &LogWrite, index: &Index) -> Result<Vec<Option<Head>>
         return Err(LogError::Fatal { operation: "encode", source });
     }
     let none = GroupIndex::default();
-    let known = |(group, write): &(GroupId, GroupWrite)| {
+    let heads = write.groups.iter().map(|(group, write)| {
         let log = index.groups.get(group).filter(|_| !write.remove);
         head(*group, write, log.unwrap_or(&none))
-    };
-    write.groups.iter().map(known).collect()
+    });
+    heads.collect()
 }
 
-/// Refuses a write that would leave a hole.
+/// Computes the head of one group. Fails if the write would leave a gap in its log.
 fn head(group: GroupId, write: &GroupWrite, log: &GroupIndex) -> Result<Option<Head>, LogError> {
     if is_empty(write) {
         return Ok(None);
@@ -163,34 +164,35 @@ fn head(group: GroupId, write: &GroupWrite, log: &GroupIndex) -> Result<Option<H
     }))
 }
 
-/// Length of the frame that a write becomes, at most.
+/// Upper bound for the length of a write's frame.
 fn frame_bytes(write: &LogWrite) -> usize {
-    let group = |(_, write): &(GroupId, GroupWrite)| {
-        let entries = write.entries.iter().map(|entry| ENTRY_HEADER_BYTES + entry.data.len());
-        DIRECTORY_BYTES + HEAD_BYTES + RESET_BYTES + entries.sum::<usize>()
-    };
-    HEADER_BYTES + END_BYTES + write.groups.iter().map(group).sum::<usize>()
+    let mut bytes = HEADER_BYTES + END_BYTES;
+    for (_, group) in &write.groups {
+        let entries = group.entries.iter().map(|entry| ENTRY_HEADER_BYTES + entry.data.len());
+        bytes += DIRECTORY_BYTES + HEAD_BYTES + RESET_BYTES + entries.sum::<usize>();
+    }
+    bytes
 }
 
-/// Starts that are written along with a frame, and the bytes that they release.
-type Starts = (BTreeSet<GroupId>, BTreeMap<u32, u64>);
+/// The groups whose compaction a frame records, and the bytes that this releases in each segment.
+type Compactions = (BTreeSet<GroupId>, BTreeMap<u32, u64>);
 
 impl SegmentLog {
     /// Appends a write as one frame, in a new segment if it does not fit into the last one.
     pub(super) fn append(&self, writer: &mut Writer, write: &LogWrite) -> Result<(), LogError> {
         let (heads, removes) = {
             let index = self.index.read();
-            let removes = |(group, write): &(GroupId, GroupWrite)| {
+            let removes = write.groups.iter().map(|(group, write)| {
                 write.remove && index.groups.get(group).is_some_and(GroupIndex::is_present)
-            };
-            (heads(write, &index)?, write.groups.iter().map(removes).collect::<Vec<_>>())
+            });
+            (heads(write, &index)?, removes.collect::<Vec<_>>())
         };
         if heads.iter().all(Option::is_none) && !removes.contains(&true) {
             return Ok(());
         }
         let bytes = frame_bytes(write);
         if !writer.fits(bytes) {
-            self.make_room(writer, bytes)?;
+            self.make_space(writer, bytes)?;
         }
         let mut frame = std::mem::take(&mut writer.frame);
         if frame.capacity() > BUFFER_BYTES_KEPT {
@@ -200,7 +202,7 @@ impl SegmentLog {
         for (((group, write), head), removes) in write.groups.iter().zip(&heads).zip(removes) {
             if removes {
                 // A compaction of the old log must not be applied to the next one.
-                self.index.write().moved_starts.remove(group);
+                self.index.write().pending_compactions.remove(group);
                 frame.part(*group, |buffer| record::put_remove(buffer, *group));
             }
             let Some(head) = head else { continue };
@@ -219,55 +221,59 @@ impl SegmentLog {
         result
     }
 
-    /// Appends a frame with the starts that moved, and brings the index up to date.
+    /// Adds the pending compactions to a frame, appends it, and updates the index.
     pub(super) fn put(&self, writer: &mut Writer, frame: &mut FrameBuffer) -> Result<(), LogError> {
-        let (groups, released) = self.take_starts(writer, frame);
+        let (groups, released) = self.take_compactions(writer, frame);
         let offset = writer.offset;
         if let Err(error) = writer.put(frame) {
             let mut index = self.index.write();
-            index.moved_starts.extend(groups);
+            index.pending_compactions.extend(groups);
             for (segment, bytes) in released {
                 *index.released.entry(segment).or_default() += bytes;
             }
             return Err(error);
         }
-        let place = Place {
+        let place = FramePosition {
             segment: writer.segment,
             frame: offset,
             sequence: writer.sequence,
             kind: FrameKind::Write,
         };
-        let dead = {
+        let unused = {
             let mut index = self.index.write();
             for part in frame.parts() {
                 if let Err(what) = index.apply(place, &part, false) {
                     return Err(writer.fail("index", io::Error::other(what)));
                 }
             }
-            index.bury(&released);
-            index.take_dead()
+            index.apply_released(&released);
+            index.take_unused()
         };
-        self.delete(&dead);
+        self.delete(&unused);
         Ok(())
     }
 
-    /// Adds the moved starts to a frame if they fit into the segment, reserve included.
-    fn take_starts(&self, writer: &Writer, frame: &mut FrameBuffer) -> Starts {
+    /// Adds the new start of each compacted log to a frame, if they fit into the segment including its reserve.
+    fn take_compactions(&self, writer: &Writer, frame: &mut FrameBuffer) -> Compactions {
         let mut index = self.index.write();
-        let starts = index.moved_starts.len() * (DIRECTORY_BYTES + CHECKPOINT_BYTES);
-        if writer.offset + (frame.sealed_bytes() + starts) as u64 > writer.end {
-            return Starts::default();
+        let compaction_bytes =
+            index.pending_compactions.len() * (DIRECTORY_BYTES + CHECKPOINT_BYTES);
+        if writer.offset + (frame.sealed_bytes() + compaction_bytes) as u64 > writer.end {
+            return Compactions::default();
         }
-        // The frame may change or remove these groups itself, after which a checkpoint from before would contradict it.
+        // For groups that the frame changes, a checkpoint of the state before the frame would contradict the changes.
         let changed: HashSet<GroupId> = frame.parts().filter_map(|part| part.group).collect();
-        let groups = std::mem::take(&mut index.moved_starts);
+        let groups = std::mem::take(&mut index.pending_compactions);
         for group in &groups {
             if let Some(log) = index.groups.get(group) {
                 let checkpoint = log.checkpoint();
                 let start = log.start;
-                frame.part(*group, |buffer| match changed.contains(group) {
-                    true => record::put_start(buffer, *group, start),
-                    false => record::put_checkpoint(buffer, *group, &checkpoint),
+                frame.part(*group, |buffer| {
+                    if changed.contains(group) {
+                        record::put_start(buffer, *group, start)
+                    } else {
+                        record::put_checkpoint(buffer, *group, &checkpoint)
+                    }
                 });
             }
         }

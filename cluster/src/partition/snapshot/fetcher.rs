@@ -11,38 +11,38 @@ use raft::eraftpb::ConfState;
 use super::super::defect::{Defect, Defects};
 use super::super::limits::{SNAPSHOT_REPLY_TICKS_MAX, SNAPSHOT_REQUESTS_MAX};
 use super::super::output::{FetchRequest, FetchResult};
-use super::super::record::{Applied, key_range};
+use super::super::record::Applied;
 use super::streams::{Range, stream_ends};
-use super::{AREAS, SnapshotConfig, SnapshotOutput, failed, is_full, message};
+use super::{AREAS, SnapshotConfig, SnapshotOutput, is_full, message, store_failure};
 use crate::machine::{GroupId, NodeId};
-use crate::storage::{Area, Change, StateStore, StorageError};
+use crate::storage::{Area, Change, StateStore, StorageError, key_range};
 
 /// Content of the next request.
 #[derive(Clone, Debug)]
 enum Phase {
-    /// Event rows, as many as fit.
+    /// The missing event rows, which need no consistent view.
     Events,
-    /// The beginning of a consistent state.
+    /// The first part of a consistent state.
     State,
-    /// Its rows from this one on.
+    /// The next part of that state, from this position.
     StateFrom(proto::SnapshotPosition),
 }
 
-/// The fetch that is under way.
+/// The fetch that is in progress.
 struct Fetch {
     request: FetchRequest,
-    /// Number of the transfer, and of its last request.
+    /// Id of the transfer, and number of its last request.
     transfer: u64,
     step: u64,
     phase: Phase,
     /// Ticks since the last request was sent; `None` if the next one is due.
     waits: Option<u64>,
     requests: u32,
-    /// The position before the fetch, marked as partial.
+    /// The applied record from before the fetch, marked as partial.
     before: Applied,
-    /// Rows have been changed.
+    /// Whether rows have been replaced already.
     is_partial: bool,
-    /// A reply that the store had no room for.
+    /// A reply that is not written yet, for example because the state store applies backpressure.
     reply: Option<proto::SnapshotReply>,
 }
 
@@ -103,14 +103,16 @@ impl Fetcher {
         }
     }
 
-    /// Writes the last reply and sends the next request. `true` if the store has no room at the moment.
+    /// Writes the last reply and sends the next request. Returns `true` if it must wait for the state store.
     pub(super) fn poll(&mut self, out: &mut SnapshotOutput) -> bool {
         loop {
             let Some(mut fetch) = self.current.take() else {
                 let Some(request) = self.queue.pop_front() else { return false };
                 match self.begin(request) {
                     Ok(fetch) => self.current = Some(fetch),
-                    Err(error) => out.fetched.push((request.group, request.replica, failed(error))),
+                    Err(error) => {
+                        out.fetched.push((request.group, request.replica, store_failure(error)))
+                    }
                 }
                 continue;
             };
@@ -127,11 +129,7 @@ impl Fetcher {
             }
             if fetch.reply.is_none() && fetch.waits.is_none() {
                 if fetch.requests >= SNAPSHOT_REQUESTS_MAX {
-                    out.fetched.push((
-                        fetch.request.group,
-                        fetch.request.replica,
-                        interrupted(&fetch),
-                    ));
+                    out.fetched.push((fetch.request.group, fetch.request.replica, abandon(&fetch)));
                     continue;
                 }
                 match self.next_request(&mut fetch) {
@@ -145,7 +143,7 @@ impl Fetcher {
                         out.fetched.push((
                             fetch.request.group,
                             fetch.request.replica,
-                            failed(error),
+                            store_failure(error),
                         ));
                         continue;
                     }
@@ -197,8 +195,8 @@ impl Fetcher {
     fn accept(&mut self, fetch: &mut Fetch, reply: proto::SnapshotReply) -> Option<FetchResult> {
         match reply.refusal() {
             proto::SnapshotRefusal::None => {}
-            proto::SnapshotRefusal::NoReplica => return Some(interrupted(fetch)),
-            // The next request goes out when this one would have timed out.
+            proto::SnapshotRefusal::NoReplica => return Some(abandon(fetch)),
+            // The request is repeated after its timeout.
             proto::SnapshotRefusal::Busy => {
                 fetch.requests = 0;
                 return None;
@@ -211,9 +209,9 @@ impl Fetcher {
                 return None;
             }
         }
-        if !is_sound(fetch.request.group, &reply) {
+        if !is_valid(fetch.request.group, &reply) {
             tracing::warn!(from = fetch.request.source.0, "a part of a snapshot is not valid");
-            return Some(interrupted(fetch));
+            return Some(abandon(fetch));
         }
         match self.write(fetch, &reply) {
             Ok(Step::Complete) => return Some(FetchResult::Complete),
@@ -224,7 +222,7 @@ impl Fetcher {
             }
             // The same reply is written again after the next tick.
             Err(error) if is_full(&error) => fetch.reply = Some(reply),
-            Err(error) => return Some(failed(error)),
+            Err(error) => return Some(store_failure(error)),
         }
         None
     }
@@ -264,14 +262,16 @@ impl Fetcher {
             if matches!(step, Step::Continue(_)) {
                 changes.push(fetch.before.put(group));
             }
-            crate::metrics::snapshot_bytes(reply.rows.iter().map(|row| row.value.len()).sum());
+            crate::metrics::count_snapshot_bytes(
+                reply.rows.iter().map(|row| row.value.len()).sum(),
+            );
             self.state.write(&changes)?;
             fetch.is_partial = true;
         }
         Ok(step)
     }
 
-    /// Ranges of event rows that the source does not have, as far as there are rows.
+    /// The non-empty ranges of local event rows outside of `kept`, which must be deleted.
     fn surplus(
         &self,
         group: GroupId,
@@ -304,14 +304,14 @@ fn area(row: &proto::SnapshotRow) -> Option<Area> {
     AREAS.iter().find(|(number, _)| *number == row.area).map(|(_, area)| *area)
 }
 
-/// Whether a reply has rows of this group only, and members that decode.
-fn is_sound(group: GroupId, reply: &proto::SnapshotReply) -> bool {
+/// Whether a reply has only rows of this group, and its members can be decoded.
+fn is_valid(group: GroupId, reply: &proto::SnapshotReply) -> bool {
     let prefix = group.0.to_be_bytes();
     reply.rows.iter().all(|row| row.key.starts_with(&prefix) && area(row).is_some())
         && ConfState::decode(&*reply.members).is_ok()
 }
 
-/// The result of a fetch that has to begin again.
-fn interrupted(fetch: &Fetch) -> FetchResult {
+/// The result of a fetch that was abandoned.
+fn abandon(fetch: &Fetch) -> FetchResult {
     if fetch.is_partial { FetchResult::Partial } else { FetchResult::Unchanged }
 }

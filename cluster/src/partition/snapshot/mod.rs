@@ -1,18 +1,19 @@
-//! Snapshots: the state of a group for a replica that the log cannot bring up to date.
+//! Snapshots: the state of a group, for a replica that needs entries which the leader has already compacted.
 //!
-//! The replica that lacks the state fetches it, one message after the other, so neither side holds more than one message in
-//! memory. Everything here runs on a thread of its own, beside the engine.
+//! The replica pulls the snapshot one message at a time, so neither side holds more than one message in memory. This
+//! module runs on its own thread.
 //!
 //! 1. The leader offers a snapshot: only a position in the log (`ready.rs`). The engine of the follower answers with a
 //!    [`FetchRequest`].
-//! 2. The [`Fetcher`] first gets the event rows that it lacks. They are most of the data and never change, so an interrupted fetch
-//!    continues behind the last row, also from another node.
-//! 3. Then it gets one consistent state: the last event rows, and all records. The [`Source`] keeps a view of its store
-//!    meanwhile, and its log from this position on.
-//! 4. The replica starts again at the position of the new state (`group.rs`).
+//! 2. The [`Fetcher`] first gets the event rows that it lacks. They are most of the data and never change, so an
+//!    interrupted fetch
+//!    continues after the last row, even from another node.
+//! 3. Then it gets one consistent state: the last event rows, and all records. Meanwhile the [`Source`] keeps a view
+//!    of its store, and the log entries that follow this view.
+//! 4. The replica is reopened at the index of the new state (`group.rs`).
 //!
-//! From the first row until the last the state is marked as partial, so a crash in between leads to another fetch and not to a
-//! replica with a mixture of two states.
+//! From the first row until the last, the state is marked as partial. After a crash in between, the replica fetches
+//! again instead of running with a mix of two states.
 
 mod fetcher;
 mod source;
@@ -30,12 +31,11 @@ use super::defect::Defects;
 use super::error::NodeError;
 use super::limits::SNAPSHOT_CHUNK_BYTES;
 use super::output::{FetchRequest, FetchResult};
-use super::record::key_range;
 use super::transport::{MessageKind, PeerMessage};
 use crate::machine::{GroupId, NodeId, ReplicaId};
-use crate::storage::{Area, Change, StateStore, StorageError};
+use crate::storage::{Area, StateStore, StorageError, delete_group};
 
-/// Number of an area in messages.
+/// The numbers that identify the areas in messages.
 const AREAS: [(u32, Area); 2] = [(1, Area::Records), (2, Area::Events)];
 
 /// The work from one [`Snapshots::poll`].
@@ -43,11 +43,12 @@ const AREAS: [(u32, Area); 2] = [(1, Area::Records), (2, Area::Events)];
 pub struct SnapshotOutput {
     /// Messages to other nodes.
     pub messages: Vec<(NodeId, PeerMessage)>,
-    /// Fetches that have ended, for [`Engine::fetched`](super::Engine::fetched).
+    /// Fetches that have ended, for [`Engine::on_fetched`](super::Engine::on_fetched).
     pub fetched: Vec<(GroupId, ReplicaId, FetchResult)>,
-    /// Groups whose state is deleted, for [`Engine::deleted`](super::Engine::deleted).
+    /// Groups whose state is deleted, for [`Engine::on_deleted`](super::Engine::on_deleted).
     pub deleted: Vec<GroupId>,
-    /// States that other nodes fetch, with their log index, for [`Engine::serving`](super::Engine::serving).
+    /// Groups and log indexes of the snapshots that other nodes fetch, for
+    /// [`Engine::on_serving`](super::Engine::on_serving).
     pub serving: Vec<(GroupId, u64)>,
 }
 
@@ -62,7 +63,7 @@ impl SnapshotOutput {
 /// Settings of [`Snapshots`].
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotConfig {
-    /// Must differ at each start: a transfer must not accept answers to one of an earlier process.
+    /// The first transfer id. Must differ at each start, so that replies to an earlier process are not accepted.
     pub seed: u64,
     /// Bytes of rows in one message (at least one row).
     pub chunk_bytes: usize,
@@ -100,7 +101,7 @@ impl Snapshots {
         }
     }
 
-    /// Begins a fetch as soon as the ones before it have ended.
+    /// Queues a fetch. Fetches run one at a time.
     pub fn fetch(&mut self, request: FetchRequest) {
         self.fetcher.fetch(request);
     }
@@ -112,7 +113,7 @@ impl Snapshots {
         self.deletions.push(group);
     }
 
-    /// A message of kind [`MessageKind::Snapshot`].
+    /// Handles a message of kind [`MessageKind::Snapshot`].
     pub fn receive(&mut self, from: NodeId, group: GroupId, payload: Bytes) {
         let Ok(proto::SnapshotMessage { request, reply }) = proto::SnapshotMessage::decode(payload)
         else {
@@ -133,27 +134,25 @@ impl Snapshots {
         }
     }
 
-    /// Whether nothing depends on [`tick`](Self::tick).
+    /// Whether no transfer, fetch or deletion is pending, so that [`tick`](Self::tick) need not be called.
     pub fn is_idle(&self) -> bool {
         self.source.is_idle() && self.fetcher.is_idle() && self.deletions.is_empty()
     }
 
-    /// One [`TICK`](super::limits::TICK) has passed.
+    /// Advances time by one [`TICK`](super::limits::TICK).
     pub fn tick(&mut self) {
         self.ticks += 1;
         self.source.tick(self.ticks);
         self.fetcher.tick();
     }
 
-    /// The work to do now. `true` if more waits until the state store has room.
+    /// Returns the work to do now, and whether more work waits until the state store accepts writes.
     pub fn poll(&mut self) -> (SnapshotOutput, bool) {
         let mut failed = Vec::new();
         for group in std::mem::take(&mut self.deletions) {
-            let (from, to) = key_range(group);
-            let delete = |area| Change::DeleteRange(area, from.clone(), to.clone());
-            match self.state.write(&[delete(Area::Records), delete(Area::Events)]) {
+            match self.state.write(&delete_group(group)) {
                 Ok(()) => self.out.deleted.push(group),
-                // The engine will get the same error. Until then, nothing is lost.
+                // The next poll tries again. If the error is permanent, the engine gets it too and stops the node.
                 Err(_) => failed.push(group),
             }
         }
@@ -172,6 +171,6 @@ fn is_full(error: &StorageError) -> bool {
     matches!(error, StorageError::Engine { full: true, .. })
 }
 
-fn failed(error: StorageError) -> FetchResult {
+fn store_failure(error: StorageError) -> FetchResult {
     FetchResult::Failed(NodeError::Storage(error))
 }

@@ -8,11 +8,11 @@ use prost11::Message as _;
 
 use super::super::defect::Defect;
 use super::super::limits::{SNAPSHOT_IDLE_TICKS_MAX, SNAPSHOTS_SENT_MAX};
-use super::super::record::{Applied, applied_key, key_range};
+use super::super::record::{Applied, applied_key};
 use super::streams::{Range, compare};
 use super::{AREAS, SnapshotConfig};
 use crate::machine::{GroupId, NodeId};
-use crate::storage::{Area, StateStore, StateView, StorageError};
+use crate::storage::{Area, StateStore, StateView, StorageError, key_range};
 
 /// A consistent state that a node is fetching.
 struct Transfer {
@@ -23,7 +23,7 @@ struct Transfer {
     applied: Applied,
     ranges: Vec<(Area, Range)>,
     used_at: u64,
-    /// The last rows were sent. The transfer stays in case the message is lost, but can be replaced by another one.
+    /// The last rows were sent. The transfer is kept in case that message is lost, but another one may evict it.
     is_complete: bool,
 }
 
@@ -46,7 +46,7 @@ impl Source {
         self.transfers.is_empty()
     }
 
-    /// The replica of this group is removed.
+    /// Ends the transfers of a group whose replica is removed.
     pub(super) fn forget(&mut self, group: GroupId) {
         self.transfers.retain(|transfer| transfer.group != group);
     }
@@ -64,7 +64,7 @@ impl Source {
         let mut reply = proto::SnapshotReply { transfer: number, step, ..Default::default() };
         if !consistent {
             let view = state.view()?;
-            match complete(group, &*view)? {
+            match load_complete_state(group, &*view)? {
                 Some(_) => {
                     let (kept, missing) = compare(group, &*view, &streams)?;
                     let ranges: Vec<_> =
@@ -76,8 +76,8 @@ impl Source {
             }
             return Ok((reply, None));
         }
-        let known = |transfer: &Transfer| transfer.node == node && transfer.group == group;
-        let place = match self.transfers.iter().position(known) {
+        let place = match self.transfers.iter().position(|it| it.node == node && it.group == group)
+        {
             Some(place) if next.is_some() && self.transfers[place].number == number => place,
             _ if next.is_some() => {
                 reply.set_refusal(proto::SnapshotRefusal::Expired);
@@ -97,7 +97,7 @@ impl Source {
                     return Ok((reply, None));
                 }
                 let view = state.view()?;
-                let Some(applied) = complete(group, &*view)? else {
+                let Some(applied) = load_complete_state(group, &*view)? else {
                     reply.set_refusal(proto::SnapshotRefusal::NoReplica);
                     return Ok((reply, None));
                 };
@@ -124,7 +124,7 @@ impl Source {
         transfer.used_at = ticks;
         if self.config.defects.has(Defect::MixedSnapshot) {
             transfer.view = state.view()?;
-            transfer.applied = complete(group, &*transfer.view)?.unwrap_or_default();
+            transfer.applied = load_complete_state(group, &*transfer.view)?.unwrap_or_default();
         }
         reply.index = transfer.applied.index;
         reply.term = transfer.applied.term;
@@ -135,15 +135,18 @@ impl Source {
     }
 }
 
-/// The position of the state, or `None` if it is missing or incomplete.
-fn complete(group: GroupId, view: &dyn StateView) -> Result<Option<Applied>, StorageError> {
+/// The applied record of a group, or `None` if its state is missing or incomplete.
+fn load_complete_state(
+    group: GroupId,
+    view: &dyn StateView,
+) -> Result<Option<Applied>, StorageError> {
     let applied = Applied::load_from(group, view)?;
     Ok(applied.filter(|applied| !applied.is_partial && applied.index > 0))
 }
 
 fn ranges_to_proto(ranges: Vec<Range>) -> Vec<proto::KeyRange> {
-    let range = |(from, to): Range| proto::KeyRange { from: from.into(), to: to.into() };
-    ranges.into_iter().map(range).collect()
+    let ranges = ranges.into_iter();
+    ranges.map(|(from, to)| proto::KeyRange { from: from.into(), to: to.into() }).collect()
 }
 
 /// Adds rows from `position` on to a reply, until it is full.

@@ -1,18 +1,17 @@
-//! Which event rows a replica has, so that it gets only the others.
+//! Finds the event rows that a replica lacks, so that a snapshot contains only those.
 //!
-//! Rows are written once, with the same content on every replica, and deleted by range. In a stream (all keys with the same
-//! beginning before the last 8 bytes) keys only grow. So if two replicas have the same last row of one of them, they agree on all
-//! rows before it, except for deleted ones.
+//! Rows are written once, with the same content on every replica, and deleted by range. A *stream* consists of the keys
+//! that differ only in their last 8 bytes, and its keys only increase. So if the last row of a stream on one replica
+//! also exists on another, both agree on all earlier rows, except for deleted ones.
 
 use std::ops::ControlFlow;
 
 use ironhub_proto as proto;
 
-use super::super::record::{key_range, prefix_end};
 use crate::machine::GroupId;
-use crate::storage::{Area, StateView, StorageError};
+use crate::storage::{Area, StateView, StorageError, key_range, prefix_end};
 
-/// Bytes of the growing number at the end of a key.
+/// Length of the sequence number at the end of a key.
 const NUMBER_BYTES: usize = 8;
 
 /// One stream: its first and last row.
@@ -22,7 +21,7 @@ struct Stream {
     last: proto::StreamEnd,
 }
 
-/// The keys from the first one up to, not including, the second.
+/// A half-open range of keys.
 pub(super) type Range = (Vec<u8>, Vec<u8>);
 
 fn streams(group: GroupId, view: &dyn StateView) -> Result<Vec<Stream>, StorageError> {
@@ -56,8 +55,8 @@ pub(super) fn stream_ends(
     Ok(streams(group, view)?.into_iter().map(|stream| stream.last).collect())
 }
 
-/// Compares the rows of `view` with the last rows of another replica. Returns the ranges whose rows the other one keeps, and the
-/// ranges that it lacks.
+/// Compares the rows of `view` with the last rows of another replica. Returns the ranges that the other replica can
+/// keep, and the ranges that it lacks.
 pub(super) fn compare(
     group: GroupId,
     view: &dyn StateView,
@@ -67,10 +66,10 @@ pub(super) fn compare(
     let mut missing = Vec::new();
     for Stream { prefix, first_key, last } in streams(group, view)? {
         let end = after(&last.last_key);
-        let same_stream = |known: &&proto::StreamEnd| {
+        let same_stream = other.iter().find(|known| {
             known.last_key.len() == first_key.len() && known.last_key.starts_with(&prefix)
-        };
-        let known = match other.iter().find(same_stream) {
+        });
+        let known = match same_stream {
             Some(known) => view.get(Area::Events, &known.last_key)?.and_then(|value| {
                 (crc32c::crc32c(&value) == known.checksum).then(|| known.last_key.to_vec())
             }),
@@ -91,7 +90,7 @@ pub(super) fn compare(
     Ok((kept, missing))
 }
 
-/// The first key behind `key`.
+/// The smallest key after `key`.
 fn after(key: &[u8]) -> Vec<u8> {
     let mut next = key.to_vec();
     next.push(0);
@@ -106,7 +105,7 @@ mod tests {
 
     const GROUP: GroupId = GroupId(3);
 
-    /// Rows of stream `s` as text: `a1` is row 1 of stream `a`, its content the letter behind it.
+    /// A store with the rows in a text: `a1x` is row 1 of stream `a` with the value `x`.
     fn store(rows: &str) -> MemoryStore {
         let store = MemoryStore::new();
         for row in rows.split_whitespace() {
@@ -123,7 +122,7 @@ mod tests {
         [&GROUP.0.to_be_bytes()[..], &[stream], &u64::from(number).to_be_bytes()].concat()
     }
 
-    /// The rows of `view` in ranges, as text.
+    /// The rows of `store` in `ranges`, as text.
     fn text(store: &MemoryStore, ranges: &[Range]) -> String {
         let mut text = Vec::new();
         for (from, to) in ranges {

@@ -3,21 +3,22 @@
 //! **After a crash.** Batches go to memtables only. All column families are flushed together (`atomic_flush`), each
 //! flush up to one point of the write order, so the disk always has a prefix of whole batches over both areas.
 //!
-//! **Deleted event ranges.** A `DeleteRange` over events is a tombstone like any other change, so it obeys that rule.
-//! Freeing the room is a second step, in [`RocksStore::flush`], once the tombstone is on disk: files that are wholly inside
-//! the range are unlinked instead of compacted. Compaction of events is paused from before that flush until after the
-//! unlinking, so the tombstone stays above every older file and no row that it hides can come back. A range that gets new
-//! rows is not unlinked ([`ranges`]).
+//! **Deleted event ranges.** A `DeleteRange` over events is a tombstone, which is as durable as any other change.
+//! [`RocksStore::flush`] frees the space once the tombstone is on disk: it unlinks files that are completely inside the
+//! range, instead of compacting them. Compaction of events is paused from before that flush until after the unlinking,
+//! so the tombstone stays above every older file and no deleted row can reappear. A range that gets new rows is not
+//! unlinked ([`ranges`]).
 //!
-//! **A full disk.** A flush that meets it leaves RocksDB with a background error: writes and flushes fail with `full: true`,
-//! reads continue, memtables keep their rows. RocksDB's file manager then looks every 5 seconds; as soon as there is room for the
-//! memtables again it flushes them and clears the error by itself (`SstFileManagerImpl::ClearError` in its source), and
-//! writes work again without a restart. First it fails once more for each flush that was waiting, a second each;
-//! [`RocksStore::has_room`] keeps them few. A full disk during compaction only delays compaction. Any other background
-//! error (a failed sync) stays until the process restarts: writes fail with `full: false`.
+//! **A full disk.** If a flush fails on a full disk, RocksDB sets a background error: writes and flushes fail with
+//! `full: true`, reads continue, and memtables keep their rows. RocksDB then checks the free space every 5 seconds. As
+//! soon as the memtables fit, it flushes them and clears the error (`SstFileManagerImpl::ClearError` in its source), so
+//! writes work again without a restart. Before that, each waiting flush fails once more, which takes a second each;
+//! [`RocksStore::has_room`] keeps their number low. A full disk during compaction only delays the compaction. Any other
+//! background error, such as a failed sync, stays until the process restarts: writes fail with `full: false`.
 //!
-//! **Slow flushes.** RocksDB would block writers while too many memtables wait for a flush, and with them the thread that
-//! drives all partitions. So its own limits are out of reach, and [`RocksStore::has_room`] asks the caller to wait.
+//! **Slow flushes.** RocksDB stalls writers while too many memtables wait for a flush, which would block the thread
+//! that drives all partitions. So its stall limits are set very high, and [`RocksStore::has_room`] asks the caller to
+//! wait instead.
 //!
 //! **Damaged files.** See [`salvage`].
 
@@ -45,22 +46,22 @@ const RECORDS: &str = "records";
 const EVENTS: &str = "events";
 /// Bytes written between two checks of the size of all memtables.
 const MEMTABLE_CHECK_BYTES: u64 = 1 << 20;
-/// Longest time that writers are asked to wait for a flush. No disk is that slow, and one more write does no harm.
+/// Longest time for which backpressure lasts. No disk is that slow, and one more write does no harm.
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Bounds of one store.
+/// Limits of one store.
 #[derive(Clone, Copy, Debug)]
 pub struct RocksOptions {
     /// Block cache for both areas, indexes and filters included, in bytes.
     pub cache_bytes: usize,
-    /// All memtables together, in bytes; reaching it starts a flush. About as much again may exist while flushing.
+    /// Total size of the memtables at which a flush starts. They may grow to about twice this size during a flush.
     /// After a full disk, half of this must be free before writes work again.
     pub memtable_bytes: usize,
     /// Table files kept open.
     pub open_files_max: i32,
     /// Threads for flushes and compactions.
     pub background_jobs: i32,
-    /// Size of one file of events; retention gives room back in such pieces.
+    /// Size of one file of events. Retention frees disk space in steps of this size.
     pub events_file_bytes: u64,
 }
 
@@ -84,7 +85,7 @@ struct Damage {
 }
 
 impl Damage {
-    /// Notes damage, so that the next start rebuilds the database.
+    /// If `result` shows damage, writes the marker file that makes the next start rebuild the database.
     fn mark<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(StorageError::Damaged(message)) = &result {
             salvage::mark(&self.path, message);
@@ -92,7 +93,7 @@ impl Damage {
         result
     }
 
-    /// The same for a read of the row `key`, whose group is damaged.
+    /// Like [`mark`](Self::mark), for a read of the row `key`. Also reports the row's group as damaged.
     fn read<T>(&self, key: &[u8], result: Result<T, StorageError>) -> Result<T, StorageError> {
         self.mark(self.groups.check(key, result))
     }
@@ -106,21 +107,22 @@ pub struct RocksStore {
     memtables_max: u64,
     /// Bytes written since the last check.
     unchecked: AtomicU64,
-    is_crowded: AtomicBool,
-    /// Since when, and the number of background errors at that time.
-    crowded: Mutex<Option<(Instant, u64)>>,
+    /// Whether writers are asked to wait for a flush.
+    has_backpressure: AtomicBool,
+    /// When the backpressure began, and the number of background errors at that time.
+    backpressure_since: Mutex<Option<(Instant, u64)>>,
     /// Event ranges whose tombstones are not flushed yet.
     ranges: DeletedRanges,
-    /// Compaction of events is paused; held while flushing and unlinking.
+    /// Whether compaction of events is paused. The lock is held while flushing and unlinking.
     paused: Mutex<bool>,
-    /// Open views. Unlinking files would remove rows from them.
+    /// Number of open views. Unlinking files would remove rows from them.
     views: Arc<AtomicUsize>,
     damage: Arc<Damage>,
 }
 
 impl RocksStore {
-    /// Opens the database in `path`, creating it if need be. If another process holds the directory, the error says so. A database
-    /// with damaged files is rebuilt from the partitions that can be read, which takes a while.
+    /// Opens the database in `path`, creating it if necessary. Fails if another process has locked the directory. A
+    /// database with damaged files is rebuilt from the partitions that can be read, which takes a while.
     pub fn open(path: impl AsRef<Path>, options: RocksOptions) -> Result<RocksStore, StorageError> {
         let path = path.as_ref();
         salvage::finish(path)?;
@@ -161,8 +163,8 @@ impl RocksStore {
             unlogged,
             memtables_max: options.memtable_bytes as u64 * 2,
             unchecked: AtomicU64::new(0),
-            is_crowded: AtomicBool::new(false),
-            crowded: Mutex::new(None),
+            has_backpressure: AtomicBool::new(false),
+            backpressure_since: Mutex::new(None),
             ranges: DeletedRanges::default(),
             paused: Mutex::new(false),
             views: Arc::default(),
@@ -179,11 +181,11 @@ impl RocksStore {
         self.db.write_opt(batch, &self.unlogged).map_err(engine_error)?;
         if self.unchecked.fetch_add(bytes, Ordering::Relaxed) + bytes > MEMTABLE_CHECK_BYTES {
             self.unchecked.store(0, Ordering::Relaxed);
-            if !self.is_crowded.load(Ordering::Relaxed)
+            if !self.has_backpressure.load(Ordering::Relaxed)
                 && self.memtable_bytes()? > self.memtables_max
             {
-                *self.crowded.lock() = Some((Instant::now(), self.background_errors()));
-                self.is_crowded.store(true, Ordering::Relaxed);
+                *self.backpressure_since.lock() = Some((Instant::now(), self.background_errors()));
+                self.has_backpressure.store(true, Ordering::Relaxed);
             }
         }
         Ok(())
@@ -204,7 +206,7 @@ impl RocksStore {
         self.db.flush_cfs_opt(&[&families[0], &families[1]], &options).map_err(engine_error)
     }
 
-    /// Whether some table file lies wholly inside one of the ranges, where unlinking can take it.
+    /// Whether a table file lies completely inside one of the ranges, so that it can be unlinked.
     fn any_file_inside(&self, ranges: &[KeyRange]) -> Result<bool, StorageError> {
         let files = self.db.live_files().map_err(engine_error)?;
         Ok(files.iter().filter(|file| file.column_family_name == EVENTS && file.level > 0).any(
@@ -252,14 +254,14 @@ impl StateStore for RocksStore {
             match change {
                 Change::Put(area, key, value) => batch.put_cf(family(area), key, value),
                 Change::Delete(area, key) => batch.delete_cf(family(area), key),
-                // RocksDB refuses a reversed range and with it the batch.
+                // RocksDB would refuse the whole batch because of a reversed range.
                 Change::DeleteRange(_, from, to) if from >= to => {}
                 Change::DeleteRange(area, from, to) => {
                     batch.delete_range_cf(family(area), from, to);
                 }
             }
         }
-        let deleted = self.ranges.refill(changes);
+        let deleted = self.ranges.before_write(changes);
         self.damage.mark(self.write_batch(batch))?;
         self.ranges.add(deleted);
         Ok(())
@@ -290,21 +292,21 @@ impl StateStore for RocksStore {
     }
 
     fn has_room(&self) -> bool {
-        if !self.is_crowded.load(Ordering::Relaxed) {
+        if !self.has_backpressure.load(Ordering::Relaxed) {
             return true;
         }
-        let mut crowded = self.crowded.lock();
-        let is_crowded = crowded.is_some_and(|(since, errors)| {
-            // After a failed flush RocksDB answers the next write with the reason.
+        let mut backpressure_since = self.backpressure_since.lock();
+        let has_backpressure = backpressure_since.is_some_and(|(since, errors)| {
+            // A failed flush ends the backpressure, so that the next write returns the error.
             self.memtable_bytes().is_ok_and(|bytes| bytes > self.memtables_max)
                 && self.background_errors() == errors
                 && since.elapsed() < FLUSH_WAIT_MAX
         });
-        if !is_crowded {
-            *crowded = None;
-            self.is_crowded.store(false, Ordering::Relaxed);
+        if !has_backpressure {
+            *backpressure_since = None;
+            self.has_backpressure.store(false, Ordering::Relaxed);
         }
-        !is_crowded
+        !has_backpressure
     }
 
     fn damaged_groups(&self) -> &DamagedGroups {
@@ -312,15 +314,18 @@ impl StateStore for RocksStore {
     }
 
     fn bytes(&self) -> u64 {
-        let size = |area| {
-            let family = family(&self.db, area).ok()?;
-            self.db.property_int_value_cf(family, "rocksdb.total-sst-files-size").ok().flatten()
-        };
-        size(Area::Records).unwrap_or(0) + size(Area::Events).unwrap_or(0)
+        let families = [Area::Records, Area::Events]
+            .into_iter()
+            .filter_map(|area| family(&self.db, area).ok());
+        families
+            .filter_map(|family| {
+                self.db.property_int_value_cf(family, "rocksdb.total-sst-files-size").ok()?
+            })
+            .sum()
     }
 }
 
-/// A key below `end` with few keys between; equal to its predecessor if `end` ends in zero.
+/// A key just below `end`. If `end` ends with a zero byte, it is the direct predecessor.
 fn key_before(end: &[u8]) -> Vec<u8> {
     let mut key = end.to_vec();
     if let Some(last) = key.pop()
@@ -345,7 +350,7 @@ fn open_error(path: &Path, error: rocksdb::Error) -> StorageError {
 
 fn engine_error(error: rocksdb::Error) -> StorageError {
     let message = error.into_string();
-    // The others are a missing file, and a sector that cannot be read.
+    // Besides corruption, a missing file and an unreadable sector are damage.
     let damaged = ["No such file", "While pread"];
     if message.starts_with("Corruption") || damaged.iter().any(|words| message.contains(words)) {
         return StorageError::Damaged(message);

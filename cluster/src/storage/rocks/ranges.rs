@@ -6,10 +6,10 @@ use parking_lot::Mutex;
 
 use crate::storage::{Area, Change};
 
-/// Ranges remembered between two flushes; the room of further ones comes back by compaction.
+/// Maximum number of ranges between two flushes. The space of further ones is freed by compaction.
 const RANGES_MAX: usize = 1024;
 
-/// First key, and the first key behind the last one.
+/// A half-open range of keys.
 pub(super) type KeyRange = (Vec<u8>, Vec<u8>);
 
 /// Deleted ranges that hold no newer rows.
@@ -21,9 +21,9 @@ pub(super) struct DeletedRanges {
 }
 
 impl DeletedRanges {
-    /// Called before `changes` are written. Forgets the ranges that get new rows, since unlinking their files could remove these
-    /// rows, and returns the ranges that the changes delete. Hand these to [`add`](Self::add) after the write.
-    pub(super) fn refill(&self, changes: &[Change]) -> Vec<KeyRange> {
+    /// Called before `changes` are written. Forgets the ranges that get new rows, since unlinking their files could
+    /// remove these rows. Returns the ranges that the changes delete; pass them to [`add`](Self::add) after the write.
+    pub(super) fn before_write(&self, changes: &[Change]) -> Vec<KeyRange> {
         let mut deleted: Vec<KeyRange> = Vec::new();
         let has_known = self.count.load(Ordering::Acquire) > 0;
         for change in changes {
@@ -32,11 +32,10 @@ impl DeletedRanges {
                     deleted.push((from.clone(), to.clone()));
                 }
                 Change::Put(Area::Events, key, _) => {
-                    let is_outside = |(from, to): &KeyRange| key < from || to <= key;
-                    deleted.retain(is_outside);
+                    deleted.retain(|(from, to)| key < from || to <= key);
                     if has_known {
                         let mut known = self.ranges.lock();
-                        known.retain(is_outside);
+                        known.retain(|(from, to)| key < from || to <= key);
                         self.count.store(known.len(), Ordering::Release);
                     }
                 }
@@ -83,7 +82,7 @@ mod tests {
         let check = |batches: &[&[Change]], expected: &[(u8, u8)]| {
             let ranges = DeletedRanges::default();
             for changes in batches {
-                let deleted = ranges.refill(changes);
+                let deleted = ranges.before_write(changes);
                 ranges.add(deleted);
             }
             let expected: Vec<_> =

@@ -14,8 +14,8 @@ pub(super) fn family(db: &DB, area: Area) -> Result<&ColumnFamily, StorageError>
         Area::Records => RECORDS,
         Area::Events => EVENTS,
     };
-    let missing = || StorageError::Damaged(format!("column family {name} is missing"));
-    db.cf_handle(name).ok_or_else(missing)
+    db.cf_handle(name)
+        .ok_or_else(|| StorageError::Damaged(format!("column family {name} is missing")))
 }
 
 fn scan(
@@ -77,12 +77,12 @@ impl StateView for RocksStore {
     }
 }
 
-/// The state at one moment: a snapshot that keeps its database open.
+/// A RocksDB snapshot that keeps its database open.
 pub(super) struct RocksView {
     /// Borrows from `db`; declared first, so that it is dropped first.
     snapshot: Snapshot<'static>,
     db: Arc<DB>,
-    /// Views of the store that exist.
+    /// Number of open views of the store.
     open: Arc<AtomicUsize>,
     damage: Arc<Damage>,
 }
@@ -91,8 +91,8 @@ impl RocksView {
     pub(super) fn new(db: &Arc<DB>, open: &Arc<AtomicUsize>, damage: &Arc<Damage>) -> Self {
         open.fetch_add(1, Ordering::AcqRel);
         let snapshot = db.snapshot();
-        // SAFETY: the snapshot borrows the database behind `db`, which this struct keeps alive and which never moves: it is
-        // on the heap. The snapshot is dropped before it.
+        // SAFETY: the snapshot borrows the database behind `db`, which this struct keeps alive and which never moves:
+        // it is on the heap. The snapshot is dropped before it.
         let snapshot = unsafe { std::mem::transmute::<Snapshot<'_>, Snapshot<'static>>(snapshot) };
         Self { snapshot, db: Arc::clone(db), open: Arc::clone(open), damage: Arc::clone(damage) }
     }

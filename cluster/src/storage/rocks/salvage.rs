@@ -1,8 +1,9 @@
 //! Rebuilds a database with damaged files from the groups that can still be read.
 //!
-//! RocksDB stops writing when a compaction meets a damaged block, and does not open with some damaged files. So the readable
-//! groups are copied to a new database. A group with a damaged row is left out: its replica has lost its state and must be
-//! replaced. The damaged database is kept beside the new one, because it may hold the only copy of that group.
+//! RocksDB stops writing when a compaction reads a damaged block, and cannot open a database with certain damaged
+//! files. So the readable groups are copied to a new database. A group with a damaged row is left out: its replica has
+//! lost its state and must be replaced. The damaged database is kept beside the new one, because it may contain the
+//! only copy of that group.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +12,8 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use super::{RocksOptions, RocksStore, engine_error};
-use crate::storage::{Area, Change, StateStore, StateView, StorageError};
+use crate::machine::GroupId;
+use crate::storage::{Area, Change, StateStore, StateView, StorageError, delete_group, key_range};
 
 /// If a database directory contains this file, the next start rebuilds the database.
 pub(super) const MARKER: &str = "DAMAGED";
@@ -37,7 +39,7 @@ pub(super) fn salvage(path: &Path, options: RocksOptions) -> Result<RocksStore, 
             fs::create_dir_all(&rebuilt).map_err(io_error)?;
         }
     }
-    // An earlier copy may be the only one of its partitions.
+    // Never overwrites the database of an earlier salvage, which may contain the only copy of a partition.
     let names = (1..).map(|number| beside(path, &format!("damaged-{number}")));
     let damaged = names.into_iter().find(|name| !name.exists()).unwrap_or_default();
     fs::rename(path, &damaged).map_err(io_error)?;
@@ -46,12 +48,12 @@ pub(super) fn salvage(path: &Path, options: RocksOptions) -> Result<RocksStore, 
     RocksStore::open_with(path, options, true)
 }
 
-/// Whether the file is missing without which RocksDB would take the directory for a new database, and delete the rest.
+/// Whether there are table files but no file `CURRENT`. RocksDB would then create a new database and delete the tables.
 pub(super) fn is_incomplete(path: &Path) -> bool {
     !path.join(CURRENT).exists() && names(path).iter().any(|name| name.ends_with(".sst"))
 }
 
-/// Writes the file that names the manifest, if there is only one manifest.
+/// Restores the file `CURRENT`, which names the manifest, if there is only one manifest.
 fn restore_current(path: &Path) -> Result<(), StorageError> {
     let names = names(path);
     let mut manifests = names.iter().filter(|name| name.starts_with("MANIFEST-"));
@@ -77,19 +79,17 @@ pub(super) fn finish(path: &Path) -> Result<(), StorageError> {
 
 /// Copies all groups whose rows can be read.
 fn copy(source: &RocksStore, target: &RocksStore) -> Result<(), StorageError> {
-    // The names of the files with their first and last keys are not in the files themselves.
+    // The key range of each file comes from the manifest, so it is known even for damaged files.
     let files = source.db.live_files().map_err(engine_error)?;
-    let group = |key: &Option<Vec<u8>>| Some(u32::from_be_bytes(*key.as_ref()?.first_chunk()?));
-    let groups =
-        files.iter().filter_map(|file| Some(group(&file.start_key)?..=group(&file.end_key)?));
+    let groups = files.iter().filter_map(|file| {
+        Some(group_of(file.start_key.as_ref()?)?..=group_of(file.end_key.as_ref()?)?)
+    });
     for next in groups.flatten().collect::<BTreeSet<u32>>() {
         match copy_group(source, target, next) {
             Ok(()) => {}
             Err(CopyError::Unreadable(error)) => {
                 tracing::error!(group = next, %error, "partition is damaged and left out");
-                let (from, to) = range(next);
-                let delete = |area| Change::DeleteRange(area, from.clone(), to.clone());
-                target.write(&[delete(Area::Records), delete(Area::Events)])?;
+                target.write(&delete_group(GroupId(next)))?;
             }
             Err(CopyError::Unwritable(error)) => return Err(error),
         }
@@ -103,7 +103,7 @@ enum CopyError {
 }
 
 fn copy_group(source: &RocksStore, target: &RocksStore, group: u32) -> Result<(), CopyError> {
-    let (from, to) = range(group);
+    let (from, to) = key_range(GroupId(group));
     for area in [Area::Records, Area::Events] {
         let mut batch = Vec::new();
         let mut bytes = 0;
@@ -123,12 +123,11 @@ fn copy_group(source: &RocksStore, target: &RocksStore, group: u32) -> Result<()
     Ok(())
 }
 
-fn range(group: u32) -> (Vec<u8>, Vec<u8>) {
-    let to = group.checked_add(1).map_or(vec![0xff; 64], |next| next.to_be_bytes().to_vec());
-    (group.to_be_bytes().to_vec(), to)
+fn group_of(key: &[u8]) -> Option<u32> {
+    key.first_chunk().copied().map(u32::from_be_bytes)
 }
 
-/// `state` becomes `state.damaged`.
+/// Appends an extension to a path: `state` becomes `state.rebuilt`.
 fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_os_string();
     name.push(".");
@@ -148,9 +147,9 @@ fn io_error(error: io::Error) -> StorageError {
     StorageError::Engine { message: error.to_string(), full }
 }
 
-/// Notes that the next start must rebuild the database.
+/// Writes the marker file that makes the next start rebuild the database.
 pub(super) fn mark(path: &Path, message: &str) {
     if let Err(error) = fs::write(path.join(MARKER), message) {
-        tracing::error!(%error, "cannot note that the state is damaged");
+        tracing::error!(%error, "cannot mark the state as damaged");
     }
 }

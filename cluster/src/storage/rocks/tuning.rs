@@ -10,7 +10,7 @@ use super::RocksOptions;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 const INFO_LOG_FILES_MAX: usize = 4;
 const MANIFEST_BYTES_MAX: usize = 16 << 20;
-/// Out of reach: see `super` on a full disk.
+/// So high that RocksDB never stalls writes; see "Slow flushes" in the parent module.
 const MEMTABLES_MAX: i32 = 1 << 10;
 const L0_FILES_MAX: i32 = 1 << 20;
 const RECORDS_FILE_BYTES: u64 = 32 << 20;
@@ -38,7 +38,8 @@ pub(super) fn records_options(options: &RocksOptions, cache: &Cache) -> Options 
     table.set_bloom_filter(10.0, false);
     table.set_whole_key_filtering(true);
     table.set_optimize_filters_for_memory(true);
-    // Partitioned filters, because the cache is too small for the whole filter of a large file. Each lookup would read it again.
+    // Partitioned filters, because the cache is too small for the whole filter of a large file. Each lookup would read
+    // it again.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_metadata_block_size(4 << 10);
@@ -84,7 +85,8 @@ fn family_options(options: &RocksOptions, table: &BlockBasedOptions, file_bytes:
     family
 }
 
-/// RocksDB insists on a family of this name. Its memtable size counts when it asks whether a disk has room again.
+/// Options of the unused column family `default`, which RocksDB requires. Its memtable size is part of the free space
+/// that RocksDB waits for after a full disk.
 pub(super) fn unused_options(options: &RocksOptions) -> Options {
     let mut family = Options::default();
     family.set_write_buffer_size(options.memtable_bytes / 2);

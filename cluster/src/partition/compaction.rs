@@ -1,4 +1,4 @@
-//! Keeps the log short: applied state is flushed from time to time, and older entries are deleted by bytes.
+//! Log compaction: flushes the applied state regularly, and deletes all but the newest bytes of the log.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -8,14 +8,14 @@ use super::error::Fault;
 use super::group::Group;
 use crate::machine::{GroupId, StateMachine};
 
-/// Number of stored positions. The log is truncated in steps of this fraction of the bytes that are kept.
-const MARKS_MAX: u64 = 32;
+/// The log is compacted in steps of this fraction of the kept bytes, which limits the number of flush points.
+const FLUSH_POINTS_MAX: u64 = 32;
 
 /// Applied index of each group at one moment.
 type Positions = HashMap<GroupId, u64>;
 
 /// Decides when to flush and how much log to keep.
-pub(super) struct Upkeep {
+pub(super) struct Compaction {
     flush_bytes: u64,
     flush_ticks: u64,
     bytes_kept: u64,
@@ -23,13 +23,14 @@ pub(super) struct Upkeep {
     written: u64,
     bytes_since_flush: u64,
     ticks_since_flush: u64,
-    /// Applied indexes when the flush that is under way was requested.
+    /// Applied indexes at the start of the flush that is in progress.
     flushing: Option<Positions>,
-    /// Flushed positions, and `written` at their time; oldest first.
-    marks: VecDeque<(u64, Positions)>,
+    /// Candidates for compaction, oldest first: the value of `written` and the applied indexes at earlier flushes.
+    /// Entries up to such a point can be deleted when `bytes_kept` further bytes have been written.
+    flush_points: VecDeque<(u64, Positions)>,
 }
 
-impl Upkeep {
+impl Compaction {
     pub(super) fn new(config: &EngineConfig) -> Self {
         Self {
             flush_bytes: config.flush_bytes,
@@ -39,7 +40,7 @@ impl Upkeep {
             bytes_since_flush: 0,
             ticks_since_flush: 0,
             flushing: None,
-            marks: VecDeque::new(),
+            flush_points: VecDeque::new(),
         }
     }
 
@@ -47,20 +48,21 @@ impl Upkeep {
         self.ticks_since_flush += 1;
     }
 
-    pub(super) fn wrote(&mut self, bytes: u64) {
+    pub(super) fn on_write(&mut self, bytes: u64) {
         self.written += bytes;
         self.bytes_since_flush += bytes;
     }
 
-    /// Whether a flush should begin now, at these positions. `has_news` if something else than the log has changed.
+    /// Starts a flush if one is due, and returns whether it did. `has_other_changes` says that the state has changed
+    /// without a log write.
     pub(super) fn begin_flush(
         &mut self,
-        has_news: bool,
+        has_other_changes: bool,
         positions: impl FnOnce() -> Positions,
     ) -> bool {
         let due = self.bytes_since_flush >= self.flush_bytes
             || (self.ticks_since_flush >= self.flush_ticks
-                && (self.bytes_since_flush > 0 || has_news));
+                && (self.bytes_since_flush > 0 || has_other_changes));
         if !due || self.flushing.is_some() {
             return false;
         }
@@ -70,39 +72,43 @@ impl Upkeep {
         true
     }
 
-    /// The flush has ended. Returns its positions, and those up to which the log is older than the bytes that are kept.
+    /// Ends a flush. If it succeeded, returns the flushed indexes, and the indexes up to which lagging followers no
+    /// longer need the log.
     pub(super) fn end_flush(&mut self, is_flushed: bool) -> Option<(Positions, Positions)> {
         let flushed = self.flushing.take().filter(|_| is_flushed)?;
-        let step = self.bytes_kept / MARKS_MAX;
-        if self.marks.back().is_none_or(|(written, _)| self.written - written >= step) {
-            self.marks.push_back((self.written, flushed.clone()));
+        let step = self.bytes_kept / FLUSH_POINTS_MAX;
+        if self.flush_points.back().is_none_or(|(written, _)| self.written - written >= step) {
+            self.flush_points.push_back((self.written, flushed.clone()));
         }
-        let is_old = |(written, _): &(u64, Positions)| self.written - written >= self.bytes_kept;
-        // The newest old mark stays: a later cut may need it.
-        while self.marks.get(1).is_some_and(is_old) {
-            self.marks.pop_front();
+        // Keeps the newest old point, because the next compaction may need it again.
+        while self.flush_points.get(1).is_some_and(|(written, _)| self.is_old(*written)) {
+            self.flush_points.pop_front();
         }
-        let old = self.marks.front().filter(|mark| is_old(mark));
+        let old = self.flush_points.front().filter(|(written, _)| self.is_old(*written));
         let old = old.map(|(_, positions)| positions.clone()).unwrap_or_default();
         Some((flushed, old))
+    }
+
+    fn is_old(&self, written: u64) -> bool {
+        self.written - written >= self.bytes_kept
     }
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    /// Whether something waits for the log to be free.
-    pub(super) fn has_gathered(&self) -> bool {
-        self.proposals.queued() > 0
+    /// Whether commands, changes of the log, or the exit from a joint configuration wait for the next log write.
+    pub(super) fn has_queued_changes(&self) -> bool {
+        self.proposals.queue_len() > 0
             || self.persistence.wants_write()
             || !self.members.outgoing.is_empty()
     }
 
     /// Whether no proposer waits for an answer.
     pub(super) fn is_idle(&self) -> bool {
-        self.proposals.queued() == 0 && !self.proposals.has_waiters() && !self.wants_apply()
+        self.proposals.queue_len() == 0 && !self.proposals.has_waiters() && !self.wants_apply()
     }
 
-    /// Lets Raft forget entries behind flushed state, except the newest bytes for followers that lag. Returns the index up to which
-    /// the log may forget them too.
+    /// Compacts Raft's log up to the `flushed` index, or only up to `old` if there are followers. Returns the index up
+    /// to which the log store may delete entries.
     pub(super) fn compact(&mut self, flushed: u64, old: u64) -> Result<Option<u64>, Fault> {
         let mut index = flushed.min(self.raft.raft.raft_log.applied);
         if self.members.has_peers(self.replica) {

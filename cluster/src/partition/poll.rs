@@ -12,25 +12,25 @@ use super::output::{Output, WriteRequest, WriteToken};
 use crate::log::{GroupWrite, LogWrite};
 use crate::machine::StateMachine;
 
-/// Circumstances of a poll.
+/// The conditions that apply to all groups during one poll.
 #[derive(Clone, Copy)]
-struct Turn {
-    /// No log write is under way.
+struct PollContext {
+    /// No log write is in flight.
     may_write: bool,
-    /// The state store takes writes.
+    /// The state store accepts writes.
     has_room: bool,
-    /// Time to try again to write state that had no room.
+    /// State writes that failed on a full disk should be retried.
     retry_stalled: bool,
 }
 
 impl<M: StateMachine, P, D> Engine<M, P, D> {
     /// The work to do now. An error means that the node must stop.
     pub fn poll(&mut self) -> Result<Output<M::Outcome, P, D>, NodeError> {
-        for slot in std::mem::take(&mut self.crowded) {
-            self.touch(slot);
+        for slot in std::mem::take(&mut self.waiting_for_storage) {
+            self.mark_dirty(slot);
         }
         let dirty = std::mem::take(&mut self.dirty);
-        let turn = Turn {
+        let context = PollContext {
             may_write: self.in_flight.is_none(),
             has_room: self.shared.state.has_room(),
             retry_stalled: std::mem::take(&mut self.retry_stalled),
@@ -38,16 +38,17 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.shared.read_budget.store(LOG_READ_BYTES_MAX, Ordering::Relaxed);
         for &slot in &dirty {
             self.slots[slot].is_dirty = false;
-            self.with(slot, |group, out| group.turn(turn, out));
+            self.with(slot, |group, out| group.process_inputs(context, out));
         }
-        if turn.may_write {
+        if context.may_write {
             self.begin_write(&dirty);
         }
-        // The disk starts before the state machines do: a poll that begins a write leaves applying to the next one.
+        // A poll that starts a log write leaves applying to the next poll, so that the write starts as early as
+        // possible.
         let may_apply = self.out.write.is_none();
         for &slot in &dirty {
             let has_more = self.with(slot, |group, out| {
-                if may_apply && turn.has_room && group.wants_apply() {
+                if may_apply && context.has_room && group.wants_apply() {
                     group.apply_round(out)?;
                     out.applied += 1;
                     group.observe_leadership(out);
@@ -57,16 +58,17 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 Ok((group.has_more(), group.wants_apply()))
             });
             match has_more {
-                Some((true, _)) => self.touch(slot),
-                Some((false, true)) if turn.has_room => self.touch(slot),
-                // Polling at once would not help.
-                Some((false, true)) => self.crowded.push(slot),
+                Some((true, _)) => self.mark_dirty(slot),
+                Some((false, true)) if context.has_room => self.mark_dirty(slot),
+                // An immediate poll could not apply the entries either.
+                Some((false, true)) => self.waiting_for_storage.push(slot),
                 Some((false, false)) | None => {}
             }
         }
         self.out.more = !self.dirty.is_empty();
         let groups = &self.slots;
-        if self.upkeep.begin_flush(self.peers.has_news, || Self::positions(groups)) {
+        if self.compaction.begin_flush(self.peers.has_unstored_changes, || Self::positions(groups))
+        {
             self.out.flush = true;
             if let Err(error) = self.peers.store(&*self.shared.state) {
                 tracing::warn!(%error, "cannot store the log positions of other nodes");
@@ -78,12 +80,12 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
     }
 
-    /// Whether committed entries wait until the state store has room. Poll again after a moment.
-    pub fn is_crowded(&self) -> bool {
-        !self.crowded.is_empty()
+    /// Whether committed entries wait until the state store accepts writes. If so, poll again after a short pause.
+    pub fn waits_for_storage(&self) -> bool {
+        !self.waiting_for_storage.is_empty()
     }
 
-    /// Refuses everything that waits, because the node stops.
+    /// Fails all waiting requests, because the node stops.
     pub fn refuse_all(&mut self) -> Output<M::Outcome, P, D> {
         for slot in 0..self.slots.len() {
             self.with(slot, |group, out| {
@@ -95,16 +97,16 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     }
 
     fn begin_write(&mut self, dirty: &[usize]) {
-        let marks_old = match self.mark_old_replicas() {
-            Ok(marks_old) => marks_old,
+        let stores_rollback = match self.store_rolled_back_replicas() {
+            Ok(stores_rollback) => stores_rollback,
             Err(error) => {
-                tracing::error!(%error, "cannot note that the disk was set back, will try again");
+                tracing::error!(%error, "cannot store the list of rolled-back replicas, will try again");
                 return;
             }
         };
         let mut write = LogWrite::default();
         let mut replicas = Vec::new();
-        let mut flush_state_first = marks_old;
+        let mut flush_state_first = stores_rollback;
         let mut bytes = 0;
         let removed = std::mem::take(&mut self.removals);
         for &slot in &removed {
@@ -123,10 +125,10 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 replicas.push((slot, replica));
             }
         }
-        if write.groups.is_empty() && !marks_old {
+        if write.groups.is_empty() && !stores_rollback {
             return;
         }
-        self.upkeep.wrote(bytes);
+        self.compaction.on_write(bytes);
         let token = WriteToken(self.next_token);
         self.next_token += 1;
         let defects = self.shared.config.defects;
@@ -139,7 +141,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                     group.finish_write(out);
                     Ok(())
                 });
-                self.touch(slot);
+                self.mark_dirty(slot);
             }
         }
         self.in_flight = Some(InFlight { request, replicas, removed, refused: false, ticks: 0 });
@@ -147,25 +149,29 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    fn turn(&mut self, turn: Turn, out: &mut Output<M::Outcome, P, D>) -> Result<(), Fault> {
-        if turn.retry_stalled {
+    fn process_inputs(
+        &mut self,
+        context: PollContext,
+        out: &mut Output<M::Outcome, P, D>,
+    ) -> Result<(), Fault> {
+        if context.retry_stalled {
             self.retry_stalled(out)?;
         }
         self.continue_fetch(out)?;
         for read in self.raft.store().take_postponed() {
             self.raft.on_entries_fetched(read);
         }
-        self.ask_barriers();
+        self.request_read_index();
         self.handle_readies(out)?;
-        if turn.may_write {
-            self.propose_gathered(turn.has_room, out);
+        if context.may_write {
+            self.propose_queued(context.has_room, out);
             self.handle_readies(out)?;
         }
         self.observe_leadership(out);
         Ok(())
     }
 
-    /// Whether there is more to do at once, apart from applying.
+    /// Whether the group needs another poll immediately, apart from applying entries.
     fn has_more(&self) -> bool {
         self.raft.has_ready() || self.raft.store().has_postponed()
     }

@@ -1,4 +1,4 @@
-//! Asks a node for its state, or for admission to its hub.
+//! Sends a probe or a join request to a node.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::token::{Proofs, Side};
 use super::{JOIN_PROTOCOL_VERSION, JoinEndpoint, JoinRequest, frame};
 use crate::limits::JOIN_ANSWER_BYTES_MAX;
 use crate::link::dial;
-use crate::socket::watch_closely;
+use crate::socket::detect_failures_quickly;
 use crate::tls::server_name;
 
 /// Why a node gives no answer that can be trusted.
@@ -38,28 +38,28 @@ impl From<io::Error> for ProbeError {
     }
 }
 
-/// Sends a question and returns the answer of a node that knows the join token.
-pub(super) async fn ask(
+/// Sends a probe, or `request` if there is one. Returns the answer if the node knows the join token.
+pub(super) async fn send_request(
     endpoint: &JoinEndpoint,
     address: &str,
     request: Option<&JoinRequest>,
     time: Duration,
 ) -> Result<proto::JoinAnswer, ProbeError> {
-    timeout(time, ask_now(endpoint, address, request)).await.unwrap_or_else(|_| {
+    timeout(time, exchange(endpoint, address, request)).await.unwrap_or_else(|_| {
         Err(ProbeError::Silent(format!("no answer within {} s", time.as_secs())))
     })
 }
 
-async fn ask_now(
+async fn exchange(
     endpoint: &JoinEndpoint,
     address: &str,
     request: Option<&JoinRequest>,
 ) -> Result<proto::JoinAnswer, ProbeError> {
     let stream = dial(address).await?;
-    watch_closely(&stream)?;
+    detect_failures_quickly(&stream)?;
     let tls = TlsConnector::from(Arc::clone(&endpoint.tls.client));
     let mut stream = tls.connect(server_name(), stream).await?;
-    // Only nodes without a hub ask. They have one token.
+    // Only nodes without a hub send such requests. They have one token.
     let token = endpoint.tokens.read().first().cloned();
     let token = token.ok_or_else(|| ProbeError::Silent("this node has no join token".into()))?;
     let proofs = Proofs::of_client(&token, stream.get_ref().1)
@@ -67,13 +67,13 @@ async fn ask_now(
     let question = proto::JoinQuestion {
         protocol: JOIN_PROTOCOL_VERSION,
         program: endpoint.program.clone(),
-        proof: proofs.make(Side::Asks).into(),
+        proof: proofs.make(Side::Client).into(),
         node: endpoint.node.0,
         application: request.map(JoinRequest::to_proto),
     };
     frame::write(&mut stream, &question).await?;
     let answer: proto::JoinAnswer = frame::read(&mut stream, JOIN_ANSWER_BYTES_MAX).await?;
-    if proofs.check(Side::Answers, &answer.proof) {
+    if proofs.check(Side::Server, &answer.proof) {
         return Ok(answer);
     }
     // The rest of the answer is not authenticated. It can only make this node wait or exit.
