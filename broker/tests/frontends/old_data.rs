@@ -1,6 +1,7 @@
 //! Opens a data directory of the first version. All later versions must read it, and compute the same state from its log.
 //!
 //! `tests/data/first-version/data` is the directory after the hub was killed, so its log contains all commands.
+//! The frames of the log were converted to the current format; the commands in them are unchanged.
 //! `state-after` is the state store after the first version had opened this directory and was stopped.
 
 use std::collections::BTreeMap;

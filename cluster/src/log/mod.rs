@@ -124,6 +124,15 @@ pub enum LogError {
         /// Description.
         what: String,
     },
+    /// A development version wrote the log in a format that cannot be read any more. Nothing was changed.
+    #[error(
+        "log segment {segment} was written by a development version of Ironhub whose format is no longer supported; \
+         run `ironhub export` with that version, and import the devices into a hub with an empty data directory"
+    )]
+    ObsoleteFormat {
+        /// File name.
+        segment: String,
+    },
     /// The entry was compacted.
     #[error("index {index} of group {} was compacted away", group.0)]
     Compacted {

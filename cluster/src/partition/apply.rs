@@ -95,6 +95,9 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
     ) -> Result<(), Fault> {
         let index = entry.index;
         let defects = self.defects();
+        if batch::has_obsolete_format(&entry.data) {
+            return Err(ReplicaError::ObsoleteFormat { index }.into());
+        }
         let batch = batch::decode(entry.data.clone()).ok_or_else(|| {
             ReplicaError::Inconsistent(format!("log entry {index} does not decode"))
         })?;

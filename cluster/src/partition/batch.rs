@@ -6,7 +6,8 @@
 use bytes::{Buf, Bytes};
 
 const FORMAT: u8 = 2;
-const FORMAT_WITHOUT_VERSION: u8 = 1;
+/// The format of development versions. It cannot be read any more.
+const OBSOLETE_FORMAT: u8 = 1;
 const HEAD_BYTES: usize = 7;
 const LENGTH_BYTES: usize = 4;
 
@@ -46,20 +47,20 @@ impl BatchWriter {
     }
 }
 
+/// Whether a development version wrote the data of an entry, in a format that [`decode`] does not accept.
+pub(crate) fn has_obsolete_format(data: &[u8]) -> bool {
+    data.first() == Some(&OBSOLETE_FORMAT)
+}
+
 /// Splits the data of an entry into its commands. `None` if the data is malformed.
 pub(crate) fn decode(mut data: Bytes) -> Option<Batch> {
     if data.is_empty() {
         return Some(Batch::default());
     }
-    let format = data.get_u8();
-    let version = match format {
-        FORMAT if data.len() >= 2 => data.get_u16_le(),
-        FORMAT_WITHOUT_VERSION => 1,
-        _ => return None,
-    };
-    if data.len() < LENGTH_BYTES {
+    if data.len() < HEAD_BYTES || data.get_u8() != FORMAT {
         return None;
     }
+    let version = data.get_u16_le();
     let count = data.get_u32_le() as usize;
     if data.len() < count.checked_mul(LENGTH_BYTES)? {
         return None;
@@ -96,12 +97,6 @@ mod tests {
         for cut in 1..data.len() {
             assert_eq!(decode(data.slice(..cut)), None, "cut at {cut}");
         }
-    }
-
-    #[test]
-    fn entry_of_the_first_format_has_version_1() {
-        let read = decode(Bytes::from_static(&[1, 1, 0, 0, 0, 2, 0, 0, 0, b'h', b'i']));
-        assert_eq!(read, Some(Batch { version: 1, commands: vec![Bytes::from_static(b"hi")] }));
     }
 
     #[test]

@@ -98,6 +98,15 @@ pub enum ReplicaError {
         /// Newest version that this node knows.
         known: u16,
     },
+    /// A committed entry in a format that cannot be read any more. The data is intact, so the replica is not replaced.
+    #[error(
+        "log entry {index} was written by a development version of Ironhub whose format is no longer supported; \
+         run `ironhub export` with that version, and import the devices into a hub with an empty data directory"
+    )]
+    ObsoleteFormat {
+        /// Index of the entry.
+        index: u64,
+    },
     /// The Raft library refused its configuration or the stored state.
     #[error("raft: {0}")]
     Raft(String),
@@ -112,7 +121,7 @@ impl ReplicaError {
         match self {
             Self::Log(_) | Self::Storage(_) | Self::Inconsistent(_) | Self::RolledBack => true,
             Self::UnknownCommand { .. } | Self::NewerCommands { .. } => false,
-            Self::Raft(_) | Self::Panicked(_) => false,
+            Self::ObsoleteFormat { .. } | Self::Raft(_) | Self::Panicked(_) => false,
         }
     }
 

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ironhub_cluster::log::{LogOptions, LogStore, SegmentLog};
+use ironhub_cluster::log::{
+    EntryKind, GroupWrite, LogEntry, LogOptions, LogStore, LogWrite, SegmentLog,
+};
 use ironhub_cluster::partition::{Engine, EngineConfig, ReplicaError};
 use ironhub_cluster::storage::{StateStore, StateTx, StateView, StorageError};
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
@@ -130,6 +132,26 @@ fn newer_command_set_stops_the_replica_until_an_upgrade() {
         "log entry 9 needs command set 2, but this version of Ironhub knows only 1; upgrade this node"
     );
     assert!(disks.run(Machine::<2, 2>, None, None).1.is_none());
+}
+
+#[test]
+fn entry_in_an_obsolete_format_stops_the_replica_and_is_not_damage() {
+    let disks = Disks::new();
+    disks.run(Machine::<1, 1>, None, Some(1));
+    let log = SegmentLog::open(Arc::new(disks.log.clone()), LogOptions::default()).unwrap();
+    let stored = log.group(GROUP).unwrap();
+    let entry = LogEntry {
+        index: stored.last_index + 1,
+        term: stored.hard_state.term,
+        kind: EntryKind::Normal,
+        data: Bytes::from_static(&[1, 1, 0, 0, 0, 1, 0, 0, 0, 1]),
+    };
+    let write = GroupWrite { entries: vec![entry], ..GroupWrite::default() };
+    log.write(&LogWrite { groups: vec![(GROUP, write)] }).unwrap();
+    drop(log);
+    let failure = disks.run(Machine::<1, 1>, None, None).1.expect("it must stop");
+    assert!(matches!(*failure, ReplicaError::ObsoleteFormat { .. }), "{failure}");
+    assert!(!failure.needs_replacement());
 }
 
 #[test]

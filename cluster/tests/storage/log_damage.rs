@@ -193,63 +193,18 @@ fn damaged_frame_affects_only_the_groups_that_need_it() {
 }
 
 #[test]
-fn log_of_the_first_version_is_read_and_continued() {
-    let disk = SimDisk::new(1);
-    disk.set_contents("00000001.log", first_version_segment());
-    let log = open(&disk).unwrap();
-    let found = log.group(GROUP).unwrap();
-    let hard_state = HardState { term: 1, vote: 1, commit: 1 };
-    assert_eq!((found.last_index, found.replica, found.hard_state), (2, None, hard_state));
-    write(&log, 3);
-    drop(log);
-    disk.crash(1);
-    let log = open(&disk).unwrap();
-    assert_eq!(last_index(&log), 3);
-    // Its frames do not tell which groups a damaged one concerned.
-    drop(log);
-    let copy = damage_copy(&disk, "00000001.log", |bytes| bytes[60] ^= 1);
-    assert!(matches!(open(&copy), Err(LogError::Damaged { .. })));
-}
-
-/// A segment with two entries, byte by byte as the first version wrote it.
-fn first_version_segment() -> Vec<u8> {
-    let mut segment = Vec::new();
-    let mut frame = |sequence: u64, kind: u32, mut body: Vec<u8>| {
-        body.push(0xff);
-        let offset = segment.len() as u64;
-        let length = body.len() as u32;
-        let mut place = 1_u32.to_le_bytes().to_vec();
-        place.extend(offset.to_le_bytes());
-        place.extend(sequence.to_le_bytes());
-        place.extend(kind.to_le_bytes());
-        place.extend(length.to_le_bytes());
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&place), &body);
-        segment.extend(b"IrLf");
-        segment.extend(length.to_le_bytes());
-        segment.extend(sequence.to_le_bytes());
-        segment.extend(crc.to_le_bytes());
-        segment.extend(kind.to_le_bytes());
-        segment.extend(body);
-    };
-    frame(1, 1, Vec::new());
-    for index in 1..3_u64 {
-        let data = format!("the data of entry {index}");
-        let mut entry = vec![0];
-        entry.extend(GROUP.0.to_le_bytes());
-        entry.extend(index.to_le_bytes());
-        entry.extend(1_u64.to_le_bytes());
-        entry.extend((data.len() as u32).to_le_bytes());
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&entry), data.as_bytes());
-        entry.extend(crc.to_le_bytes());
-        let mut body = [&[1], &entry[..], data.as_bytes(), &[3]].concat();
-        body.extend(GROUP.0.to_le_bytes());
-        for number in [1, 1, index - 1] {
-            body.extend(number.to_le_bytes());
-        }
-        frame(index + 1, 0, body);
-    }
+fn log_in_an_obsolete_format_is_refused_and_left_unchanged() {
+    // An empty checkpoint, as a development version wrote it.
+    let mut segment = b"IrLf\x01\0\0\0\x01\0\0\0\0\0\0\0\xf7\x2f\x93\x82\x01\0\0\0\xff".to_vec();
     segment.resize(4096, 0);
-    segment
+    let (with_newer_segments, ..) = disk_with_writes(130);
+    for disk in [SimDisk::new(1), with_newer_segments] {
+        disk.set_contents("00000001.log", segment.clone());
+        let Err(error) = open(&disk) else { panic!("the log was opened") };
+        assert!(matches!(error, LogError::ObsoleteFormat { .. }), "{error}");
+        assert!(error.to_string().contains("run `ironhub export`"), "{error}");
+        assert_eq!(disk.contents("00000001.log").as_ref(), Some(&segment));
+    }
 }
 
 #[test]

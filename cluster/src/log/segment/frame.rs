@@ -15,11 +15,12 @@
 use std::ops::Range;
 
 use super::record::{Fields, Record, records};
-use super::v1;
 use crate::machine::GroupId;
 
 /// First bytes of every frame.
 pub(super) const MAGIC: [u8; 4] = *b"IrLg";
+/// First bytes of the frames that development versions wrote. They cannot be read any more.
+pub(super) const OBSOLETE_MAGIC: [u8; 4] = *b"IrLf";
 /// Bytes before a frame's first part.
 pub(super) const HEADER_BYTES: usize = 28;
 /// Bytes that the directory has for each part.
@@ -45,8 +46,7 @@ pub(super) enum FrameKind {
 /// The records of one group in a frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Part<'a> {
-    /// `None` in frames of the first version, whose only part holds the records of all groups.
-    pub group: Option<GroupId>,
+    pub group: GroupId,
     /// Offset of the part from the start of its frame.
     pub at: usize,
     pub bytes: &'a [u8],
@@ -142,7 +142,7 @@ impl FrameBuffer {
     pub fn parts(&self) -> impl Iterator<Item = Part<'_>> {
         let starts = std::iter::once(HEADER_BYTES).chain(self.parts.iter().map(|(_, to)| *to));
         self.parts.iter().zip(starts).map(|((group, to), from)| Part {
-            group: Some(*group),
+            group: *group,
             at: from,
             bytes: &self.bytes[from..*to],
             is_intact: true,
@@ -161,9 +161,6 @@ fn checksum(segment: u32, offset: u64, header: &[u8], directory: &[u8]) -> u32 {
 /// Parses the frame at `offset` of a segment, or returns why there is none. The parts of the frame may be damaged.
 pub(super) fn parse(bytes: &[u8], segment: u32, offset: usize) -> Result<Frame<'_>, &'static str> {
     let rest = bytes.get(offset..).unwrap_or_default();
-    if rest.starts_with(&v1::MAGIC) {
-        return v1::parse(rest, segment, offset);
-    }
     let Some((header, rest)) = rest.split_at_checked(HEADER_BYTES) else {
         return Err("the segment ends");
     };
@@ -198,7 +195,7 @@ pub(super) fn parse(bytes: &[u8], segment: u32, offset: usize) -> Result<Frame<'
         let crc = fields.u32()?;
         let bytes = body[..directory].get(from..from + length).ok_or("a part exceeds its frame")?;
         let is_intact = crc32c::crc32c(bytes) == crc;
-        parts.push(Part { group: Some(group), at: HEADER_BYTES + from, bytes, is_intact });
+        parts.push(Part { group, at: HEADER_BYTES + from, bytes, is_intact });
         from += length;
     }
     Ok(Frame { sequence, kind, bytes: HEADER_BYTES + length, parts })
@@ -253,14 +250,10 @@ pub(super) fn is_written(bytes: &[u8], offset: usize) -> bool {
     };
     // The file is truncated.
     let Some(header) = rest.first_chunk::<HEADER_BYTES>() else { return true };
-    let length = match header[..4] {
-        [b'I', b'r', b'L', b'g'] => {
-            let length = u32::from_le_bytes([header[20], header[21], header[22], header[23]]);
-            HEADER_BYTES + length as usize
-        }
-        // The first version cannot tell.
-        [b'I', b'r', b'L', b'f'] => return false,
-        _ => used,
+    let length = if header.starts_with(&MAGIC) {
+        HEADER_BYTES + u32::from_le_bytes([header[20], header[21], header[22], header[23]]) as usize
+    } else {
+        used
     };
     let frame = offset..offset + length;
     // A frame never exceeds its preallocated segment, so a longer one means damage.
@@ -282,10 +275,10 @@ pub(super) fn later_frame(
 ) -> Option<usize> {
     let mut at = offset;
     loop {
-        // Both versions begin alike; preallocated zeros are skipped quickly.
+        // Skips preallocated zeros quickly.
         let found = bytes.get(at..)?.iter().position(|byte| *byte == MAGIC[0])?;
         at += found;
-        let is_start = bytes[at..].starts_with(&MAGIC) || bytes[at..].starts_with(&v1::MAGIC);
+        let is_start = bytes[at..].starts_with(&MAGIC);
         if is_start && parse(bytes, segment, at).is_ok_and(|frame| frame.sequence > sequence) {
             return Some(at);
         }

@@ -155,9 +155,6 @@ impl Index {
                     return Err("a checkpoint holds another record");
                 }
                 Record::Head { group, head } => self.apply_head(group, head, place.sequence),
-                Record::HardState { group, state } => {
-                    self.groups.entry(group).or_default().hard_state = state;
-                }
                 Record::Entry { group, index, term, at, bytes } => {
                     let location = locate(place.segment, base, at, bytes, term)?;
                     self.append(group, index, location)?;

@@ -22,7 +22,6 @@ mod recovery;
 mod roll;
 #[cfg(test)]
 mod tests;
-mod v1;
 mod writer;
 
 use std::sync::Arc;

@@ -20,13 +20,9 @@ pub(super) const CHECKPOINT_BYTES: usize = 78;
 
 const ENTRY: u8 = 1;
 const MOVED: u8 = 2;
-/// Of the first version: a hard state alone.
-const HARD_STATE: u8 = 3;
 const RESET: u8 = 4;
 const START: u8 = 5;
 const REMOVE: u8 = 6;
-/// Of the first version: a checkpoint without replica, chain and last term.
-const BASE: u8 = 7;
 const HEAD: u8 = 8;
 const CHECKPOINT: u8 = 9;
 
@@ -39,8 +35,6 @@ pub(super) enum Record {
     Moved { group: GroupId, index: u64, term: u64, at: usize, bytes: usize },
     /// The first record of a group's changes in one write.
     Head { group: GroupId, head: Head },
-    /// New hard state, as the first version wrote it.
-    HardState { group: GroupId, state: HardState },
     /// Discards all entries. The log continues after this position.
     Reset { group: GroupId, start: LogStart },
     /// The log was compacted up to this position.
@@ -182,7 +176,6 @@ fn record(part: &[u8], at: usize) -> Result<(Record, usize), &'static str> {
             let state = fields.hard_state()?;
             Record::Head { group, head: Head { replica, previous, base, state } }
         }
-        HARD_STATE => Record::HardState { group: fields.group()?, state: fields.hard_state()? },
         RESET => Record::Reset { group: fields.group()?, start: fields.start()? },
         START => Record::Start { group: fields.group()?, start: fields.start()? },
         REMOVE => Record::Remove { group: fields.group()? },
@@ -196,19 +189,6 @@ fn record(part: &[u8], at: usize) -> Result<(Record, usize), &'static str> {
             let flags = fields.u8()?;
             let is_damaged = flags & 1 != 0;
             let is_removed = flags & 2 != 0;
-            let checkpoint =
-                Checkpoint { replica, head, start, last, state, is_damaged, is_removed };
-            Record::Checkpoint { group, checkpoint }
-        }
-        BASE => {
-            let group = fields.group()?;
-            let start = fields.start()?;
-            let last = LogStart { index: fields.u64()?, term: 0 };
-            let state = fields.hard_state()?;
-            let replica = None;
-            let head = 0;
-            let is_damaged = false;
-            let is_removed = false;
             let checkpoint =
                 Checkpoint { replica, head, start, last, state, is_damaged, is_removed };
             Record::Checkpoint { group, checkpoint }

@@ -24,6 +24,9 @@ pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, W
     let names = disk.list().map_err(fatal("list"))?;
     let mut ids: Vec<u32> = names.iter().filter_map(|name| segment_id(name)).collect();
     ids.sort_unstable();
+    for &id in &ids {
+        check_format(disk, id)?;
+    }
     let mut obsolete = Vec::new();
     drop_torn_newest(disk, &mut ids, &mut obsolete)?;
     // Segments are deleted oldest first and without a sync, so a crash may undo some deletions and leave gaps. Only the
@@ -78,6 +81,21 @@ pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, W
     Ok((index, writer))
 }
 
+/// Refuses a segment in an obsolete format. Recovery would mistake it for damage, and erase it.
+fn check_format(disk: &dyn Disk, id: u32) -> Result<(), LogError> {
+    let segment = segment_name(id);
+    let file = disk.open(&segment).map_err(fatal("open"))?;
+    let mut magic = [0; 4];
+    // The two magic numbers differ in only one bit, so a segment that can be repaired has the current format.
+    if file.read_at(0, &mut magic).is_ok()
+        && magic == frame::OBSOLETE_MAGIC
+        && !frame::repair_bit_flip(&mut read_all(file.as_ref())?, id, 0, None)
+    {
+        return Err(LogError::ObsoleteFormat { segment });
+    }
+    Ok(())
+}
+
 /// Drops the newest segment if it has no complete frame. A crash interrupted its creation, so nothing in it was
 /// acknowledged.
 fn drop_torn_newest(
@@ -116,8 +134,6 @@ struct Replay {
     lost: u64,
     /// For each group, the highest sequence number of a frame whose part for this group is damaged.
     lost_parts: BTreeMap<GroupId, u64>,
-    /// Frames of the first version were read. They have no chain that shows which group a lost frame concerned.
-    has_v1: bool,
 }
 
 impl Replay {
@@ -195,21 +211,21 @@ impl Replay {
         frame: &Frame<'_>,
     ) -> Result<(), LogError> {
         let is_first = !std::mem::replace(&mut self.is_started, true);
-        let is_v1 = frame.parts.iter().any(|part| part.group.is_none());
         if !is_first && frame.sequence <= self.sequence {
-            return Err(damage_error(segment, offset, "frames are out of order"));
+            let what = "frames are out of order".into();
+            return Err(LogError::Damaged {
+                segment: segment_name(segment),
+                offset: offset as u64,
+                what,
+            });
         }
         if !is_first && frame.sequence > self.sequence + 1 {
-            if is_v1 || self.has_v1 {
-                return Err(damage_error(segment, offset, "frames are missing before this one"));
-            }
             self.lost = frame.sequence - 1;
         }
         if is_first && frame.kind != FrameKind::Checkpoint {
             self.lost = frame.sequence - 1;
         }
         self.sequence = frame.sequence;
-        self.has_v1 |= is_v1;
         let place = FramePosition {
             segment,
             frame: offset as u64,
@@ -223,16 +239,16 @@ impl Replay {
                 Err("part checksum does not match")
             };
             let Err(what) = applied else { continue };
-            let Some(group) = part.group else { return Err(damage_error(segment, offset, what)) };
+            let group = part.group;
             let name = segment_name(segment);
             tracing::error!(segment = name, offset, group = group.0, "log is damaged: {what}");
             self.lost_parts.insert(group, frame.sequence);
             // Breaks the chain of heads, so that the group's next write detects the loss.
             self.index.groups.entry(group).or_default().head = u64::MAX;
         }
-        if frame.kind == FrameKind::Checkpoint && !is_v1 {
+        if frame.kind == FrameKind::Checkpoint {
             // A checkpoint lists all groups. Any other group in the index is stale, because of lost frames.
-            let listed: BTreeSet<_> = frame.parts.iter().filter_map(|part| part.group).collect();
+            let listed: BTreeSet<_> = frame.parts.iter().map(|part| part.group).collect();
             let known: Vec<_> = self.index.groups.keys().copied().collect();
             for group in known.into_iter().filter(|group| !listed.contains(group)) {
                 self.index.forget(group);
@@ -325,12 +341,4 @@ fn read_all(file: &dyn DiskFile) -> Result<Vec<u8>, LogError> {
 
 pub(super) fn fatal(operation: &'static str) -> impl Fn(std::io::Error) -> LogError {
     move |source| LogError::Fatal { operation, source }
-}
-
-fn damage_error(segment: u32, offset: usize, what: &str) -> LogError {
-    LogError::Damaged {
-        segment: segment_name(segment),
-        offset: offset as u64,
-        what: what.to_owned(),
-    }
 }

@@ -262,7 +262,7 @@ impl SegmentLog {
             return Compactions::default();
         }
         // For groups that the frame changes, a checkpoint of the state before the frame would contradict the changes.
-        let changed: HashSet<GroupId> = frame.parts().filter_map(|part| part.group).collect();
+        let changed: HashSet<GroupId> = frame.parts().map(|part| part.group).collect();
         let groups = std::mem::take(&mut index.pending_compactions);
         for group in &groups {
             if let Some(log) = index.groups.get(group) {
