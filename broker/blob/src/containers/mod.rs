@@ -113,7 +113,8 @@ impl Container {
         }
         let found = self.find_file(name).await?;
         if found.is_some() {
-            return Ok(found);
+            // If the blob has a record by now, these files are outdated, or belong to an unfinished write.
+            return Ok(small(self, name)?.or(found));
         }
         // The blob may have moved to the state in the meantime. While this lock is held, it does not move.
         let _shared = self.lock(name).read().await;

@@ -193,6 +193,23 @@ async fn readers_find_every_version_in_order_while_a_blob_moves() {
 }
 
 #[tokio::test]
+async fn slow_reader_does_not_find_the_files_of_an_unfinished_move() {
+    let node = Node::new().await;
+    let container = node.create("abc").await;
+    let small = container.write("a", vec![1; 10], NewBlob::default()).await.unwrap();
+    // A write has stored the next version as files, but has not removed the record yet.
+    let files = container.folder().create().unwrap();
+    files.put(&name("a"), files.receive().unwrap(), NewBlob::default(), STAMP).unwrap();
+    // The reader first looked for the record before it existed.
+    let is_first = AtomicBool::new(true);
+    let name = name("a");
+    let found = container.search(&name, |container, name| {
+        if is_first.swap(false, Ordering::Relaxed) { Ok(None) } else { container.read_small(name) }
+    });
+    assert_eq!(found.await.unwrap().unwrap().etag, small.etag);
+}
+
+#[tokio::test]
 async fn short_block_list_is_replicated_with_its_blocks() {
     let node = Node::new().await;
     let container = node.create("abc").await;
