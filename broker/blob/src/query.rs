@@ -14,11 +14,7 @@ impl Query {
     /// Parses a query. Skips parameters that cannot be decoded, because the protocol has none with such names or
     /// values. The size is limited by the longest request head.
     pub fn parse(query: &str) -> Self {
-        let pair = |part: &str| {
-            let (key, value) = part.split_once('=').unwrap_or((part, ""));
-            Some((decode(key)?.to_ascii_lowercase(), decode(value)?))
-        };
-        Self(query.split('&').filter(|part| !part.is_empty()).filter_map(pair).collect())
+        Self(query.split('&').filter(|part| !part.is_empty()).filter_map(parse_parameter).collect())
     }
 
     /// The value of a parameter, if it occurs exactly once.
@@ -55,4 +51,9 @@ impl Query {
     pub fn has(&self, key: &str) -> bool {
         self.0.iter().any(|(name, _)| name == key)
     }
+}
+
+fn parse_parameter(part: &str) -> Option<(String, String)> {
+    let (key, value) = part.split_once('=').unwrap_or((part, ""));
+    Some((decode(key)?.to_ascii_lowercase(), decode(value)?))
 }

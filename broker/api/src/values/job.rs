@@ -2,7 +2,7 @@
 
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::transfer::{
-    Container, TransferDirection, TransferEvent, TransferJob, TransferRequest,
+    ContainerUri, TransferDirection, TransferEvent, TransferJob, TransferRequest,
 };
 use ironhub_domain::job::{
     DeviceJob, DeviceJobError, DeviceJobStatus, Job, JobAction, JobEvent, JobId, JobRequest,
@@ -96,9 +96,9 @@ through!(
 );
 names!(JobRowsAction { 1 Cancel, 2 Expire, 3 Resume, 4 Delete });
 
-through!(Container, String, |container| container.uri().to_owned(), |uri| Ok(Container::stored(
-    uri
-)));
+through!(ContainerUri, String, |container| container.uri().to_owned(), |uri| Ok(
+    ContainerUri::from_stored(uri)
+));
 choice!(TransferDirection {
     1 Export { 1 output, 2 blob, 3 without_keys },
     2 Import { 1 input, 2 blob, 3 output }

@@ -17,13 +17,10 @@ use crate::time::UnixMs;
 /// An automatic device configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Configuration {
-    /// The configuration id.
     pub id: ConfigurationId,
     /// `schemaVersion`, as the service sent it.
     pub schema_version: String,
-    /// `labels`
     pub labels: BTreeMap<String, String>,
-    /// The settings.
     pub content: Content,
     /// `targetCondition`, as the service sent it.
     pub target_condition: String,
@@ -33,7 +30,6 @@ pub struct Configuration {
     pub metrics: BTreeMap<String, String>,
     /// If the priorities are equal, the configuration that was created later wins.
     pub created: UnixMs,
-    /// The time of the last change.
     pub updated: UnixMs,
     /// The ETag is derived from this number. Increases with every change.
     pub etag_counter: u64,

@@ -20,13 +20,11 @@ pub struct TwinJob {
 }
 
 impl TwinJob {
-    /// The ETag as a precondition.
     pub fn precondition(&self) -> IfMatch {
         IfMatch::parse(&self.etag)
     }
 }
 
-/// The operation of a job.
 #[derive(Clone, Debug, PartialEq)]
 pub enum JobAction {
     /// `scheduleUpdateTwin`
@@ -36,7 +34,6 @@ pub enum JobAction {
 }
 
 impl JobAction {
-    /// The type of jobs with this operation.
     pub const fn job_type(&self) -> JobType {
         match self {
             Self::UpdateTwin(_) => JobType::UpdateTwin,
@@ -105,30 +102,22 @@ impl JobStatistics {
     }
 }
 
-/// A job.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Job {
-    /// The job id.
     pub id: JobId,
-    /// The operation.
     pub action: JobAction,
     /// The condition as the service sent it; see [`condition`](Self::condition).
     pub query_condition: String,
-    /// The time at which the job was created.
     pub created: UnixMs,
     /// The time at which the job should start.
     pub start: UnixMs,
     /// The time at which it started. The maximum execution time counts from here.
     pub started: Option<UnixMs>,
-    /// The time at which it ended.
     pub end: Option<UnixMs>,
-    /// The maximum execution time.
     pub max_execution: Duration,
-    /// The status.
     pub status: JobStatus,
     /// Whether the targets are known. The statistics are valid only then.
     pub counted: bool,
-    /// The reason for a failure.
     pub failure_reason: Option<String>,
     /// Further information about the status.
     pub status_message: Option<String>,
@@ -140,7 +129,6 @@ pub struct Job {
 }
 
 impl Job {
-    /// A new job.
     pub fn new(request: JobRequest, now: UnixMs) -> Self {
         let JobRequest { id, mut action, query_condition, start, max_execution } = request;
         // Devices get the payload as the JSON of the job shows it, without the white space of the request.

@@ -7,7 +7,7 @@ pub mod request;
 mod tests;
 
 pub use record::{TransferEvent, TransferJob, admit};
-pub use request::{Container, TransferDirection, TransferRequest};
+pub use request::{ContainerUri, TransferDirection, TransferRequest};
 
 /// Default name of the blob with devices and modules.
 pub const DEVICES_BLOB: &str = "devices.txt";

@@ -15,9 +15,9 @@ const BODY_BYTES_MAX: usize = 2 * CONTAINER_URI_BYTES_MAX + 2 * 6 * BLOB_NAME_CH
 
 /// The URI of a blob container, with a SAS as query.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Container(String);
+pub struct ContainerUri(String);
 
-impl Container {
+impl ContainerUri {
     fn new(name: &str, uri: String) -> Result<Self, HubError> {
         if uri.len() > CONTAINER_URI_BYTES_MAX {
             return refuse(format!(
@@ -35,7 +35,7 @@ impl Container {
     }
 
     /// The container of a stored job.
-    pub fn stored(uri: String) -> Self {
+    pub fn from_stored(uri: String) -> Self {
         Self(uri)
     }
 
@@ -51,7 +51,7 @@ impl Container {
 }
 
 /// Omits the SAS, so that it never appears in logs.
-impl fmt::Debug for Container {
+impl fmt::Debug for ContainerUri {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.address())
     }
@@ -62,7 +62,7 @@ impl fmt::Debug for Container {
 pub enum TransferDirection {
     Export {
         /// `outputBlobContainerUri`
-        output: Container,
+        output: ContainerUri,
         /// `outputBlobName`
         blob: String,
         /// `excludeKeysInExport`
@@ -70,11 +70,11 @@ pub enum TransferDirection {
     },
     Import {
         /// `inputBlobContainerUri`
-        input: Container,
+        input: ContainerUri,
         /// `inputBlobName`
         blob: String,
         /// `outputBlobContainerUri`, for the error log.
-        output: Container,
+        output: ContainerUri,
     },
 }
 
@@ -146,9 +146,9 @@ impl TransferRequest {
     }
 }
 
-fn read_container(body: &Value, name: &str) -> Result<Container, HubError> {
+fn read_container(body: &Value, name: &str) -> Result<ContainerUri, HubError> {
     let uri = read_text(body, name)?.ok_or_else(|| invalid(format!("{name} is required")))?;
-    Container::new(name, uri)
+    ContainerUri::new(name, uri)
 }
 
 fn read_blob(body: &Value, name: &str, default: &str) -> Result<String, HubError> {
