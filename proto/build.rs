@@ -4,25 +4,8 @@ use std::error::Error;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    const FILES: [&str; 17] = [
-        "ironhub/command.proto",
-        "ironhub/record.proto",
-        "ironhub/device.proto",
-        "ironhub/event.proto",
-        "ironhub/twin.proto",
-        "ironhub/module.proto",
-        "ironhub/c2d.proto",
-        "ironhub/notice.proto",
-        "ironhub/session.proto",
-        "ironhub/upload.proto",
-        "ironhub/document.proto",
-        "ironhub/import.proto",
-        "ironhub/job.proto",
-        "ironhub/blob.proto",
-        "ironhub/peer.proto",
-        "ironhub/node_service.proto",
-        "ironhub/join.proto",
-    ];
+    const FILES: [&str; 3] =
+        ["ironhub/peer.proto", "ironhub/node_service.proto", "ironhub/join.proto"];
     for file in FILES {
         println!("cargo:rerun-if-changed={file}");
         assert!(Path::new(file).exists(), "{file} is missing");

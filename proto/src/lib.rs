@@ -1,4 +1,4 @@
-//! Protobuf messages that Ironhub nodes store on disk and send to each other.
+//! Protobuf messages of the replication between Ironhub nodes. Commands and records are declared in `ironhub-api`.
 //!
 //! Later versions must be able to read existing data directories, and nodes of different versions must understand each
 //! other. Therefore fields are only added, and a field number is never reused for another type or meaning.

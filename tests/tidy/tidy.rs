@@ -80,7 +80,7 @@ const STORE: &[&str] = &["crate::partition", "ironhub_cluster", "ironhub_proto"]
 
 /// Only these paths may use protobuf types. All other code uses domain types.
 const PROTOBUF_USERS: &[&str] =
-    &["broker/api/src/wire", "broker/src/partition/encode", "broker/tests/", "cluster/", "proto/"];
+    &["broker/api/src/wire", "broker/src/partition/event_batch.rs", "cluster/", "proto/"];
 
 /// File names without a meaning.
 const MEANINGLESS_NAMES: &[&str] =
@@ -345,8 +345,8 @@ fn imports_are_found_in_all_notations() {
 
 #[test]
 fn protobuf_types_and_higher_layers_are_restricted() {
-    let encode = "broker/src/partition/encode/event.rs";
-    let code = code_only("use ironhub_proto::event; use prost::Message;");
+    let encode = "broker/src/partition/event_batch.rs";
+    let code = code_only("use ironhub_proto::peer; use prost::Message;");
     assert!(prost(encode, &code).is_empty());
     assert_eq!(prost("broker/src/leader/actor/device.rs", &code).len(), 2);
     let code = code_only("use crate::hub::Hub;");

@@ -49,6 +49,15 @@ macro_rules! records {
         pub fn describe(schema: &mut Schema) {
             $(records!(@describe schema, $name, $type, $format);)*
         }
+
+        /// Decodes the record with this name and encodes it again.
+        #[cfg(test)]
+        pub(crate) fn transcode(name: &str, bytes: &Bytes) -> Result<Vec<u8>, Malformed> {
+            match name {
+                $($name => <$type>::decode(bytes).map(|record| record.encode()),)*
+                _ => Err(Malformed::new("unknown record")),
+            }
+        }
     };
     (@describe $schema:ident, $name:literal, $type:ty, Inline) => {
         $schema.add_root::<$type>($name)

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::device::{Authentication, DeviceStatus};
 use ironhub_domain::ids::{DeviceId, IdError, ModuleId};
+use ironhub_domain::partition::Command;
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
 
 use crate::requests::registry::{DeleteModule, GetDevice, PutDevice};
 use crate::session::{Control, Features};
-use crate::wire::{Member, decode, encode};
-use crate::{Place, Request};
+use crate::wire::{Inline, Member, Schema, decode, encode};
+use crate::{Place, Request, commands, records};
 
 fn device() -> DeviceId {
     DeviceId::new("dev1").unwrap()
@@ -109,4 +110,63 @@ fn damaged_messages_do_not_panic() {
             let _ = decode::<PutDevice>(damaged.into());
         }
     }
+}
+
+#[test]
+fn stored_commands_and_records_keep_their_bytes() {
+    for line in include_str!("stored_samples.txt").lines().filter(|line| !line.starts_with('#')) {
+        let (name, hex) = line.split_once(':').unwrap();
+        let hex = hex.trim();
+        let pairs = (0..hex.len()).step_by(2).map(|at| &hex[at..at + 2]);
+        let stored: Bytes = pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect();
+        let again = match name {
+            "command" => commands::encode(&commands::decode(&stored).expect(line)),
+            record => records::transcode(record, &stored).expect(line).into(),
+        };
+        assert_eq!(again, stored, "{line}");
+    }
+}
+
+#[test]
+fn commands_are_unknown_if_damaged_and_refused_if_an_id_is_invalid() {
+    let unknown: [&[u8]; 6] =
+        [b"", b"\x7f", b"\x54", b"\x09\x0a\x05d", b"\x09\x08\x01", b"\x28\x0a\x03\x0a\x01d"];
+    for command in unknown {
+        let result = commands::decode(&Bytes::from_static(command));
+        assert!(matches!(result, Err(HubError::Internal(_))), "{command:?}: {result:?}");
+    }
+    let result = commands::decode(&Bytes::from_static(b"\x09\x0a\x01 "));
+    assert_eq!(result, Err(IdError::Character(' ').into()));
+}
+
+#[test]
+fn only_commands_that_delete_data_free_space() {
+    let deleting = [
+        "TrimEvents",
+        "DeleteStream",
+        "MoveCursor",
+        "DeleteDevice",
+        "SweepC2d",
+        "PurgeC2d",
+        "DeleteModule",
+    ];
+    let mut schema = Schema::default();
+    schema.add_root::<Command>("command");
+    let schema = schema.to_string();
+    let kinds: Vec<u8> = (0..0x60).filter(|kind| commands::frees_space(&[*kind])).collect();
+    assert_eq!(kinds.len(), deleting.len());
+    for (name, kind) in deleting.iter().zip(kinds) {
+        assert!(schema.contains(&format!(" {name} = {kind};")), "{name}");
+    }
+}
+
+#[test]
+#[should_panic(expected = "two fields of Overlap have the number 2")]
+fn the_schema_refuses_a_number_that_is_used_twice() {
+    struct Overlap {
+        pair: (u32, u32),
+        count: u32,
+    }
+    message!(Overlap { 1 pair as Inline, 2 count });
+    Schema::default().add_root::<Overlap>("test");
 }

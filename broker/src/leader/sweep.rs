@@ -59,7 +59,7 @@ async fn reset_partition_connections(directory: &Directory) -> Result<(), HubErr
     loop {
         let connected = directory.context().read(|store, group| {
             let place = (index::CONNECTION_STATE, value.as_slice());
-            records::indexed(store, group, place, after.as_ref(), QUEUES_AT_ONCE)
+            records::list_indexed(store, group, place, after.as_ref(), QUEUES_AT_ONCE)
         })?;
         let Some(last) = connected.last() else { return Ok(()) };
         after = Some(last.clone());

@@ -1,17 +1,14 @@
 //! Commands as bytes, as the replicated log contains them.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
+use ironhub_api::commands::{APPEND_EVENTS, BUNDLE};
 use ironhub_domain::event::{D2cMessage, Origin};
-use ironhub_domain::partition::{Command, NewBatch, Stream};
+use ironhub_domain::partition::{NewBatch, Stream};
 use ironhub_domain::time::UnixMs;
 
-use super::encode;
-use super::encode::command::kind;
+use super::event_batch;
 
-/// Encodes a change of records.
-pub fn encode(command: &Command) -> Bytes {
-    encode::command::encode(command)
-}
+pub use ironhub_api::commands::encode;
 
 /// Layout of the header: kind (1 byte), number of events (4), time in Unix ms (8), position of the last event (4);
 /// big-endian. With it, a batch can be applied without decoding its events.
@@ -20,13 +17,13 @@ const APPEND_HEADER_BYTES: usize = 17;
 /// Encodes the messages of one sender as one command with the time `now`. `messages` must not be empty. The engine
 /// limits commands to far less than 4 GiB, so all lengths fit.
 pub fn append_events(origin: &Origin, now: UnixMs, messages: &[D2cMessage]) -> Bytes {
-    let size = encode::event::size_hint(origin, messages);
+    let size = event_batch::size_hint(origin, messages);
     let mut out = Vec::with_capacity(APPEND_HEADER_BYTES + size);
-    out.push(kind::APPEND_EVENTS);
+    out.push(APPEND_EVENTS);
     out.extend_from_slice(&(messages.len() as u32).to_be_bytes());
     out.extend_from_slice(&now.0.to_be_bytes());
     out.extend_from_slice(&[0; 4]);
-    let last_event_at = encode::event::encode_batch(&mut out, origin, messages) as u32;
+    let last_event_at = event_batch::encode_batch(&mut out, origin, messages) as u32;
     out[13..APPEND_HEADER_BYTES].copy_from_slice(&last_event_at.to_be_bytes());
     out.into()
 }
@@ -40,7 +37,7 @@ pub fn bundle(change: Option<&[u8]>, batches: &[(Stream, Bytes)]) -> Bytes {
     let change = change.unwrap_or_default();
     let size = 5 + change.len() + batches.iter().map(|(_, batch)| 8 + batch.len()).sum::<usize>();
     let mut out = Vec::with_capacity(size);
-    out.push(kind::BUNDLE);
+    out.push(BUNDLE);
     // The engine limits commands to far less than 4 GiB.
     out.extend_from_slice(&(change.len() as u32).to_be_bytes());
     out.extend_from_slice(change);
@@ -54,7 +51,7 @@ pub fn bundle(change: Option<&[u8]>, batches: &[(Stream, Bytes)]) -> Bytes {
 
 /// Whether the command is a bundle of a change and events.
 pub(super) fn is_bundle(command: &[u8]) -> bool {
-    command.first() == Some(&kind::BUNDLE)
+    command.first() == Some(&BUNDLE)
 }
 
 /// The batches of a bundle with their event logs.
@@ -62,37 +59,20 @@ type Batches<'c> = Vec<(Stream, &'c [u8])>;
 
 /// Splits a bundle into the change and the batches. Returns `None` if a length is wrong.
 pub(super) fn split_bundle(command: &[u8]) -> Option<(&[u8], Batches<'_>)> {
-    let number = |bytes: &[u8]| Some(u32::from_be_bytes(bytes.try_into().ok()?));
-    let (length, rest) = command.get(1..)?.split_at_checked(4)?;
-    let (change, mut rest) = rest.split_at_checked(number(length)? as usize)?;
+    let (length, rest) = command.get(1..)?.split_first_chunk()?;
+    let (change, mut rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
     let mut batches = Vec::new();
     while !rest.is_empty() {
-        let (head, after) = rest.split_at_checked(8)?;
-        let (batch, after) = after.split_at_checked(number(&head[4..])? as usize)?;
-        batches.push((Stream(number(&head[..4])?), batch));
-        rest = after;
+        let stream = Stream(rest.try_get_u32().ok()?);
+        let length = rest.try_get_u32().ok()? as usize;
+        batches.push((stream, rest.split_off(..length)?));
     }
     Some((change, batches))
 }
 
 /// Whether the command is a batch of events for the built-in endpoint.
 pub(super) fn is_append(command: &[u8]) -> bool {
-    command.first() == Some(&kind::APPEND_EVENTS)
-}
-
-/// Whether the command deletes data, or permits a later command to do so, such as the cursor of delivered events.
-pub(super) fn frees_space(command: &[u8]) -> bool {
-    const FREEING: [u8; 8] = [
-        kind::TRIM_EVENTS,
-        kind::DELETE_STREAM,
-        kind::MOVE_CURSOR,
-        kind::DELETE_DEVICE,
-        kind::DELETE_MODULE,
-        kind::SWEEP_C2D,
-        kind::PURGE_C2D,
-        kind::DELETE_BLOB,
-    ];
-    command.first().is_some_and(|kind| FREEING.contains(kind))
+    command.first() == Some(&APPEND_EVENTS)
 }
 
 /// Splits a batch of events into the data for numbering it and the encoded events. Returns `None` if it is too short.

@@ -59,10 +59,8 @@ pub fn value_of(form: &[u8]) -> Option<Value> {
         b'b' => text.parse().ok().map(Value::Bool),
         b'n' => {
             let number: f64 = text.parse().ok()?;
-            let value = match number.fract() == 0.0 {
-                true => Value::from(number as i64),
-                false => Value::from(number),
-            };
+            let value =
+                if number.fract() == 0.0 { Value::from(number as i64) } else { number.into() };
             (number.abs() < EXACT).then_some(value)
         }
         _ => None,
@@ -96,8 +94,7 @@ pub(super) fn of_twin(twin: Option<&Twin>, paths: &[String]) -> Vec<Entry> {
 }
 
 fn entries(found: impl IntoIterator<Item = (String, Value)>) -> Vec<Entry> {
-    let indexed = |(name, value)| Some((name, index_value(&value)?));
-    found.into_iter().filter_map(indexed).collect()
+    found.into_iter().filter_map(|(name, value)| Some((name, index_value(&value)?))).collect()
 }
 
 #[cfg(test)]

@@ -10,10 +10,38 @@ pub(super) mod c2d;
 pub(super) mod index;
 pub(super) mod jobs;
 
+use std::marker::PhantomData;
+
+use ironhub_api::records::DeliveryCursor;
+use ironhub_api::views::RegistryCounts;
 use ironhub_cluster::GroupId;
-use ironhub_domain::document::DocumentKind;
+use ironhub_domain::auth::{Authority, PolicySet};
+use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence};
+use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
-use ironhub_domain::partition::Stream;
+use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Stream};
+use ironhub_domain::twin::Twin;
+
+/// The key of a record of the type `R`. Entries of indexes have no value, and plain keys.
+pub(super) struct Key<R> {
+    pub(super) bytes: Vec<u8>,
+    record: PhantomData<R>,
+}
+
+impl<R> Key<R> {
+    fn new(bytes: Vec<u8>) -> Self {
+        Self { bytes, record: PhantomData }
+    }
+
+    /// The lowest possible key after this one.
+    fn successor(mut self) -> Vec<u8> {
+        self.bytes.push(0);
+        self.bytes
+    }
+}
+
+/// The first key, and the key after the last one.
+pub(super) type KeyRange = (Vec<u8>, Vec<u8>);
 
 const EVENT_LOG: u8 = 0x01;
 const HUB: u8 = 0x02;
@@ -43,17 +71,21 @@ fn key(group: GroupId, kind: u8, rest: &[u8]) -> Vec<u8> {
     key
 }
 
+fn all_of(group: GroupId, kind: u8) -> KeyRange {
+    (key(group, kind, &[]), key(group, kind + 1, &[]))
+}
+
 /// The counters of an event log. The key of the built-in log has no number.
-pub(super) fn event_log(group: GroupId, stream: Stream) -> Vec<u8> {
-    match stream {
+pub(super) fn event_log(group: GroupId, stream: Stream) -> Key<EventLog> {
+    Key::new(match stream {
         Stream::BUILT_IN => key(group, EVENT_LOG, &[]),
         Stream(number) => key(group, EVENT_LOG, &number.to_be_bytes()),
-    }
+    })
 }
 
 /// The key range of the counters of all event logs.
-pub(super) fn event_logs(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    (key(group, EVENT_LOG, &[]), key(group, EVENT_LOG + 1, &[]))
+pub(super) fn event_logs(group: GroupId) -> KeyRange {
+    all_of(group, EVENT_LOG)
 }
 
 /// Returns the event log from the key of its counters.
@@ -64,45 +96,45 @@ pub(super) fn event_log_stream(key: &[u8]) -> Option<Stream> {
     }
 }
 
-pub(super) fn cursor(group: GroupId, stream: Stream) -> Vec<u8> {
-    key(group, CURSOR, &stream.0.to_be_bytes())
+pub(super) fn cursor(group: GroupId, stream: Stream) -> Key<DeliveryCursor> {
+    Key::new(key(group, CURSOR, &stream.0.to_be_bytes()))
 }
 
-pub(super) fn hub(group: GroupId) -> Vec<u8> {
-    key(group, HUB, &[])
+pub(super) fn hub(group: GroupId) -> Key<HubInfo> {
+    Key::new(key(group, HUB, &[]))
 }
 
-pub(super) fn policies(group: GroupId) -> Vec<u8> {
-    key(group, POLICIES, &[])
+pub(super) fn policies(group: GroupId) -> Key<PolicySet> {
+    Key::new(key(group, POLICIES, &[]))
 }
 
-pub(super) fn consumer_groups(group: GroupId) -> Vec<u8> {
-    key(group, CONSUMER_GROUPS, &[])
+pub(super) fn consumer_groups(group: GroupId) -> Key<Vec<ConsumerGroup>> {
+    Key::new(key(group, CONSUMER_GROUPS, &[]))
 }
 
-pub(super) fn authorities(group: GroupId) -> Vec<u8> {
-    key(group, AUTHORITIES, &[])
+pub(super) fn authorities(group: GroupId) -> Key<Vec<Authority>> {
+    Key::new(key(group, AUTHORITIES, &[]))
 }
 
-pub(super) fn counts(group: GroupId) -> Vec<u8> {
-    key(group, COUNTS, &[])
+pub(super) fn counts(group: GroupId) -> Key<RegistryCounts> {
+    Key::new(key(group, COUNTS, &[]))
 }
 
-pub(super) fn indexed_tags(group: GroupId) -> Vec<u8> {
-    key(group, INDEXED_TAGS, &[])
+pub(super) fn indexed_tags(group: GroupId) -> Key<Vec<String>> {
+    Key::new(key(group, INDEXED_TAGS, &[]))
 }
 
-pub(super) fn document(group: GroupId, kind: DocumentKind, id: &str) -> Vec<u8> {
-    key(group, DOCUMENT, &[&[kind.number()], id.as_bytes()].concat())
+pub(super) fn document(group: GroupId, kind: DocumentKind, id: &str) -> Key<Document> {
+    Key::new(key(group, DOCUMENT, &[&[kind.number()], id.as_bytes()].concat()))
 }
 
 /// The key range of all documents of a kind.
-pub(super) fn documents(group: GroupId, kind: DocumentKind) -> (Vec<u8>, Vec<u8>) {
-    (document(group, kind, ""), key(group, DOCUMENT, &[kind.number() + 1]))
+pub(super) fn documents(group: GroupId, kind: DocumentKind) -> KeyRange {
+    (document(group, kind, "").bytes, key(group, DOCUMENT, &[kind.number() + 1]))
 }
 
-pub(super) fn presence(group: GroupId, identity: &IdentityId) -> Vec<u8> {
-    of_identity(group, PRESENCE, &identity.device, identity.module.as_ref())
+pub(super) fn presence(group: GroupId, identity: &IdentityId) -> Key<Presence> {
+    Key::new(of_identity(group, PRESENCE, &identity.device, identity.module.as_ref()))
 }
 
 /// Device id, zero byte, and module id for modules. Ids contain no zero bytes, so the keys of a device and its modules
@@ -113,13 +145,13 @@ fn of_identity(group: GroupId, kind: u8, device: &DeviceId, module: Option<&Modu
     key(group, kind, &[device.as_bytes(), &[0], module.as_bytes()].concat())
 }
 
-pub(super) fn twin(group: GroupId, identity: &IdentityId) -> Vec<u8> {
-    of_identity(group, TWIN, &identity.device, identity.module.as_ref())
+pub(super) fn twin(group: GroupId, identity: &IdentityId) -> Key<Twin> {
+    Key::new(of_identity(group, TWIN, &identity.device, identity.module.as_ref()))
 }
 
 /// The key range of all twins.
-pub(super) fn twins(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    (key(group, TWIN, &[]), key(group, TWIN + 1, &[]))
+pub(super) fn twins(group: GroupId) -> KeyRange {
+    all_of(group, TWIN)
 }
 
 /// Returns the identity from the key of a twin, presence or module.
@@ -128,21 +160,17 @@ pub(super) fn key_identity(key: &[u8]) -> Option<IdentityId> {
 }
 
 fn split_identity(rest: &[u8]) -> Option<IdentityId> {
-    let at = rest.iter().position(|byte| *byte == 0)?;
-    let text = |bytes| std::str::from_utf8(bytes).ok();
-    let module = match &rest[at + 1..] {
-        [] => None,
-        module => Some(ModuleId::new(text(module)?).ok()?),
-    };
-    Some(IdentityId { device: DeviceId::new(text(&rest[..at])?).ok()?, module })
+    let (device, module) = str::from_utf8(rest).ok()?.split_once('\0')?;
+    let module = if module.is_empty() { None } else { Some(ModuleId::new(module).ok()?) };
+    Some(IdentityId { device: DeviceId::new(device).ok()?, module })
 }
 
-pub(super) fn module(group: GroupId, device: &DeviceId, module: &ModuleId) -> Vec<u8> {
-    of_identity(group, MODULE, device, Some(module))
+pub(super) fn module(group: GroupId, device: &DeviceId, module: &ModuleId) -> Key<ModuleIdentity> {
+    Key::new(of_identity(group, MODULE, device, Some(module)))
 }
 
 /// The key range of a device's modules. Ids are ASCII.
-pub(super) fn modules(group: GroupId, device: &DeviceId) -> (Vec<u8>, Vec<u8>) {
+pub(super) fn modules(group: GroupId, device: &DeviceId) -> KeyRange {
     let from = of_identity(group, MODULE, device, None);
     let mut to = from.clone();
     to.push(0xff);
@@ -150,7 +178,7 @@ pub(super) fn modules(group: GroupId, device: &DeviceId) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// The key range of all modules after `after`.
-pub(super) fn modules_after(group: GroupId, after: Option<&IdentityId>) -> (Vec<u8>, Vec<u8>) {
+pub(super) fn modules_after(group: GroupId, after: Option<&IdentityId>) -> KeyRange {
     let from = match after {
         Some(after) => {
             let mut from = of_identity(group, MODULE, &after.device, after.module.as_ref());
@@ -162,21 +190,14 @@ pub(super) fn modules_after(group: GroupId, after: Option<&IdentityId>) -> (Vec<
     (from, key(group, MODULE + 1, &[]))
 }
 
-pub(super) fn device(group: GroupId, id: &DeviceId) -> Vec<u8> {
-    key(group, DEVICE, id.as_str().as_bytes())
+pub(super) fn device(group: GroupId, id: &DeviceId) -> Key<DeviceIdentity> {
+    Key::new(key(group, DEVICE, id.as_str().as_bytes()))
 }
 
-/// The lowest possible key of a device after `id`, or of any device.
-pub(super) fn devices_after(group: GroupId, id: Option<&DeviceId>) -> Vec<u8> {
-    let mut from = id.map_or_else(|| key(group, DEVICE, &[]), |id| device(group, id));
-    if id.is_some() {
-        from.push(0);
-    }
-    from
-}
-
-pub(super) fn devices_end(group: GroupId) -> Vec<u8> {
-    key(group, DEVICE + 1, &[])
+/// The key range of all devices after `after`.
+pub(super) fn devices_after(group: GroupId, after: Option<&DeviceId>) -> KeyRange {
+    let (first, end) = all_of(group, DEVICE);
+    (after.map_or(first, |id| device(group, id).successor()), end)
 }
 
 /// The key of the row whose first event has this sequence number.

@@ -27,13 +27,15 @@ impl LedStore {
     /// they can, and need no errors.
     fn check(&self, key: &[u8]) -> Result<(), StorageError> {
         let group = key.first_chunk().map_or(0, |id| u32::from_be_bytes(*id));
-        let has_lead = |group: u32| {
-            self.partitions.get(group as usize).is_none_or(|partition| partition.has_lead())
-        };
-        match has_lead(group) || !has_lead(0) {
-            true => Ok(()),
-            false => Err(StorageError::NoLeader(GroupId(group))),
+        if self.has_lead(group) || !self.has_lead(0) {
+            Ok(())
+        } else {
+            Err(StorageError::NoLeader(GroupId(group)))
         }
+    }
+
+    fn has_lead(&self, group: u32) -> bool {
+        self.partitions.get(group as usize).is_none_or(|partition| partition.has_lead())
     }
 }
 

@@ -4,19 +4,21 @@
 //! decoding them. All other commands are decoded and applied by the rules in `ironhub_domain::partition`.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use ironhub_cluster::storage::{Area, StateStore, StateTx, StorageError};
+use ironhub_api::commands::{COMMANDS_VERSION, decode_within, frees_space};
+use ironhub_api::records::Record;
+use ironhub_cluster::storage::{StateStore, StateTx, StorageError};
 use ironhub_cluster::{ApplyContext, ApplyError, GroupId, StateMachine};
 use ironhub_domain::HubError;
 use ironhub_domain::partition::{BatchPosition, EventLog, Outcome, Stream, apply};
 
+use super::record_source::{RecordSource, damage_error, decode};
 use super::records::SYSTEM;
 use super::row::RowBuilder;
 use super::transaction::Transaction;
 use super::watermark::{SystemChanges, Watermarks};
-use super::{commands, encode, keys};
+use super::{commands, keys};
 
 /// The counters of a partition's event logs after the latest applied entry. Most hubs have only the built-in event log.
 #[derive(Clone, Default, PartialEq)]
@@ -117,9 +119,15 @@ impl PartitionMachine {
         })
     }
 
-    fn change(&mut self, command: &[u8], tx: &mut StateTx<'_>) -> Result<Outcome, ApplyError> {
+    /// `command` is a part of `buffer`.
+    fn change(
+        &mut self,
+        buffer: &Bytes,
+        command: &[u8],
+        tx: &mut StateTx<'_>,
+    ) -> Result<Outcome, ApplyError> {
         self.changed = true;
-        match encode::command::decode(command) {
+        match decode_within(buffer, command) {
             Ok(command) => {
                 self.system_changes.count(&command);
                 let mut tx = Transaction { group: self.group, logs: &mut self.logs, tx };
@@ -135,7 +143,7 @@ impl PartitionMachine {
     /// that of the change.
     fn bundle(
         &mut self,
-        command: &[u8],
+        command: &Bytes,
         rows: &mut Rows,
         tx: &mut StateTx<'_>,
     ) -> Result<Outcome, ApplyError> {
@@ -144,7 +152,7 @@ impl PartitionMachine {
         };
         let mut outcome = None;
         if !change.is_empty() {
-            let changed = self.change(change, tx)?;
+            let changed = self.change(command, change, tx)?;
             if matches!(changed, Outcome::Refused(_)) {
                 return Ok(changed);
             }
@@ -161,6 +169,8 @@ impl PartitionMachine {
 impl StateMachine for PartitionMachine {
     type Outcome = Outcome;
 
+    const COMMANDS_VERSION: u16 = COMMANDS_VERSION;
+
     fn apply(
         &mut self,
         _: ApplyContext,
@@ -170,15 +180,15 @@ impl StateMachine for PartitionMachine {
         let before = self.logs.clone();
         let mut rows = Rows::default();
         let mut outcomes = Vec::with_capacity(commands.len());
-        let entry_bytes = || commands.iter().map(Bytes::len).sum();
         for command in commands {
             outcomes.push(if commands::is_append(command) {
-                let expected = if rows.0.is_empty() { entry_bytes() } else { 0 };
+                let expected =
+                    if rows.0.is_empty() { commands.iter().map(Bytes::len).sum() } else { 0 };
                 self.append(Stream::BUILT_IN, command, &mut rows, expected)?
             } else if commands::is_bundle(command) {
                 self.bundle(command, &mut rows, tx)?
             } else {
-                self.change(command, tx)?
+                self.change(command, command, tx)?
             });
         }
         for (stream, row) in rows.0 {
@@ -187,15 +197,14 @@ impl StateMachine for PartitionMachine {
         }
         for (stream, log) in self.logs.iter() {
             if before.get(stream) != Some(log) {
-                let key = keys::event_log(self.group, stream);
-                tx.put(key, encode::hub::encode_event_log(log));
+                tx.put(keys::event_log(self.group, stream).bytes, log.encode());
             }
         }
         Ok(outcomes)
     }
 
     fn frees_space(command: &[u8]) -> bool {
-        commands::frees_space(command)
+        frees_space(command)
     }
 
     fn on_commit(&mut self) {
@@ -212,15 +221,14 @@ impl StateMachine for PartitionMachine {
         self.changed = true;
         self.system_changes.count_all();
         self.logs = Logs::default();
-        let (from, to) = keys::event_logs(group);
-        let mut read = Vec::new();
-        store.scan(Area::Records, &from, &to, &mut |key, record| {
-            read.push((keys::event_log_stream(key), encode::hub::decode_event_log(record)));
-            ControlFlow::Continue(())
+        let logs = store.list(&keys::event_logs(group), usize::MAX, |key, value| {
+            let stream = keys::event_log_stream(key);
+            let stream =
+                stream.ok_or_else(|| damage_error("event counters", "invalid key length"))?;
+            Ok(Some((stream, decode(value)?)))
         })?;
-        for (stream, log) in read {
-            let wrong = || encode::damaged("event counters", "invalid key length");
-            *self.logs.get_mut(stream.ok_or_else(wrong)?) = log?;
+        for (stream, log) in logs {
+            *self.logs.get_mut(stream) = log;
         }
         self.on_commit();
         Ok(())

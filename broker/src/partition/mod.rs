@@ -2,18 +2,19 @@
 //! logs.
 //!
 //! [`machine`] applies committed commands, and [`propose`] submits new ones. [`reader`] and [`records`] read the
-//! applied state from any thread. `keys` defines all keys, and `row` the format of event rows. Protobuf is used only in
-//! `encode`.
+//! applied state from any thread. `keys` defines all keys, and `row` and `event_batch` the format of events. Commands
+//! and records are encoded by `ironhub_api::commands` and `ironhub_api::records`.
 
 pub(crate) mod blob_state;
 pub mod commands;
-mod encode;
+mod event_batch;
 pub mod index;
 mod keys;
 mod led_store;
 pub mod machine;
 pub mod propose;
 pub mod reader;
+mod record_source;
 pub mod records;
 pub mod retention;
 mod row;

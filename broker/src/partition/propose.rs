@@ -36,9 +36,14 @@ impl Partition {
 
     /// Changes the replicas of the partition, and waits until the change is applied.
     pub async fn change_membership(&self, changes: Vec<MemberChange>) -> Result<(), HubError> {
-        let wrong = |error| hub_error(self.group(), error);
-        let answer = self.handle.change_membership(changes).map_err(wrong)?;
-        answer.await.map_err(|_| HubError::ShuttingDown)?.map_err(wrong)
+        let answer = self
+            .handle
+            .change_membership(changes)
+            .map_err(|error| hub_error(self.group(), error))?;
+        answer
+            .await
+            .map_err(|_| HubError::ShuttingDown)?
+            .map_err(|error| hub_error(self.group(), error))
     }
 
     /// Asks another node to lead.
@@ -134,9 +139,11 @@ impl Partition {
 
     /// Waits until everything that was acknowledged before this call can be read on this node.
     pub async fn read_barrier(&self) -> Result<(), HubError> {
-        let wrong = |error| hub_error(self.group(), error);
-        let answer = self.handle.read_barrier().map_err(wrong)?;
-        answer.await.map_err(|_| HubError::ShuttingDown)?.map_err(wrong)
+        let answer = self.handle.read_barrier().map_err(|error| hub_error(self.group(), error))?;
+        answer
+            .await
+            .map_err(|_| HubError::ShuttingDown)?
+            .map_err(|error| hub_error(self.group(), error))
     }
 
     /// Deletes events that have exceeded their retention time, if this node leads the partition. Called periodically.

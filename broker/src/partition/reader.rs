@@ -15,8 +15,9 @@ use ironhub_domain::event::{Event, StartPosition};
 use ironhub_domain::partition::{EventLog, Stream};
 use tokio::sync::watch;
 
-use super::encode::event::{decode_batch, decode_message};
+use super::event_batch::decode_batch;
 use super::keys;
+use super::record_source::{damage_error, decode};
 use super::row::{RowBatch, RowBatches, RowHeader};
 
 /// Reads the events of one event log. Cheap to clone. The methods read from the disk, which can take a moment for older
@@ -208,7 +209,7 @@ impl EventReader {
 
 fn read_header(key: &[u8], value: &[u8]) -> Result<RowHeader, StorageError> {
     let sequence = keys::event_row_sequence(key)
-        .ok_or_else(|| super::encode::damaged("event row", "invalid key length"))?;
+        .ok_or_else(|| damage_error("event row", "invalid key length"))?;
     RowHeader::read(sequence, value)
 }
 
@@ -256,7 +257,7 @@ fn collect_row(
                 offset: batch.first_offset + position,
                 enqueued: batch.enqueued,
                 origin: decoded.origin.clone(),
-                message: decode_message(encoded)?,
+                message: decode(&encoded)?,
             });
             if *bytes >= bytes_max || events.len() >= events_max {
                 return Ok(ControlFlow::Break(()));

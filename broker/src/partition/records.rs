@@ -9,21 +9,16 @@ mod jobs;
 mod merge_join;
 mod registry;
 
-use std::ops::ControlFlow;
-
 use ironhub_cluster::GroupId;
-use ironhub_cluster::storage::{Area, StateStore, StorageError};
+use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::auth::{Authority, PolicySet};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::partition::{ConsumerGroup, HubInfo};
 use ironhub_domain::twin::Twin;
 
-use super::encode::{
-    authority as authority_record, device as device_record, hub as hub_record,
-    module as module_record, twin as twin_record,
-};
 use super::keys;
+use super::record_source::{RecordSource, decode};
 
 pub use blobs::{
     blob, blob_container, blob_containers, blob_with_content, deleted_blob_containers, lease_clock,
@@ -41,7 +36,7 @@ pub use jobs::{
 };
 pub use merge_join::{visit_with_presences, visit_with_twins};
 pub use registry::{
-    count_indexed, counts, indexed, indexed_tags, presence, visit_devices, visit_modules,
+    count_indexed, counts, indexed_tags, list_indexed, presence, visit_devices, visit_modules,
 };
 
 /// The system partition, which contains the data of the hub itself.
@@ -53,7 +48,7 @@ pub fn device(
     group: GroupId,
     id: &DeviceId,
 ) -> Result<Option<DeviceIdentity>, StorageError> {
-    read(store, &keys::device(group, id), device_record::decode)
+    store.read(&keys::device(group, id))
 }
 
 /// Returns a module of a device.
@@ -63,7 +58,7 @@ pub fn module(
     device: &DeviceId,
     module: &ModuleId,
 ) -> Result<Option<ModuleIdentity>, StorageError> {
-    read(store, &keys::module(group, device, module), module_record::decode)
+    store.read(&keys::module(group, device, module))
 }
 
 /// Returns the modules of a device, in the order of their ids. There are at most
@@ -73,13 +68,7 @@ pub fn modules(
     group: GroupId,
     device: &DeviceId,
 ) -> Result<Vec<ModuleIdentity>, StorageError> {
-    let (from, to) = keys::modules(group, device);
-    let mut modules = Vec::new();
-    store.scan(Area::Records, &from, &to, &mut |_, record| {
-        modules.push(module_record::decode(record));
-        ControlFlow::Continue(())
-    })?;
-    modules.into_iter().collect()
+    store.read_all(&keys::modules(group, device))
 }
 
 /// Returns the twin of a device or module. Returns `None` if the identity does not exist, or if its twin was never
@@ -89,15 +78,7 @@ pub fn twin(
     group: GroupId,
     identity: &IdentityId,
 ) -> Result<Option<Twin>, StorageError> {
-    read(store, &keys::twin(group, identity), twin_record::decode)
-}
-
-fn read<T>(
-    store: &dyn StateStore,
-    key: &[u8],
-    decode: impl FnOnce(&[u8]) -> Result<T, StorageError>,
-) -> Result<Option<T>, StorageError> {
-    store.get(Area::Records, key)?.map(|record| decode(&record)).transpose()
+    store.read(&keys::twin(group, identity))
 }
 
 /// Returns up to `max` devices of a partition in the order of their ids, starting after `after`.
@@ -107,37 +88,25 @@ pub fn list_devices(
     after: Option<&DeviceId>,
     max: usize,
 ) -> Result<Vec<DeviceIdentity>, StorageError> {
-    let mut devices = Vec::new();
-    if max == 0 {
-        return Ok(devices);
-    }
-    visit_devices(store, group, after, &mut |device| {
-        devices.push(device);
-        if devices.len() < max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    Ok(devices)
+    store.list(&keys::devices_after(group, after), max, |_, value| decode(value).map(Some))
 }
 
 /// Returns the properties of the hub, or `None` before the first start is complete.
 pub fn hub(store: &dyn StateStore) -> Result<Option<HubInfo>, StorageError> {
-    let record = store.get(Area::Records, &keys::hub(SYSTEM))?;
-    record.map(|record| hub_record::decode_hub(&record)).transpose()
+    store.read(&keys::hub(SYSTEM))
 }
 
 /// Returns the shared access policies, or `None` before the first start is complete.
 pub fn policies(store: &dyn StateStore) -> Result<Option<PolicySet>, StorageError> {
-    let record = store.get(Area::Records, &keys::policies(SYSTEM))?;
-    record.map(|record| hub_record::decode_policies(&record)).transpose()
+    store.read(&keys::policies(SYSTEM))
 }
 
 /// Returns the consumer groups in the order of their creation. `$Default` always exists and is not included.
 pub fn consumer_groups(store: &dyn StateStore) -> Result<Vec<ConsumerGroup>, StorageError> {
-    let record = store.get(Area::Records, &keys::consumer_groups(SYSTEM))?;
-    record.map_or_else(|| Ok(Vec::new()), |record| hub_record::decode_consumer_groups(&record))
+    Ok(store.read(&keys::consumer_groups(SYSTEM))?.unwrap_or_default())
 }
 
 /// Returns the certificate authorities in the order of their creation.
 pub fn authorities(store: &dyn StateStore) -> Result<Vec<Authority>, StorageError> {
-    let authorities = read(store, &keys::authorities(SYSTEM), authority_record::decode)?;
-    Ok(authorities.unwrap_or_default())
+    Ok(store.read(&keys::authorities(SYSTEM))?.unwrap_or_default())
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! row   = version (1) events (4) first offset (8) last offset (8) newest time (8) batch*
-//! batch = events (4) time in Unix ms (8) length (4) EventBatch (length)           big-endian all
+//! batch = events (4) time in Unix ms (8) length (4) events (length)               big-endian all
 //! ```
 //!
 //! The sequence number of the first event is in the key. Rows never change.
@@ -12,7 +12,7 @@ use ironhub_cluster::storage::StorageError;
 use ironhub_domain::partition::BatchPosition;
 use ironhub_domain::time::UnixMs;
 
-use super::encode::damaged;
+use super::record_source::damage_error;
 
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 29;
@@ -70,11 +70,11 @@ pub(super) struct RowHeader {
 impl RowHeader {
     pub(super) fn read(first_sequence: u64, mut value: &[u8]) -> Result<Self, StorageError> {
         if value.len() < HEADER_BYTES {
-            return Err(damaged("event row", "incomplete header"));
+            return Err(damage_error("event row", "incomplete header"));
         }
         let version = value.get_u8();
         if version != VERSION {
-            return Err(damaged("event row", format!("version {version}")));
+            return Err(damage_error("event row", format!("version {version}")));
         }
         Ok(Self {
             first_sequence,
@@ -128,11 +128,11 @@ impl Iterator for RowBatches {
             // A row with missing events must return an error, not a shorter result.
             let whole = self.sequence == self.end;
             self.end = self.sequence;
-            return (!whole).then(|| Err(damaged("event row", "missing events")));
+            return (!whole).then(|| Err(damage_error("event row", "missing events")));
         }
         if self.rest.len() < BATCH_HEADER_BYTES {
             self.rest.clear();
-            return Some(Err(damaged("event row", "incomplete batch header")));
+            return Some(Err(damage_error("event row", "incomplete batch header")));
         }
         let count = self.rest.get_u32();
         let enqueued = self.rest.get_u64();
@@ -140,7 +140,7 @@ impl Iterator for RowBatches {
         let len = len as usize;
         if self.rest.len() < len {
             self.rest.clear();
-            return Some(Err(damaged("event row", "incomplete batch")));
+            return Some(Err(damage_error("event row", "incomplete batch")));
         }
         let batch = RowBatch {
             first_sequence: self.sequence,

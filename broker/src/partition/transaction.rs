@@ -2,11 +2,9 @@
 
 mod blobs;
 mod index;
-mod jobs;
 mod notices;
 
-use std::ops::ControlFlow;
-
+use ironhub_api::records::{DeliveryCursor, Record};
 use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateTx, StorageError};
 use ironhub_domain::auth::{Authority, PolicySet};
@@ -22,11 +20,10 @@ use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Twin;
 use ironhub_domain::upload::UploadTicket;
 
-use super::encode::{
-    authority, c2d, device, document, hub, module, presence, session_upload, twin,
-};
-use super::keys;
+use super::keys::{self, Key};
 use super::machine::Logs;
+use super::record_source::RecordSource;
+use super::records::decode_device_job;
 
 pub(super) struct Transaction<'t, 's> {
     pub(super) group: GroupId,
@@ -35,12 +32,12 @@ pub(super) struct Transaction<'t, 's> {
 }
 
 impl Transaction<'_, '_> {
-    fn read<T>(
-        &self,
-        key: &[u8],
-        decode: impl FnOnce(&[u8]) -> Result<T, StorageError>,
-    ) -> Result<Option<T>, StorageError> {
-        self.tx.get(key)?.map(|value| decode(&value)).transpose()
+    fn put<R: Record>(&mut self, key: Key<R>, record: &R) {
+        self.tx.put(key.bytes, record.encode());
+    }
+
+    fn delete<R>(&mut self, key: Key<R>) {
+        self.tx.delete(key.bytes);
     }
 
     /// Moves a queue in the index of due queues from the position of its stored version to the new one.
@@ -70,45 +67,42 @@ impl Records for Transaction<'_, '_> {
     }
 
     fn drop_events(&mut self, stream: Stream, from: u64, to: u64) {
-        let row = |sequence| keys::event_row(self.group, stream, sequence);
-        let from = row(from);
-        let to = row(to);
-        self.tx.drop_events(from, to);
+        let from = keys::event_row(self.group, stream, from);
+        self.tx.drop_events(from, keys::event_row(self.group, stream, to));
     }
 
     fn delete_stream(&mut self, stream: Stream) {
         self.logs.remove(stream);
-        self.tx.delete(keys::event_log(self.group, stream));
-        self.tx.delete(keys::cursor(self.group, stream));
+        self.delete(keys::event_log(self.group, stream));
+        self.delete(keys::cursor(self.group, stream));
     }
 
     fn cursor(&self, stream: Stream) -> Result<u64, StorageError> {
-        let cursor = self.read(&keys::cursor(self.group, stream), hub::decode_cursor)?;
-        Ok(cursor.unwrap_or_default())
+        Ok(self.tx.read(&keys::cursor(self.group, stream))?.map_or(0, |cursor| cursor.sequence))
     }
 
     fn put_cursor(&mut self, stream: Stream, sequence: u64) {
-        self.tx.put(keys::cursor(self.group, stream), hub::encode_cursor(stream, sequence));
+        self.put(keys::cursor(self.group, stream), &DeliveryCursor { stream, sequence });
     }
 
     fn device(&self, id: &DeviceId) -> Result<Option<DeviceIdentity>, StorageError> {
-        self.read(&keys::device(self.group, id), device::decode)
+        self.tx.read(&keys::device(self.group, id))
     }
 
     fn put_device(&mut self, identity: &DeviceIdentity) -> Result<(), StorageError> {
         self.update_device_index(&identity.id, Some(identity))?;
-        self.tx.put(keys::device(self.group, &identity.id), device::encode(identity));
+        self.put(keys::device(self.group, &identity.id), identity);
         Ok(())
     }
 
     fn delete_device(&mut self, id: &DeviceId) -> Result<(), StorageError> {
         self.update_device_index(id, None)?;
-        self.tx.delete(keys::device(self.group, id));
+        self.delete(keys::device(self.group, id));
         Ok(())
     }
 
     fn presence(&self, identity: &IdentityId) -> Result<Option<Presence>, StorageError> {
-        self.read(&keys::presence(self.group, identity), presence::decode)
+        self.tx.read(&keys::presence(self.group, identity))
     }
 
     fn put_presence(
@@ -117,13 +111,13 @@ impl Records for Transaction<'_, '_> {
         presence: &Presence,
     ) -> Result<(), StorageError> {
         self.update_presence_index(identity, Some(presence))?;
-        self.tx.put(keys::presence(self.group, identity), presence::encode(presence));
+        self.put(keys::presence(self.group, identity), presence);
         Ok(())
     }
 
     fn delete_presence(&mut self, identity: &IdentityId) -> Result<(), StorageError> {
         self.update_presence_index(identity, None)?;
-        self.tx.delete(keys::presence(self.group, identity));
+        self.delete(keys::presence(self.group, identity));
         Ok(())
     }
 
@@ -132,62 +126,55 @@ impl Records for Transaction<'_, '_> {
     }
 
     fn document(&self, kind: DocumentKind, id: &str) -> Result<Option<Document>, StorageError> {
-        self.read(&keys::document(self.group, kind, id), document::decode)
+        self.tx.read(&keys::document(self.group, kind, id))
     }
 
     fn count_documents(&self, kind: DocumentKind) -> Result<usize, StorageError> {
-        let (from, to) = keys::documents(self.group, kind);
-        let mut count = 0;
-        self.tx.scan(&from, &to, &mut |_, _| {
-            count += 1;
-            ControlFlow::Continue(())
-        })?;
-        Ok(count)
+        let range = keys::documents(self.group, kind);
+        Ok(self.tx.list(&range, usize::MAX, |_, _| Ok(Some(())))?.len())
     }
 
     fn put_document(&mut self, kind: DocumentKind, document: &Document) {
         let key = keys::document(self.group, kind, &document.id);
-        self.tx.put(key, document::encode(document));
+        self.put(key, document);
     }
 
     fn delete_document(&mut self, kind: DocumentKind, id: &str) {
-        self.tx.delete(keys::document(self.group, kind, id));
+        self.delete(keys::document(self.group, kind, id));
     }
 
     fn hub(&self) -> Result<Option<HubInfo>, StorageError> {
-        self.read(&keys::hub(self.group), hub::decode_hub)
+        self.tx.read(&keys::hub(self.group))
     }
 
     fn put_hub(&mut self, info: &HubInfo) {
-        self.tx.put(keys::hub(self.group), hub::encode_hub(info));
+        self.put(keys::hub(self.group), info);
     }
 
     fn policies(&self) -> Result<Option<PolicySet>, StorageError> {
-        self.read(&keys::policies(self.group), hub::decode_policies)
+        self.tx.read(&keys::policies(self.group))
     }
 
     fn put_policies(&mut self, policies: &PolicySet) {
-        self.tx.put(keys::policies(self.group), hub::encode_policies(policies));
+        self.put(keys::policies(self.group), policies);
     }
 
     fn consumer_groups(&self) -> Result<Vec<ConsumerGroup>, StorageError> {
-        let groups = self.read(&keys::consumer_groups(self.group), hub::decode_consumer_groups)?;
-        Ok(groups.unwrap_or_default())
+        Ok(self.tx.read(&keys::consumer_groups(self.group))?.unwrap_or_default())
     }
 
     fn put_consumer_groups(&mut self, groups: &[ConsumerGroup]) {
-        self.tx.put(keys::consumer_groups(self.group), hub::encode_consumer_groups(groups));
+        self.put(keys::consumer_groups(self.group), &groups.to_vec());
     }
 
     // Twins, modules, authorities.
 
     fn authorities(&self) -> Result<Vec<Authority>, StorageError> {
-        let authorities = self.read(&keys::authorities(self.group), authority::decode)?;
-        Ok(authorities.unwrap_or_default())
+        Ok(self.tx.read(&keys::authorities(self.group))?.unwrap_or_default())
     }
 
     fn put_authorities(&mut self, authorities: &[Authority]) {
-        self.tx.put(keys::authorities(self.group), authority::encode(authorities));
+        self.put(keys::authorities(self.group), &authorities.to_vec());
     }
 
     fn module(
@@ -195,40 +182,34 @@ impl Records for Transaction<'_, '_> {
         device: &DeviceId,
         module: &ModuleId,
     ) -> Result<Option<ModuleIdentity>, StorageError> {
-        self.read(&keys::module(self.group, device, module), module::decode)
+        self.tx.read(&keys::module(self.group, device, module))
     }
 
     fn modules(&self, device: &DeviceId) -> Result<Vec<ModuleIdentity>, StorageError> {
-        let (from, to) = keys::modules(self.group, device);
-        let mut modules = Vec::new();
-        self.tx.scan(&from, &to, &mut |_, record| {
-            modules.push(module::decode(record));
-            ControlFlow::Continue(())
-        })?;
-        modules.into_iter().collect()
+        self.tx.read_all(&keys::modules(self.group, device))
     }
 
     fn put_module(&mut self, module: &ModuleIdentity) {
-        self.tx.put(keys::module(self.group, &module.device, &module.id), module::encode(module));
+        self.put(keys::module(self.group, &module.device, &module.id), module);
     }
 
     fn delete_module(&mut self, device: &DeviceId, module: &ModuleId) {
-        self.tx.delete(keys::module(self.group, device, module));
+        self.delete(keys::module(self.group, device, module));
     }
 
     fn twin(&self, identity: &IdentityId) -> Result<Option<Twin>, StorageError> {
-        self.read(&keys::twin(self.group, identity), twin::decode)
+        self.tx.read(&keys::twin(self.group, identity))
     }
 
     fn put_twin(&mut self, identity: &IdentityId, twin: &Twin) -> Result<(), StorageError> {
         self.update_tag_index(identity, Some(twin))?;
-        self.tx.put(keys::twin(self.group, identity), twin::encode(twin));
+        self.put(keys::twin(self.group, identity), twin);
         Ok(())
     }
 
     fn delete_twin(&mut self, identity: &IdentityId) -> Result<(), StorageError> {
         self.update_tag_index(identity, None)?;
-        self.tx.delete(keys::twin(self.group, identity));
+        self.delete(keys::twin(self.group, identity));
         Ok(())
     }
 
@@ -239,7 +220,8 @@ impl Records for Transaction<'_, '_> {
         job: &JobId,
         identity: &IdentityId,
     ) -> Result<Option<DeviceJob>, StorageError> {
-        self.read_device_job(job, identity)
+        let row = self.tx.read(&keys::jobs::row(self.group, job, identity))?;
+        Ok(row.map(|row| row.with_key(job.clone(), identity.clone())))
     }
 
     fn device_jobs(
@@ -248,32 +230,37 @@ impl Records for Transaction<'_, '_> {
         after: Option<&IdentityId>,
         max: usize,
     ) -> Result<Vec<DeviceJob>, StorageError> {
-        self.read_device_jobs(job, after, max)
+        let range = keys::jobs::rows(self.group, job, after);
+        self.tx.list(&range, max, |key, value| decode_device_job(key, value).map(Some))
     }
 
     fn put_device_job(&mut self, row: &DeviceJob) -> Result<(), StorageError> {
-        self.write_device_job(row)
+        self.count_device_job(row, Some(row.status))?;
+        self.put(keys::jobs::row(self.group, &row.job, &row.identity), &row.into());
+        Ok(())
     }
 
     fn delete_device_job(&mut self, row: &DeviceJob) -> Result<(), StorageError> {
-        self.remove_device_job(row)
+        self.count_device_job(row, None)?;
+        self.delete(keys::jobs::row(self.group, &row.job, &row.identity));
+        Ok(())
     }
 
     // C2D, sessions, uploads, notices.
 
     fn c2d_queue(&self, identity: &IdentityId) -> Result<Option<Queue>, StorageError> {
-        self.read(&keys::c2d::queue(self.group, identity), c2d::decode_queue)
+        self.tx.read(&keys::c2d::queue(self.group, identity))
     }
 
     fn put_c2d_queue(&mut self, identity: &IdentityId, queue: &Queue) -> Result<(), StorageError> {
         self.set_c2d_due(identity, queue.next_due())?;
-        self.tx.put(keys::c2d::queue(self.group, identity), c2d::encode_queue(queue));
+        self.put(keys::c2d::queue(self.group, identity), queue);
         Ok(())
     }
 
     fn delete_c2d_queue(&mut self, identity: &IdentityId) -> Result<(), StorageError> {
         self.set_c2d_due(identity, None)?;
-        self.tx.delete(keys::c2d::queue(self.group, identity));
+        self.delete(keys::c2d::queue(self.group, identity));
         Ok(())
     }
 
@@ -282,43 +269,40 @@ impl Records for Transaction<'_, '_> {
         identity: &IdentityId,
         sequence: u64,
     ) -> Result<Option<C2dMessage>, StorageError> {
-        self.read(&keys::c2d::message(self.group, identity, sequence), c2d::decode_message)
+        self.tx.read(&keys::c2d::message(self.group, identity, sequence))
     }
 
     fn put_c2d_message(&mut self, identity: &IdentityId, sequence: u64, message: &C2dMessage) {
         let key = keys::c2d::message(self.group, identity, sequence);
-        self.tx.put(key, c2d::encode_message(message));
+        self.put(key, message);
     }
 
     fn delete_c2d_message(&mut self, identity: &IdentityId, sequence: u64) {
-        self.tx.delete(keys::c2d::message(self.group, identity, sequence));
+        self.delete(keys::c2d::message(self.group, identity, sequence));
     }
 
     fn session(&self, identity: &IdentityId) -> Result<Option<StoredSession>, StorageError> {
-        self.read(&keys::c2d::session(self.group, identity), session_upload::decode_session)
+        self.tx.read(&keys::c2d::session(self.group, identity))
     }
 
     fn put_session(&mut self, identity: &IdentityId, session: &StoredSession) {
-        self.tx
-            .put(keys::c2d::session(self.group, identity), session_upload::encode_session(session));
+        self.put(keys::c2d::session(self.group, identity), session);
     }
 
     fn delete_session(&mut self, identity: &IdentityId) {
-        self.tx.delete(keys::c2d::session(self.group, identity));
+        self.delete(keys::c2d::session(self.group, identity));
     }
 
     fn uploads(&self, device: &DeviceId) -> Result<Vec<UploadTicket>, StorageError> {
-        let uploads =
-            self.read(&keys::c2d::uploads(self.group, device), session_upload::decode_uploads)?;
-        Ok(uploads.unwrap_or_default())
+        Ok(self.tx.read(&keys::c2d::uploads(self.group, device))?.unwrap_or_default())
     }
 
     fn put_uploads(&mut self, device: &DeviceId, uploads: &[UploadTicket]) {
         let key = keys::c2d::uploads(self.group, device);
         if uploads.is_empty() {
-            self.tx.delete(key);
+            self.delete(key);
         } else {
-            self.tx.put(key, session_upload::encode_uploads(uploads));
+            self.put(key, &uploads.to_vec());
         }
     }
 

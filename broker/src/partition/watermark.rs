@@ -50,6 +50,7 @@ impl SystemChanges {
     }
 }
 
+#[derive(Default)]
 struct GroupWatermarks {
     built_in: watch::Sender<EventLog>,
     others: Mutex<HashMap<Stream, watch::Sender<EventLog>>>,
@@ -58,11 +59,7 @@ struct GroupWatermarks {
 impl Watermarks {
     /// Creates the watermarks for the system partition and `partitions` device partitions.
     pub fn new(partitions: u32) -> Self {
-        let watermarks = |_| GroupWatermarks {
-            built_in: watch::Sender::new(EventLog::default()),
-            others: Mutex::default(),
-        };
-        let groups = (0..=partitions).map(watermarks).collect();
+        let groups = (0..=partitions).map(|_| GroupWatermarks::default()).collect();
         Self { groups, system: watch::Sender::default() }
     }
 
@@ -88,12 +85,13 @@ impl Watermarks {
     /// Called by the state machine when the state with these counters can be read.
     pub(super) fn publish(&self, group: GroupId, stream: Stream, log: EventLog) {
         let Some(watermarks) = self.groups.get(group.0 as usize) else { return };
-        let send = |sender: &watch::Sender<EventLog>| {
-            sender.send_if_modified(|current| std::mem::replace(current, log) != log);
-        };
         match stream {
-            Stream::BUILT_IN => send(&watermarks.built_in),
-            other => send(watermarks.others.lock().entry(other).or_default()),
+            Stream::BUILT_IN => send_if_changed(&watermarks.built_in, log),
+            other => send_if_changed(watermarks.others.lock().entry(other).or_default(), log),
         }
     }
+}
+
+fn send_if_changed(sender: &watch::Sender<EventLog>, log: EventLog) {
+    sender.send_if_modified(|current| std::mem::replace(current, log) != log);
 }

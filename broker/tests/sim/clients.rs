@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::audit::{AuditedMachine, History, Mistake};
+use crate::audit::{GroupHistory, Mistake};
+use crate::audited_machine::{AuditedMachine, History};
 use crate::command_factory::{CommandFactory, modules};
 use crate::ledger::identity_of;
 
@@ -48,7 +49,7 @@ enum Promise {
 
 /// The workload for all groups.
 pub struct Clients {
-    history: Arc<Mutex<History>>,
+    history: Arc<Mutex<History<GroupHistory>>>,
     mistake: Option<Mistake>,
     known: HashMap<(GroupId, u32), Known>,
     numbers: HashMap<u64, Bytes>,
@@ -59,7 +60,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn new(mistake: Option<Mistake>) -> (Self, Arc<Mutex<History>>) {
+    pub fn new(mistake: Option<Mistake>) -> (Self, Arc<Mutex<History<GroupHistory>>>) {
         let history = Arc::new(Mutex::new(History::default()));
         let clients = Self {
             history: history.clone(),
@@ -90,9 +91,9 @@ impl Clients {
             return factory.put(device, number, true);
         };
         let module = modules()[rng.random_range(0..2)].clone();
-        let id = match rng.random_bool(0.2) {
-            true => IdentityId::module(device.clone(), module.clone()),
-            false => IdentityId::device(device.clone()),
+        let id = IdentityId {
+            device: device.clone(),
+            module: rng.random_bool(0.2).then(|| module.clone()),
         };
         let twin = ledger.identities.get(&id).map(|known| &known.twin);
         match rng.random_range(0..1000) {
@@ -170,9 +171,9 @@ impl Clients {
 }
 
 impl Workload for Clients {
-    type Machine = AuditedMachine;
+    type Machine = AuditedMachine<GroupHistory>;
 
-    fn machine(&self, group: GroupId, _defects: Defects) -> AuditedMachine {
+    fn machine(&self, group: GroupId, _defects: Defects) -> Self::Machine {
         let machine = PartitionMachine::new(group, Watermarks::new(GROUPS_MAX));
         AuditedMachine { machine, history: self.history.clone(), mistake: self.mistake }
     }

@@ -24,7 +24,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
-use crate::fleet_audit::{FleetMistake, ObservedMachine, Observer, Seen};
+use crate::audited_machine::{AuditedMachine, History};
+use crate::fleet_audit::{FleetHistory, FleetMistake};
 use crate::plans::{FLOORS, Plans};
 
 /// Number of devices in each group.
@@ -53,7 +54,7 @@ struct Managed {
 
 /// The workload for all groups.
 pub struct Fleet {
-    observer: Arc<Mutex<Observer>>,
+    history: Arc<Mutex<History<FleetHistory>>>,
     mistake: Option<FleetMistake>,
     managed: BTreeMap<GroupId, Managed>,
     numbers: HashMap<u64, Bytes>,
@@ -76,23 +77,23 @@ fn update(identity: DeviceId, patch: &Value, precondition: IfMatch, now: UnixMs)
 }
 
 impl Fleet {
-    pub fn new(mistake: Option<FleetMistake>) -> (Self, Arc<Mutex<Observer>>) {
-        let observer = Arc::new(Mutex::new(Observer::default()));
+    pub fn new(mistake: Option<FleetMistake>) -> (Self, Arc<Mutex<History<FleetHistory>>>) {
+        let history = Arc::new(Mutex::new(History::default()));
         let fleet = Self {
-            observer: observer.clone(),
+            history: history.clone(),
             mistake,
             managed: BTreeMap::new(),
             numbers: HashMap::new(),
             clock: 0,
         };
-        (fleet, observer)
+        (fleet, history)
     }
 
     fn make(&mut self, group: GroupId, number: u64, rng: &mut StdRng) -> Command {
         self.clock += rng.random_range(1..600);
         let now = UnixMs(self.clock);
-        let mut observer = self.observer.lock();
-        let seen = observer.groups.entry(group).or_default();
+        let mut history = self.history.lock();
+        let seen = history.groups.entry(group).or_default();
         if let Some(id) = devices().find(|id| !seen.twins.contains_key(id)) {
             return put(id, number, now);
         }
@@ -137,7 +138,7 @@ impl Managed {
     /// concurrent changes.
     fn configure(
         &self,
-        seen: &Seen,
+        seen: &FleetHistory,
         mistake: Option<FleetMistake>,
         now: UnixMs,
         rng: &mut StdRng,
@@ -163,7 +164,7 @@ impl Managed {
         None
     }
 
-    fn rows_open(job: &Job, seen: &Seen) -> bool {
+    fn rows_open(job: &Job, seen: &FleetHistory) -> bool {
         let row = |device| seen.rows.get(&job.id).and_then(|rows| rows.get(device));
         job.targets.iter().any(|device| row(device).is_none_or(|row| !row.is_final()))
     }
@@ -172,7 +173,7 @@ impl Managed {
     /// not know that it is complete.
     fn advance(
         &mut self,
-        seen: &Seen,
+        seen: &FleetHistory,
         number: u64,
         now: UnixMs,
         rng: &mut StdRng,
@@ -243,17 +244,17 @@ impl Managed {
 }
 
 impl Workload for Fleet {
-    type Machine = ObservedMachine;
+    type Machine = AuditedMachine<FleetHistory>;
 
-    fn machine(&self, group: GroupId, _defects: Defects) -> ObservedMachine {
+    fn machine(&self, group: GroupId, _defects: Defects) -> Self::Machine {
         let machine = PartitionMachine::new(group, Watermarks::new(GROUPS_MAX));
-        ObservedMachine { machine, observer: self.observer.clone(), mistake: self.mistake }
+        AuditedMachine { machine, history: self.history.clone(), mistake: self.mistake }
     }
 
     fn command(&mut self, group: GroupId, number: u64, rng: &mut StdRng) -> Bytes {
         let command = self.make(group, number, rng);
         let bytes = commands::encode(&command);
-        self.observer.lock().sent.insert(bytes.clone(), command);
+        self.history.lock().sent.insert(bytes.clone(), command);
         self.numbers.insert(number, bytes.clone());
         bytes
     }
@@ -266,7 +267,7 @@ impl Workload for Fleet {
     ) -> Result<(), String> {
         self.numbers.get(&number).ok_or("unknown command number")?;
         self.managed.entry(group).or_default().acknowledged += 1;
-        self.observer.lock().broken.clone().map_or(Ok(()), Err)
+        self.history.lock().broken.clone().map_or(Ok(()), Err)
     }
 
     fn on_refused(&mut self, _group: GroupId, _number: u64) {}
@@ -277,7 +278,7 @@ impl Workload for Fleet {
         store: &dyn StateStore,
         acknowledged: &[u64],
     ) -> Result<(), String> {
-        if let Some(broken) = &self.observer.lock().broken {
+        if let Some(broken) = &self.history.lock().broken {
             return Err(broken.clone());
         }
         let managed = self.managed.entry(group).or_default();
@@ -290,8 +291,8 @@ impl Workload for Fleet {
     fn is_at_work(&mut self, group: GroupId) -> bool {
         let managed = self.managed.entry(group).or_default();
         managed.finishing = true;
-        let mut observer = self.observer.lock();
-        let seen = observer.groups.entry(group).or_default();
+        let mut history = self.history.lock();
+        let seen = history.groups.entry(group).or_default();
         let all_there = devices().all(|id| seen.twins.contains_key(&id));
         let is_at_work = !all_there
             || managed.jobs.iter().any(|job| Managed::rows_open(job, seen))

@@ -1,21 +1,16 @@
-//! Runs the state machine of the hub with an observer of jobs and twins, and with deliberate errors that the observer
-//! must detect.
+//! Audits jobs and twins, and makes deliberate errors that the audit must detect.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ironhub::partition::{PartitionMachine, commands};
-use ironhub_cluster::storage::{StateStore, StateTx, StorageError};
-use ironhub_cluster::{ApplyContext, ApplyError, GroupId, StateMachine};
+use ironhub_cluster::ApplyError;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::job::{DeviceJobStatus, JobId, JobStatistics};
 use ironhub_domain::partition::{Command, JobCommand, JobRowsAction, Outcome, UpdateTwin};
 use ironhub_domain::twin::{Twin, TwinUpdate};
-use ironhub_proto as proto;
-use parking_lot::Mutex;
 
+use crate::audited_machine::{Auditor, Replica};
 use crate::stored::Stored;
 
 /// A deliberate error.
@@ -31,59 +26,15 @@ pub enum FleetMistake {
     OldTargetsKept,
 }
 
-/// Everything that any replica has applied, and all commands.
+/// The results of the committed commands of a group.
 #[derive(Default)]
-pub struct Observer {
-    pub groups: BTreeMap<GroupId, Seen>,
-    /// All commands that were ever created.
-    pub sent: HashMap<Bytes, Command>,
-    /// The first error that was found.
-    pub broken: Option<String>,
-}
-
-/// The committed log entries of a group, and their results.
-#[derive(Default)]
-pub struct Seen {
-    entries: BTreeMap<u64, Vec<Outcome>>,
+pub struct FleetHistory {
     /// The twins of all devices.
     pub twins: BTreeMap<DeviceId, Twin>,
     /// The results of all jobs, by target.
     pub rows: BTreeMap<JobId, BTreeMap<DeviceId, DeviceJobStatus>>,
     /// Number of updates that jobs repeated for completed targets.
     pub repeated_updates: u64,
-}
-
-impl Observer {
-    /// Records the outcomes of the first replica that applies an entry. All other replicas must have the same outcomes.
-    fn applied(
-        &mut self,
-        context: ApplyContext,
-        bytes: &[Bytes],
-        outcomes: &[Outcome],
-        tx: &StateTx<'_>,
-    ) -> Result<(), String> {
-        let ApplyContext { group, index, .. } = context;
-        let seen = self.groups.entry(group).or_default();
-        if let Some(known) = seen.entries.get(&index) {
-            return match known == outcomes {
-                true => Ok(()),
-                false => Err(format!("entry {index} gave {known:?}, now {outcomes:?}")),
-            };
-        }
-        seen.entries.insert(index, outcomes.to_vec());
-        let mut jobs = BTreeSet::new();
-        for (bytes, outcome) in bytes.iter().zip(outcomes) {
-            let command = self.sent.get(bytes).ok_or("unknown command")?;
-            let saw = seen.observe(command, outcome);
-            saw.map_err(|error| format!("entry {index}, {command:?}: {error}"))?;
-            jobs.extend(job_of(command));
-        }
-        let stored = Stored { group, tx };
-        for job in jobs {
-            seen.check_counts(&job, &stored)?;
-        }
-        seen.check_versions(&stored)
-    }
 }
 
 fn job_of(command: &Command) -> Option<JobId> {
@@ -98,28 +49,65 @@ fn job_of(command: &Command) -> Option<JobId> {
     }
 }
 
-impl Seen {
-    fn observe(&mut self, command: &Command, outcome: &Outcome) -> Result<(), String> {
-        let unexpected = || Err(format!("answered {outcome:?}"));
+impl Auditor for FleetHistory {
+    type Mistake = FleetMistake;
+
+    fn observe(&mut self, command: &Command, _: &Bytes, outcome: &Outcome) -> Result<(), String> {
         match (command, outcome) {
             (Command::PutDevice(put), Outcome::Device(_)) => {
-                let new = || Twin::new(put.fresh.now);
-                self.twins.entry(put.request.id.clone()).or_insert_with(new);
+                self.twins
+                    .entry(put.request.id.clone())
+                    .or_insert_with(|| Twin::new(put.fresh.now));
                 Ok(())
             }
             (Command::MarkDesiredSeen { .. }, Outcome::Done) => Ok(()),
             (Command::UpdateTwin(update), Outcome::Twin(change)) => {
-                self.changed(&update.identity.device, &change.twin)
+                self.observe_twin(&update.identity.device, &change.twin)
             }
             (Command::UpdateTwin(_), Outcome::Refused(HubError::PreconditionFailed { .. })) => {
                 Ok(())
             }
             (Command::Job(command), outcome) => self.observe_job(command, outcome),
-            _ => unexpected(),
+            _ => unexpected(outcome),
         }
     }
 
-    fn changed(&mut self, device: &DeviceId, twin: &Twin) -> Result<(), String> {
+    fn check(&self, commands: &[&Command], stored: &Stored<'_, '_>) -> Result<(), String> {
+        let jobs: BTreeSet<_> = commands.iter().filter_map(|command| job_of(command)).collect();
+        jobs.iter().try_for_each(|job| self.check_counts(job, stored))?;
+        self.check_versions(stored)
+    }
+
+    fn apply_badly(
+        mistake: FleetMistake,
+        command: &Command,
+        replica: &mut Replica<'_, '_>,
+    ) -> Result<Outcome, ApplyError> {
+        match (mistake, command) {
+            (FleetMistake::ChangedAgain, Command::Job(JobCommand::UpdateTwin { update, .. })) => {
+                match replica.apply(command)? {
+                    Outcome::Refused(HubError::JobFinished(_)) => {
+                        replica.apply(&Command::UpdateTwin(update.clone()))
+                    }
+                    outcome => Ok(outcome),
+                }
+            }
+            (FleetMistake::NotCounted, Command::Job(JobCommand::UpdateTwin { job, .. })) => {
+                replica.apply_and_undo(command, &counts_key(job))
+            }
+            (FleetMistake::ValuesLost, Command::UpdateTwin(update))
+                if update.assigned.is_some() =>
+            {
+                let bad = UpdateTwin { update: TwinUpdate::default(), ..*update.clone() };
+                replica.apply(&Command::UpdateTwin(Box::new(bad)))
+            }
+            (_, _) => replica.apply(command),
+        }
+    }
+}
+
+impl FleetHistory {
+    fn observe_twin(&mut self, device: &DeviceId, twin: &Twin) -> Result<(), String> {
         let before = self.twins.insert(device.clone(), twin.clone());
         let before = before.map_or(0, |before| before.version);
         match twin.version.checked_sub(before) {
@@ -130,7 +118,6 @@ impl Seen {
     }
 
     fn observe_job(&mut self, command: &JobCommand, outcome: &Outcome) -> Result<(), String> {
-        let unexpected = || Err(format!("answered {outcome:?}"));
         match (command, outcome) {
             (JobCommand::Target { job, identities, .. }, Outcome::Affected(made)) => {
                 let rows = self.rows.entry(job.clone()).or_default();
@@ -138,7 +125,7 @@ impl Seen {
                 for identity in identities {
                     rows.entry(identity.device.clone()).or_insert(DeviceJobStatus::Pending);
                 }
-                if rows.len() - before == *made as usize { Ok(()) } else { unexpected() }
+                if rows.len() - before == *made as usize { Ok(()) } else { unexpected(outcome) }
             }
             (JobCommand::UpdateTwin { job, update }, outcome) => {
                 let device = &update.identity.device;
@@ -147,7 +134,7 @@ impl Seen {
                     (Some(row), Outcome::Twin(change)) => {
                         *row = DeviceJobStatus::Completed;
                         let twin = change.twin.clone();
-                        self.changed(device, &twin)
+                        self.observe_twin(device, &twin)
                     }
                     (None, Outcome::Refused(HubError::JobFinished(_))) => {
                         self.repeated_updates += 1;
@@ -156,7 +143,7 @@ impl Seen {
                     (None, Outcome::Twin(_)) => {
                         Err(format!("the job updates the twin of {device} twice"))
                     }
-                    _ => unexpected(),
+                    _ => unexpected(outcome),
                 }
             }
             (
@@ -169,11 +156,11 @@ impl Seen {
                     JobRowsAction::Expire => open.map(|row| *row = DeviceJobStatus::Failed).count(),
                     // Twin updates are atomic, so there is nothing to resume.
                     JobRowsAction::Resume => 0,
-                    JobRowsAction::Cancel | JobRowsAction::Delete => return unexpected(),
+                    JobRowsAction::Cancel | JobRowsAction::Delete => return unexpected(outcome),
                 };
-                if *changed as usize == expected { Ok(()) } else { unexpected() }
+                if *changed as usize == expected { Ok(()) } else { unexpected(outcome) }
             }
-            _ => unexpected(),
+            _ => unexpected(outcome),
         }
     }
 
@@ -181,25 +168,16 @@ impl Seen {
     fn check_counts(&self, job: &JobId, stored: &Stored<'_, '_>) -> Result<(), String> {
         let rows = self.rows.get(job).into_iter().flat_map(BTreeMap::values).copied();
         let known = JobStatistics::of_rows(rows);
-        let record: proto::JobCountsRecord =
-            stored.get(&[&[0x51], job.as_str().as_bytes()].concat())?.unwrap_or_default();
-        let counted = JobStatistics {
-            devices: record.devices,
-            failed: record.failed,
-            succeeded: record.succeeded,
-            running: record.running,
-            pending: record.pending,
-        };
-        match counted == known {
-            true => Ok(()),
-            false => Err(format!("{job}: results are {known:?}, counted are {counted:?}")),
+        let counted: JobStatistics = stored.get(&counts_key(job))?.unwrap_or_default();
+        if counted != known {
+            return Err(format!("{job}: results are {known:?}, counted are {counted:?}"));
         }
+        Ok(())
     }
 
     fn check_versions(&self, stored: &Stored<'_, '_>) -> Result<(), String> {
         for (device, twin) in &self.twins {
-            let record: Option<proto::TwinRecord> =
-                stored.of(0x20, &IdentityId::device(device.clone()))?;
+            let record: Option<Twin> = stored.of(0x20, &IdentityId::device(device.clone()))?;
             if let Some(record) = record
                 && record.version != twin.version
             {
@@ -212,96 +190,11 @@ impl Seen {
     }
 }
 
-/// A replica with an observer.
-pub struct ObservedMachine {
-    pub machine: PartitionMachine,
-    pub observer: Arc<Mutex<Observer>>,
-    pub mistake: Option<FleetMistake>,
+/// The key of the counters of a job, without the group.
+fn counts_key(job: &JobId) -> Vec<u8> {
+    [&[0x51], job.as_str().as_bytes()].concat()
 }
 
-impl StateMachine for ObservedMachine {
-    type Outcome = Outcome;
-
-    fn apply(
-        &mut self,
-        context: ApplyContext,
-        bytes: &[Bytes],
-        tx: &mut StateTx<'_>,
-    ) -> Result<Vec<Outcome>, ApplyError> {
-        let outcomes = match self.mistake {
-            Some(mistake) => {
-                let mut outcomes = Vec::with_capacity(bytes.len());
-                for command in bytes {
-                    outcomes.push(self.apply_badly(mistake, context, command, tx)?);
-                }
-                outcomes
-            }
-            None => self.machine.apply(context, bytes, tx)?,
-        };
-        let mut observer = self.observer.lock();
-        if let Err(error) = observer.applied(context, bytes, &outcomes, tx) {
-            let group = context.group.0;
-            observer.broken.get_or_insert(format!("group {group}: {error}"));
-        }
-        Ok(outcomes)
-    }
-
-    fn on_commit(&mut self) {
-        self.machine.on_commit();
-    }
-
-    fn reload(&mut self, group: GroupId, store: &dyn StateStore) -> Result<(), StorageError> {
-        self.machine.reload(group, store)
-    }
-}
-
-impl ObservedMachine {
-    fn one(
-        &mut self,
-        context: ApplyContext,
-        command: &Bytes,
-        tx: &mut StateTx<'_>,
-    ) -> Result<Outcome, ApplyError> {
-        let outcomes = self.machine.apply(context, std::slice::from_ref(command), tx)?;
-        outcomes.into_iter().next().ok_or_else(|| StorageError::Damaged("no outcome".into()).into())
-    }
-
-    fn apply_badly(
-        &mut self,
-        mistake: FleetMistake,
-        context: ApplyContext,
-        bytes: &Bytes,
-        tx: &mut StateTx<'_>,
-    ) -> Result<Outcome, ApplyError> {
-        let command = self.observer.lock().sent.get(bytes).cloned();
-        match (mistake, command) {
-            (
-                FleetMistake::ChangedAgain,
-                Some(Command::Job(JobCommand::UpdateTwin { update, .. })),
-            ) => {
-                let outcome = self.one(context, bytes, tx)?;
-                if !matches!(outcome, Outcome::Refused(HubError::JobFinished(_))) {
-                    return Ok(outcome);
-                }
-                self.one(context, &commands::encode(&Command::UpdateTwin(update)), tx)
-            }
-            (FleetMistake::NotCounted, Some(Command::Job(JobCommand::UpdateTwin { job, .. }))) => {
-                let group = context.group.0.to_be_bytes();
-                let key = [&group[..], &[0x51], job.as_str().as_bytes()].concat();
-                let before = tx.get(&key)?;
-                let outcome = self.one(context, bytes, tx)?;
-                if let Some(before) = before {
-                    tx.put(key, before);
-                }
-                Ok(outcome)
-            }
-            (FleetMistake::ValuesLost, Some(Command::UpdateTwin(update)))
-                if update.assigned.is_some() =>
-            {
-                let bad = UpdateTwin { update: TwinUpdate::default(), ..*update };
-                self.one(context, &commands::encode(&Command::UpdateTwin(Box::new(bad))), tx)
-            }
-            (_, _) => self.one(context, bytes, tx),
-        }
-    }
+fn unexpected(outcome: &Outcome) -> Result<(), String> {
+    Err(format!("answered {outcome:?}"))
 }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use ironhub_cluster::GroupId;
-use ironhub_cluster::storage::StateTx;
 use ironhub_domain::HubError;
-use ironhub_domain::device::StoredSession;
+use ironhub_domain::c2d::Queue;
+use ironhub_domain::device::{ModuleIdentity, StoredSession};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
-use ironhub_proto as proto;
+use ironhub_domain::twin::Twin;
+use ironhub_domain::upload::UploadTicket;
 
 use crate::command_factory::modules;
 use crate::coverage::Coverage;
@@ -147,10 +147,10 @@ impl Ledger {
     ) -> Result<(), String> {
         let new = || IdentityLedger::new(generation, created);
         let known = self.identities.entry(id.clone()).or_insert_with(new);
-        match known.generation == generation {
-            true => Ok(()),
-            false => Err(format!("{id}: generation {} became {generation}", known.generation)),
+        if known.generation != generation {
+            return Err(format!("{id}: generation {} became {generation}", known.generation));
         }
+        Ok(())
     }
 
     fn observe_unknown(
@@ -210,32 +210,31 @@ impl Ledger {
     }
 
     /// Compares a device, its modules and the notices with the records after a log entry.
-    pub fn check(&self, group: GroupId, id: &DeviceId, tx: &StateTx<'_>) -> Result<(), String> {
-        let stored = Stored { group, tx };
+    pub fn check(&self, id: &DeviceId, stored: &Stored<'_, '_>) -> Result<(), String> {
         let own = IdentityId::device(id.clone());
         let modules = modules().map(|module| IdentityId::module(id.clone(), module));
         for identity in modules.into_iter().chain([own]) {
-            let checked = self.check_identity(&identity, &stored);
+            let checked = self.check_identity(&identity, stored);
             checked.map_err(|error| format!("{identity}: {error}"))?;
         }
-        let uploads: proto::UploadsRecord =
+        let uploads: Vec<UploadTicket> =
             stored.get(&[&[0x34], id.as_str().as_bytes()].concat())?.unwrap_or_default();
         match self.devices.get(id) {
             Some(device) => device.uploads.check(&uploads),
             None => UploadLedger::default().check(&uploads),
         }
         .map_err(|error| format!("{id}: {error}"))?;
-        self.notices.check(&stored)
+        self.notices.check(stored)
     }
 
     fn check_identity(&self, id: &IdentityId, stored: &Stored<'_, '_>) -> Result<(), String> {
-        let queue: proto::C2dQueueRecord = stored.of(0x30, id)?.unwrap_or_default();
-        let session: Option<proto::SessionRecord> = stored.of(0x33, id)?;
+        let queue: Queue = stored.of(0x30, id)?.unwrap_or_default();
+        let session: Option<StoredSession> = stored.of(0x33, id)?;
         let filters = session.map(|session| session.subscriptions.len());
-        let twin: Option<proto::TwinRecord> = stored.of(0x20, id)?;
+        let twin: Option<Twin> = stored.of(0x20, id)?;
         let known = self.identities.get(id);
         if id.module.is_some() {
-            let record: Option<proto::ModuleRecord> = stored.of(0x40, id)?;
+            let record: Option<ModuleIdentity> = stored.of(0x40, id)?;
             let stored = record.map(|record| record.generation);
             let known = known.map(|known| known.generation.clone());
             if stored != known {

@@ -5,6 +5,7 @@
 //! number of runs.
 
 mod audit;
+mod audited_machine;
 mod clients;
 mod command_factory;
 mod coverage;

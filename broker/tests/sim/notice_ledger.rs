@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ironhub_api::records::NoticeCounters;
 use ironhub_domain::ids::DeviceId;
-use ironhub_domain::notice::NoticeKind;
-use ironhub_proto as proto;
-use proto::notice_record::Notice;
+use ironhub_domain::notice::{Notice, NoticeKind};
 
 use crate::queue_ledger::Feedback;
 use crate::stored::Stored;
@@ -60,25 +59,26 @@ impl NoticeLedger {
         for (kind, name, known) in
             [(1, "feedback records", self.feedback.len()), (2, "files", self.files.len())]
         {
-            let counters: proto::NoticeCountersRecord =
-                stored.get(&[0x35, kind])?.unwrap_or_default();
+            let counters: NoticeCounters = stored.get(&[0x35, kind])?.unwrap_or_default();
             if counters.count != known as u64 {
                 return Err(format!("{known} {name} are due, {} are stored", counters.count));
             }
         }
         for (sequence, (id, (message, status))) in self.feedback.iter().rev().take(LOOK_AT) {
-            let Some(Notice::Feedback(found)) = notice(stored, 1, *sequence)? else {
-                return Err(format!("feedback {sequence} on {message} of {id} is lost"));
-            };
-            let word = found.status().as_str_name().replace('_', "").to_lowercase();
-            let expected = format!("feedbackstatus{}", status.as_str().to_lowercase());
-            if found.original_message_id != *message || word != expected {
-                return Err(format!("{message} ended as {status:?}, its feedback says {found:?}"));
+            match notice(stored, 1, *sequence)? {
+                Some(Notice::Feedback { original_message_id, status: found, .. })
+                    if original_message_id == *message && found == *status => {}
+                Some(found) => {
+                    return Err(format!(
+                        "{message} ended as {status:?}, its feedback says {found:?}"
+                    ));
+                }
+                None => return Err(format!("feedback {sequence} on {message} of {id} is lost")),
             }
         }
         for (sequence, blob) in self.files.iter().rev().take(LOOK_AT) {
             match notice(stored, 2, *sequence)? {
-                Some(Notice::FileUpload(found)) if found.blob_name == *blob => {}
+                Some(Notice::FileUpload { blob_name, .. }) if blob_name == *blob => {}
                 other => return Err(format!("{sequence} is for {blob}, stored is {other:?}")),
             }
         }
@@ -87,7 +87,5 @@ impl NoticeLedger {
 }
 
 fn notice(stored: &Stored<'_, '_>, kind: u8, sequence: u64) -> Result<Option<Notice>, String> {
-    let key = [&[0x36, kind][..], &sequence.to_be_bytes()].concat();
-    let record: Option<proto::NoticeRecord> = stored.get(&key)?;
-    Ok(record.and_then(|record| record.notice))
+    stored.get(&[&[0x36, kind][..], &sequence.to_be_bytes()].concat())
 }

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use ironhub_domain::HubError;
-use ironhub_domain::c2d::{AckMode, DeliveryPolicy, Holder, LockToken, Settlement};
+use ironhub_domain::c2d::{AckMode, DeliveryPolicy, Holder, LockToken, Queue, Settlement};
 use ironhub_domain::notice::FeedbackStatus;
 use ironhub_domain::partition::{Command, EnqueueC2d, Outcome};
 use ironhub_domain::time::UnixMs;
-use ironhub_proto as proto;
 
 const LOCK_MS: u64 = 60_000;
 const LIVE_MAX: usize = 50;
@@ -89,7 +88,7 @@ impl QueueLedger {
     }
 
     /// Compares the expected queue with the stored one. Expired locks may still be stored until the next check.
-    pub fn check(&self, record: &proto::C2dQueueRecord) -> Result<(), String> {
+    pub fn check(&self, record: &Queue) -> Result<(), String> {
         let stored: Vec<(u64, u32, bool)> = record
             .entries
             .iter()
@@ -105,10 +104,7 @@ impl QueueLedger {
         }
         for entry in &record.entries {
             let known = self.live[&entry.sequence].lock.map(|(token, until, _)| (token, until.0));
-            let stored = entry
-                .lock
-                .as_ref()
-                .and_then(|lock| Some((LockToken(lock.token[..].try_into().ok()?), lock.until_ms)));
+            let stored = entry.lock.map(|lock| (lock.token, lock.until.0));
             if known != stored {
                 let sequence = entry.sequence;
                 return Err(format!("{sequence} is locked by {known:?}, stored is {stored:?}"));

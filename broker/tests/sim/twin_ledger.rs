@@ -7,7 +7,6 @@ use ironhub_domain::partition::{Outcome, PatchReported, UpdateTwin};
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::{Object, SectionChange, Twin, TwinChange};
-use ironhub_proto as proto;
 
 /// The expected state of one twin.
 pub struct TwinLedger {
@@ -115,11 +114,8 @@ impl TwinLedger {
     }
 
     /// Compares the expected twin with the stored one.
-    pub fn check(&self, record: &proto::TwinRecord) -> Result<(), String> {
-        let version = |section: &Option<proto::TwinSection>| {
-            section.as_ref().map_or(0, |section| section.version)
-        };
-        let stored = (record.version, version(&record.desired), version(&record.reported));
+    pub fn check(&self, record: &Twin) -> Result<(), String> {
+        let stored = (record.version, record.desired.version, record.reported.version);
         let known = (self.version, self.desired_version, self.reported_version);
         if stored != known {
             return Err(format!("versions are {known:?}, stored are {stored:?}"));

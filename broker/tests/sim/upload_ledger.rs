@@ -3,8 +3,7 @@
 use ironhub_domain::HubError;
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
-use ironhub_domain::upload::UploadResult;
-use ironhub_proto as proto;
+use ironhub_domain::upload::{UploadResult, UploadTicket};
 
 const OPEN_MAX: usize = 10;
 
@@ -68,9 +67,9 @@ impl UploadLedger {
     }
 
     /// Compares the expected uploads with the stored ones.
-    pub fn check(&self, record: &proto::UploadsRecord) -> Result<(), String> {
+    pub fn check(&self, tickets: &[UploadTicket]) -> Result<(), String> {
         let known = self.0.iter().map(|open| (&*open.correlation_id, open.expires.0));
-        let stored = record.tickets.iter().map(|open| (&*open.correlation_id, open.expires_ms));
+        let stored = tickets.iter().map(|open| (&*open.correlation_id, open.expires.0));
         if stored.clone().eq(known.clone()) {
             return Ok(());
         }

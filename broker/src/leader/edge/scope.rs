@@ -138,7 +138,7 @@ impl Leader {
             let group = context.partition().group();
             let place = (index::PARENT, value.as_slice());
             let behind = after.clone().map(IdentityId::device);
-            let found = records::indexed(store, group, place, behind.as_ref(), max)?;
+            let found = records::list_indexed(store, group, place, behind.as_ref(), max)?;
             let last = found.last().map(|last| last.device.clone());
             let mut devices = Vec::with_capacity(found.len());
             let ids = after.filter(|_| with_modules).into_iter();

@@ -199,7 +199,7 @@ impl Reader<'_> {
         let mut entries = Vec::new();
         for form in forms {
             let place = (name, form.as_slice());
-            entries.extend(records::indexed(self.store, self.group, place, after, self.max)?);
+            entries.extend(records::list_indexed(self.store, self.group, place, after, self.max)?);
         }
         entries.sort_unstable();
         entries.dedup();

@@ -1,10 +1,12 @@
 //! Keys of containers and small blobs: container name, zero byte, number of the container (4 bytes, big-endian), and the
 //! name of the blob. Names contain no zero bytes, so blobs are in the order of their names.
 
+use ironhub_api::records::BlobContent;
 use ironhub_cluster::GroupId;
-use ironhub_domain::blob::ContainerId;
+use ironhub_domain::blob::{Blob, Container, ContainerId, Usage};
+use ironhub_domain::time::UnixMs;
 
-use super::key;
+use super::{Key, KeyRange, all_of, key};
 
 const CONTAINER: u8 = 0x70;
 const USAGE: u8 = 0x71;
@@ -18,17 +20,17 @@ fn of_container(group: GroupId, kind: u8, id: &ContainerId, rest: &str) -> Vec<u
     key(group, kind, &[id.name.as_bytes(), &[0], &number, rest.as_bytes()].concat())
 }
 
-pub(in crate::partition) fn container(group: GroupId, name: &str) -> Vec<u8> {
-    key(group, CONTAINER, name.as_bytes())
+pub(in crate::partition) fn container(group: GroupId, name: &str) -> Key<Container> {
+    Key::new(key(group, CONTAINER, name.as_bytes()))
 }
 
 /// The key range of all containers.
-pub(in crate::partition) fn containers(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    (key(group, CONTAINER, &[]), key(group, CONTAINER + 1, &[]))
+pub(in crate::partition) fn containers(group: GroupId) -> KeyRange {
+    all_of(group, CONTAINER)
 }
 
-pub(in crate::partition) fn usage(group: GroupId, id: &ContainerId) -> Vec<u8> {
-    of_container(group, USAGE, id, "")
+pub(in crate::partition) fn usage(group: GroupId, id: &ContainerId) -> Key<Usage> {
+    Key::new(of_container(group, USAGE, id, ""))
 }
 
 /// A container that was deleted, but may still have blobs.
@@ -37,8 +39,8 @@ pub(in crate::partition) fn deleted_container(group: GroupId, id: &ContainerId) 
 }
 
 /// The key range of all deleted containers.
-pub(in crate::partition) fn deleted_containers(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    (key(group, DELETED_CONTAINER, &[]), key(group, DELETED_CONTAINER + 1, &[]))
+pub(in crate::partition) fn deleted_containers(group: GroupId) -> KeyRange {
+    all_of(group, DELETED_CONTAINER)
 }
 
 /// Returns the container from the key of a deleted container.
@@ -49,19 +51,15 @@ pub(in crate::partition) fn deleted_container_id(key: &[u8]) -> Option<Container
 }
 
 /// The properties of a blob.
-pub(in crate::partition) fn blob(group: GroupId, id: &ContainerId, name: &str) -> Vec<u8> {
-    of_container(group, BLOB, id, name)
+pub(in crate::partition) fn blob(group: GroupId, id: &ContainerId, name: &str) -> Key<Blob> {
+    Key::new(of_container(group, BLOB, id, name))
 }
 
 /// The key range of the blobs of a container, starting with the name `from`. Names are UTF-8, which has no byte 0xff.
-pub(in crate::partition) fn blobs(
-    group: GroupId,
-    id: &ContainerId,
-    from: &str,
-) -> (Vec<u8>, Vec<u8>) {
-    let mut to = blob(group, id, "");
+pub(in crate::partition) fn blobs(group: GroupId, id: &ContainerId, from: &str) -> KeyRange {
+    let mut to = blob(group, id, "").bytes;
     to.push(0xff);
-    (blob(group, id, from), to)
+    (blob(group, id, from).bytes, to)
 }
 
 /// Returns the name of a blob from its key.
@@ -70,10 +68,14 @@ pub(in crate::partition) fn blob_name<'k>(id: &ContainerId, key: &'k [u8]) -> Op
 }
 
 /// The content of a blob.
-pub(in crate::partition) fn content(group: GroupId, id: &ContainerId, name: &str) -> Vec<u8> {
-    of_container(group, CONTENT, id, name)
+pub(in crate::partition) fn content(
+    group: GroupId,
+    id: &ContainerId,
+    name: &str,
+) -> Key<BlobContent> {
+    Key::new(of_container(group, CONTENT, id, name))
 }
 
-pub(in crate::partition) fn lease_clock(group: GroupId) -> Vec<u8> {
-    key(group, LEASE_CLOCK, &[])
+pub(in crate::partition) fn lease_clock(group: GroupId) -> Key<UnixMs> {
+    Key::new(key(group, LEASE_CLOCK, &[]))
 }

@@ -1,11 +1,17 @@
 //! Keys of cloud-to-device queues, stored sessions, uploads and notices.
 
-use ironhub_cluster::GroupId;
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
-use ironhub_domain::notice::NoticeKind;
-use ironhub_domain::time::UnixMs;
+use std::ops::Range;
 
-use super::{key, of_identity};
+use ironhub_api::records::NoticeCounters;
+use ironhub_cluster::GroupId;
+use ironhub_domain::c2d::{C2dMessage, Queue};
+use ironhub_domain::device::StoredSession;
+use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::notice::{Notice, NoticeKind};
+use ironhub_domain::time::UnixMs;
+use ironhub_domain::upload::UploadTicket;
+
+use super::{Key, KeyRange, all_of, key, of_identity, split_identity};
 
 const QUEUE: u8 = 0x30;
 const MESSAGE: u8 = 0x31;
@@ -21,13 +27,13 @@ fn of(group: GroupId, kind: u8, identity: &IdentityId) -> Vec<u8> {
 }
 
 /// The index of a queue.
-pub(in crate::partition) fn queue(group: GroupId, identity: &IdentityId) -> Vec<u8> {
-    of(group, QUEUE, identity)
+pub(in crate::partition) fn queue(group: GroupId, identity: &IdentityId) -> Key<Queue> {
+    Key::new(of(group, QUEUE, identity))
 }
 
 /// The key range of the indexes of all queues.
-pub(in crate::partition) fn queues(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    (key(group, QUEUE, &[]), key(group, QUEUE + 1, &[]))
+pub(in crate::partition) fn queues(group: GroupId) -> KeyRange {
+    all_of(group, QUEUE)
 }
 
 /// A message of a queue.
@@ -35,10 +41,10 @@ pub(in crate::partition) fn message(
     group: GroupId,
     identity: &IdentityId,
     sequence: u64,
-) -> Vec<u8> {
+) -> Key<C2dMessage> {
     let mut key = of(group, MESSAGE, identity);
     key.extend_from_slice(&sequence.to_be_bytes());
-    key
+    Key::new(key)
 }
 
 /// An entry for a queue that is due at this time: time, identity.
@@ -49,7 +55,7 @@ pub(in crate::partition) fn due(group: GroupId, at: UnixMs, identity: &IdentityI
 }
 
 /// The key range of all queues that are due at this time or earlier.
-pub(in crate::partition) fn due_until(group: GroupId, at: UnixMs) -> (Vec<u8>, Vec<u8>) {
+pub(in crate::partition) fn due_until(group: GroupId, at: UnixMs) -> KeyRange {
     let to = match at.0.checked_add(1) {
         Some(after) => key(group, DUE, &after.to_be_bytes()),
         None => key(group, DUE + 1, &[]),
@@ -60,18 +66,15 @@ pub(in crate::partition) fn due_until(group: GroupId, at: UnixMs) -> (Vec<u8>, V
 /// Returns the time and the identity from a key of [`due`].
 pub(in crate::partition) fn due_of(key: &[u8]) -> Option<(UnixMs, IdentityId)> {
     let (at, identity) = key.get(5..)?.split_first_chunk()?;
-    let (device, module) = std::str::from_utf8(identity).ok()?.split_once('\0')?;
-    let module = if module.is_empty() { None } else { Some(ModuleId::new(module).ok()?) };
-    let identity = IdentityId { device: DeviceId::new(device).ok()?, module };
-    Some((UnixMs(u64::from_be_bytes(*at)), identity))
+    Some((UnixMs(u64::from_be_bytes(*at)), split_identity(identity)?))
 }
 
-pub(in crate::partition) fn session(group: GroupId, identity: &IdentityId) -> Vec<u8> {
-    of(group, SESSION, identity)
+pub(in crate::partition) fn session(group: GroupId, identity: &IdentityId) -> Key<StoredSession> {
+    Key::new(of(group, SESSION, identity))
 }
 
-pub(in crate::partition) fn uploads(group: GroupId, device: &DeviceId) -> Vec<u8> {
-    key(group, UPLOADS, device.as_str().as_bytes())
+pub(in crate::partition) fn uploads(group: GroupId, device: &DeviceId) -> Key<Vec<UploadTicket>> {
+    Key::new(key(group, UPLOADS, device.as_str().as_bytes()))
 }
 
 const fn number(kind: NoticeKind) -> u8 {
@@ -81,14 +84,26 @@ const fn number(kind: NoticeKind) -> u8 {
     }
 }
 
-pub(in crate::partition) fn notice_counters(group: GroupId, kind: NoticeKind) -> Vec<u8> {
-    key(group, NOTICE_COUNTERS, &[number(kind)])
+pub(in crate::partition) fn notice_counters(
+    group: GroupId,
+    kind: NoticeKind,
+) -> Key<NoticeCounters> {
+    Key::new(key(group, NOTICE_COUNTERS, &[number(kind)]))
 }
 
-pub(in crate::partition) fn notice(group: GroupId, kind: NoticeKind, sequence: u64) -> Vec<u8> {
+pub(in crate::partition) fn notice(group: GroupId, kind: NoticeKind, sequence: u64) -> Key<Notice> {
     let mut key = key(group, NOTICE, &[number(kind)]);
     key.extend_from_slice(&sequence.to_be_bytes());
-    key
+    Key::new(key)
+}
+
+/// The key range of the notices with these sequence numbers.
+pub(in crate::partition) fn notices(
+    group: GroupId,
+    kind: NoticeKind,
+    sequences: Range<u64>,
+) -> KeyRange {
+    (notice(group, kind, sequences.start).bytes, notice(group, kind, sequences.end).bytes)
 }
 
 /// An index entry for the feedback of a device or one of its modules, with the sequence number of the notice.
@@ -103,10 +118,7 @@ pub(in crate::partition) fn feedback_of(
 }
 
 /// The key range of all [`feedback_of`] entries of a device. Sequence numbers never reach `u64::MAX`.
-pub(in crate::partition) fn all_feedback_of(
-    group: GroupId,
-    device: &DeviceId,
-) -> (Vec<u8>, Vec<u8>) {
+pub(in crate::partition) fn all_feedback_of(group: GroupId, device: &DeviceId) -> KeyRange {
     (feedback_of(group, device, 0), feedback_of(group, device, u64::MAX))
 }
 
@@ -117,6 +129,8 @@ pub(in crate::partition) fn sequence_of(key: &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use ironhub_domain::ids::ModuleId;
+
     use super::*;
 
     #[test]

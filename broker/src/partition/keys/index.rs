@@ -4,7 +4,7 @@
 use ironhub_cluster::GroupId;
 use ironhub_domain::ids::{IdentityId, ModuleId};
 
-use super::{key, split_identity};
+use super::{KeyRange, key, split_identity};
 
 const INDEX: u8 = 0x60;
 
@@ -31,7 +31,7 @@ pub(in crate::partition) fn of_value(
     name: &str,
     value: &[u8],
     after: Option<&IdentityId>,
-) -> (Vec<u8>, Vec<u8>) {
+) -> KeyRange {
     let mut to = start(group, name, value);
     let from = match after {
         Some(identity) => {
@@ -46,9 +46,9 @@ pub(in crate::partition) fn of_value(
 }
 
 /// The key range of all entries of an index.
-pub(in crate::partition) fn of_name(group: GroupId, name: &str) -> (Vec<u8>, Vec<u8>) {
-    let at = |end| key(group, INDEX, &[name.as_bytes(), &[end]].concat());
-    (at(0), at(1))
+pub(in crate::partition) fn of_name(group: GroupId, name: &str) -> KeyRange {
+    let from = key(group, INDEX, &[name.as_bytes(), &[0]].concat());
+    (from, key(group, INDEX, &[name.as_bytes(), &[1]].concat()))
 }
 
 /// Returns the value from the key of an entry, and whether the entry belongs to a device and not to a module.

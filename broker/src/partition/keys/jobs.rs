@@ -1,11 +1,12 @@
 //! Keys of job results: job id, zero byte, device id, zero byte, and module id for modules. Also keys of the counters
 //! of each job. Ids contain no zero bytes.
 
+use ironhub_api::records::JobRow;
 use ironhub_cluster::GroupId;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
-use ironhub_domain::job::JobId;
+use ironhub_domain::job::{JobId, JobStatistics};
 
-use super::{key, split_identity};
+use super::{Key, KeyRange, all_of, key, split_identity};
 
 const ROW: u8 = 0x50;
 const COUNTS: u8 = 0x51;
@@ -15,12 +16,12 @@ fn start(group: GroupId, job: &JobId, end: u8) -> Vec<u8> {
 }
 
 /// The result of a job for one identity.
-pub(in crate::partition) fn row(group: GroupId, job: &JobId, identity: &IdentityId) -> Vec<u8> {
+pub(in crate::partition) fn row(group: GroupId, job: &JobId, identity: &IdentityId) -> Key<JobRow> {
     let mut key = start(group, job, 0);
     key.extend_from_slice(identity.device.as_str().as_bytes());
     key.push(0);
     key.extend_from_slice(identity.module.as_ref().map_or("", ModuleId::as_str).as_bytes());
-    key
+    Key::new(key)
 }
 
 /// The key range of the results of a job after `after`.
@@ -28,15 +29,9 @@ pub(in crate::partition) fn rows(
     group: GroupId,
     job: &JobId,
     after: Option<&IdentityId>,
-) -> (Vec<u8>, Vec<u8>) {
-    let from = match after {
-        Some(after) => {
-            let mut from = row(group, job, after);
-            from.push(0);
-            from
-        }
-        None => start(group, job, 0),
-    };
+) -> KeyRange {
+    let from =
+        after.map_or_else(|| start(group, job, 0), |after| row(group, job, after).successor());
     (from, start(group, job, 1))
 }
 
@@ -44,12 +39,9 @@ pub(in crate::partition) fn rows(
 pub(in crate::partition) fn all_rows(
     group: GroupId,
     after: Option<(&JobId, &IdentityId)>,
-) -> (Vec<u8>, Vec<u8>) {
-    let from = match after {
-        Some((job, identity)) => rows(group, job, Some(identity)).0,
-        None => key(group, ROW, &[]),
-    };
-    (from, key(group, ROW + 1, &[]))
+) -> KeyRange {
+    let (first, end) = all_of(group, ROW);
+    (after.map_or(first, |(job, identity)| row(group, job, identity).successor()), end)
 }
 
 /// The key range of the results of a job for a device and its modules. If `after` is given, which is one of them, the
@@ -59,8 +51,8 @@ pub(in crate::partition) fn rows_of_device(
     job: &JobId,
     device: &DeviceId,
     after: Option<&IdentityId>,
-) -> (Vec<u8>, Vec<u8>) {
-    let mut to = row(group, job, &device.clone().into());
+) -> KeyRange {
+    let mut to = row(group, job, &device.clone().into()).bytes;
     let from = match after {
         Some(after) => rows(group, job, Some(after)).0,
         None => to.clone(),
@@ -79,24 +71,14 @@ pub(in crate::partition) fn of_row(key: &[u8]) -> Option<(JobId, IdentityId)> {
 }
 
 /// The counters of a job.
-pub(in crate::partition) fn counts(group: GroupId, job: &JobId) -> Vec<u8> {
-    key(group, COUNTS, job.as_str().as_bytes())
+pub(in crate::partition) fn counts(group: GroupId, job: &JobId) -> Key<JobStatistics> {
+    Key::new(key(group, COUNTS, job.as_str().as_bytes()))
 }
 
 /// The key range of the counters of all jobs after `after`.
-pub(in crate::partition) fn all_counts(
-    group: GroupId,
-    after: Option<&JobId>,
-) -> (Vec<u8>, Vec<u8>) {
-    let from = match after {
-        Some(after) => {
-            let mut from = counts(group, after);
-            from.push(0);
-            from
-        }
-        None => key(group, COUNTS, &[]),
-    };
-    (from, key(group, COUNTS + 1, &[]))
+pub(in crate::partition) fn all_counts(group: GroupId, after: Option<&JobId>) -> KeyRange {
+    let (first, end) = all_of(group, COUNTS);
+    (after.map_or(first, |after| counts(group, after).successor()), end)
 }
 
 /// Returns the job from a key of [`counts`].
@@ -125,12 +107,12 @@ mod tests {
             (job("b"), device("a")),
         ];
         let keys: Vec<_> =
-            rows_of.iter().map(|(job, identity)| row(group, job, identity)).collect();
+            rows_of.iter().map(|(job, identity)| row(group, job, identity).bytes).collect();
         assert!(keys.is_sorted());
         for (n, (job, identity)) in rows_of.iter().enumerate() {
             assert_eq!(of_row(&keys[n]), Some((job.clone(), identity.clone())));
             for (m, other) in keys.iter().enumerate() {
-                let inside = |(from, to): (Vec<u8>, Vec<u8>)| (from..to).contains(other);
+                let inside = |(from, to): KeyRange| (from..to).contains(other);
                 let same = rows_of[m].0 == *job;
                 assert_eq!(inside(rows(group, job, None)), same, "{n} {m}");
                 assert_eq!(inside(rows(group, job, Some(identity))), same && m > n, "{n} {m}");

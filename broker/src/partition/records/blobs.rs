@@ -4,20 +4,19 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use ironhub_cluster::GroupId;
-use ironhub_cluster::storage::{Area, StateStore, StorageError};
+use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::blob::{Blob, Container, ContainerId};
 use ironhub_domain::time::UnixMs;
 
-use super::read;
-use crate::partition::encode::{blob as record, damaged};
 use crate::partition::keys::blobs as keys;
+use crate::partition::record_source::{RecordSource, damage_error, decode};
 
 /// Most attempts to read a blob whose content is replaced again and again.
 const READS_MAX: usize = 100;
 
 /// The latest time of the lease clock that a partition has stored.
 pub fn lease_clock(store: &dyn StateStore, group: GroupId) -> Result<Option<UnixMs>, StorageError> {
-    read(store, &keys::lease_clock(group), record::decode_lease_clock)
+    store.read(&keys::lease_clock(group))
 }
 
 /// Returns a container of blobs.
@@ -26,7 +25,7 @@ pub fn blob_container(
     group: GroupId,
     name: &str,
 ) -> Result<Option<Container>, StorageError> {
-    read(store, &keys::container(group, name), record::decode_container)
+    store.read(&keys::container(group, name))
 }
 
 /// Returns the containers of blobs in a partition, in the order of their names.
@@ -34,13 +33,7 @@ pub fn blob_containers(
     store: &dyn StateStore,
     group: GroupId,
 ) -> Result<Vec<Container>, StorageError> {
-    let (from, to) = keys::containers(group);
-    let mut containers = Vec::new();
-    store.scan(Area::Records, &from, &to, &mut |_, value| {
-        containers.push(record::decode_container(value));
-        ControlFlow::Continue(())
-    })?;
-    containers.into_iter().collect()
+    store.read_all(&keys::containers(group))
 }
 
 /// Returns the deleted containers of a partition that may still have blobs.
@@ -48,13 +41,8 @@ pub fn deleted_blob_containers(
     store: &dyn StateStore,
     group: GroupId,
 ) -> Result<Vec<ContainerId>, StorageError> {
-    let (from, to) = keys::deleted_containers(group);
-    let mut containers = Vec::new();
-    store.scan(Area::Records, &from, &to, &mut |key, _| {
-        containers.extend(keys::deleted_container_id(key));
-        ControlFlow::Continue(())
-    })?;
-    Ok(containers)
+    let range = keys::deleted_containers(group);
+    store.list(&range, usize::MAX, |key, _| Ok(keys::deleted_container_id(key)))
 }
 
 /// Returns a small blob without its content.
@@ -64,7 +52,7 @@ pub fn blob(
     container: &ContainerId,
     name: &str,
 ) -> Result<Option<Blob>, StorageError> {
-    read(store, &keys::blob(group, container, name), record::decode)
+    store.read(&keys::blob(group, container, name))
 }
 
 /// Returns a small blob with its content.
@@ -79,15 +67,14 @@ pub fn blob_with_content(
         if blob.bytes == 0 {
             return Ok(Some((blob, Bytes::new())));
         }
-        let content = store.get(Area::Records, &keys::content(group, container, name))?;
         // Otherwise the blob was replaced or deleted between the two reads.
-        if let Some((tag, content)) = content.map(record::decode_content).transpose()?
-            && tag == blob.content_tag
+        if let Some(stored) = store.read(&keys::content(group, container, name))?
+            && stored.tag == blob.content_tag
         {
-            return Ok(Some((blob, content)));
+            return Ok(Some((blob, stored.content)));
         }
     }
-    Err(damaged("blob", "its content is missing"))
+    Err(damage_error("blob", "its content is missing"))
 }
 
 /// Visits the small blobs of a container in the order of their names, starting at `from`, until the visitor returns
@@ -99,17 +86,10 @@ pub fn visit_blobs(
     from: &str,
     visit: &mut dyn FnMut(&str, Blob) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    let (from, to) = keys::blobs(group, container, from);
-    let mut failed = None;
-    store.scan(Area::Records, &from, &to, &mut |key, value| match (
-        keys::blob_name(container, key),
-        record::decode(value),
-    ) {
-        (Some(name), Ok(blob)) => visit(name, blob),
-        (_, decoded) => {
-            failed = Some(decoded.err().unwrap_or_else(|| damaged("blob", "invalid key")));
-            ControlFlow::Break(())
-        }
-    })?;
-    failed.map_or(Ok(()), Err)
+    store.try_scan(&keys::blobs(group, container, from), |key, value| {
+        let blob = decode(value)?;
+        let name =
+            keys::blob_name(container, key).ok_or_else(|| damage_error("blob", "invalid key"))?;
+        Ok(visit(name, blob))
+    })
 }

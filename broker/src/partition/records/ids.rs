@@ -32,20 +32,27 @@ pub struct AppliedIds<'a> {
 
 impl RegisteredIds for AppliedIds<'_> {
     fn has_other(&self, space: IdSpace<'_>, text: &str, except: &str) -> Result<bool, HubError> {
-        let is_other = |id: &str| id.eq_ignore_ascii_case(text) && id != except;
         let found = match space {
             IdSpace::Devices => self.has_other_device(text, except),
             IdSpace::Modules(device) => {
                 let group = partition_of(device.as_bytes(), self.partitions) + 1;
                 let Ok(device) = DeviceId::new(device) else { return Ok(false) };
-                modules(self.store, GroupId(group), &device)
-                    .map(|modules| modules.iter().any(|module| is_other(module.id.as_str())))
+                modules(self.store, GroupId(group), &device).map(|modules| {
+                    modules.iter().any(|module| is_other(module.id.as_str(), text, except))
+                })
             }
-            IdSpace::Configurations => documents(self.store, DocumentKind::Configuration)
-                .map(|documents| documents.iter().any(|document| is_other(&document.id))),
+            IdSpace::Configurations => {
+                documents(self.store, DocumentKind::Configuration).map(|documents| {
+                    documents.iter().any(|document| is_other(&document.id, text, except))
+                })
+            }
         };
         found.map_err(hub_error)
     }
+}
+
+fn is_other(id: &str, text: &str, except: &str) -> bool {
+    id.eq_ignore_ascii_case(text) && id != except
 }
 
 impl AppliedIds<'_> {
@@ -73,9 +80,8 @@ impl AppliedIds<'_> {
 
     /// Returns the first id of a partition that is not lower than `from`.
     fn first_device(&self, group: GroupId, from: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let start = keys::devices_after(group, None);
+        let (start, end) = keys::devices_after(group, None);
         let first = [&start, from].concat();
-        let end = keys::devices_end(group);
         let mut found = None;
         self.store.scan(Area::Records, &first, &end, &mut |key, _| {
             found = key.get(start.len()..).map(<[u8]>::to_vec);
@@ -88,22 +94,24 @@ impl AppliedIds<'_> {
 /// Returns the first spelling of `text`, in byte order, that is not lower than `from`.
 fn next_spelling(text: &str, from: &[u8]) -> Option<Vec<u8>> {
     let text = text.to_ascii_uppercase().into_bytes();
-    // In byte order, upper case letters come first.
-    let raised = |at: usize, lowest: u8| {
-        let spellings = [text[at], text[at].to_ascii_lowercase()];
-        spellings.into_iter().find(|byte| *byte >= lowest)
-    };
-    let same =
-        from.iter().zip(0..text.len()).take_while(|(byte, at)| raised(*at, **byte) == Some(**byte));
+    let same = from
+        .iter()
+        .zip(&text)
+        .take_while(|(byte, letter)| lowest_case(**letter, **byte) == Some(**byte));
     let same = same.count();
     if same == from.len() {
         return Some([from, &text[same..]].concat());
     }
     // Increase the last possible byte and use the lowest spelling after it.
     (0..text.len().min(same + 1)).rev().find_map(|at| {
-        let later = raised(at, from[at].saturating_add(1))?;
+        let later = lowest_case(text[at], from[at].saturating_add(1))?;
         Some([&from[..at], &[later], &text[at + 1..]].concat())
     })
+}
+
+/// Returns the lowest spelling of an upper case letter that is at least `min`. In byte order, upper case comes first.
+fn lowest_case(letter: u8, min: u8) -> Option<u8> {
+    [letter, letter.to_ascii_lowercase()].into_iter().find(|byte| *byte >= min)
 }
 
 #[cfg(test)]

@@ -2,14 +2,14 @@
 
 use std::ops::ControlFlow;
 
+use ironhub_api::records::JobRow;
 use ironhub_cluster::GroupId;
-use ironhub_cluster::storage::{Area, StateStore, StorageError};
+use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::job::{DeviceJob, JobId, JobStatistics};
 
-use super::read;
-use crate::partition::encode::{damaged, job as record};
-use crate::partition::keys;
+use crate::partition::keys::{self, KeyRange};
+use crate::partition::record_source::{RecordSource, damage_error, decode};
 
 /// Returns the result of a job for one identity, or `None` if the identity is not a target.
 pub fn device_job(
@@ -18,8 +18,8 @@ pub fn device_job(
     job: &JobId,
     identity: &IdentityId,
 ) -> Result<Option<DeviceJob>, StorageError> {
-    let key = keys::jobs::row(group, job, identity);
-    read(store, &key, |row| record::decode(job.clone(), identity.clone(), row))
+    let row = store.read(&keys::jobs::row(group, job, identity))?;
+    Ok(row.map(|row| row.with_key(job.clone(), identity.clone())))
 }
 
 /// Returns the number of a job's targets in a partition, by status.
@@ -28,8 +28,7 @@ pub fn job_counts(
     group: GroupId,
     job: &JobId,
 ) -> Result<JobStatistics, StorageError> {
-    let counts = read(store, &keys::jobs::counts(group, job), record::decode_counts)?;
-    Ok(counts.unwrap_or_default())
+    Ok(store.read(&keys::jobs::counts(group, job))?.unwrap_or_default())
 }
 
 /// Returns up to `max` jobs that have targets in a partition, in the order of their ids, starting after `after`.
@@ -39,16 +38,7 @@ pub fn jobs_after(
     after: Option<&JobId>,
     max: usize,
 ) -> Result<Vec<JobId>, StorageError> {
-    let (from, to) = keys::jobs::all_counts(group, after);
-    let mut jobs = Vec::new();
-    if max == 0 {
-        return Ok(jobs);
-    }
-    store.scan(Area::Records, &from, &to, &mut |key, _| {
-        jobs.extend(keys::jobs::of_counts(key));
-        if jobs.len() < max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    Ok(jobs)
+    store.list(&keys::jobs::all_counts(group, after), max, |key, _| Ok(keys::jobs::of_counts(key)))
 }
 
 /// Visits the results of one job for a device and its modules, in the order of their ids, until the visitor returns
@@ -88,18 +78,10 @@ pub fn visit_all_device_jobs(
 
 fn visit_rows(
     store: &dyn StateStore,
-    (from, to): (Vec<u8>, Vec<u8>),
+    range: KeyRange,
     visit: &mut dyn FnMut(DeviceJob) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    let mut failed = None;
-    store.scan(Area::Records, &from, &to, &mut |key, value| match decode_row(key, value) {
-        Ok(row) => visit(row),
-        Err(error) => {
-            failed = Some(error);
-            ControlFlow::Break(())
-        }
-    })?;
-    failed.map_or(Ok(()), Err)
+    store.try_scan(&range, |key, value| decode_row(key, value).map(&mut *visit))
 }
 
 /// Decodes a result. The job and the identity are in its key.
@@ -108,6 +90,6 @@ pub(in crate::partition) fn decode_row(
     value: &[u8],
 ) -> Result<DeviceJob, StorageError> {
     let (job, identity) =
-        keys::jobs::of_row(key).ok_or_else(|| damaged("job row", "invalid key"))?;
-    record::decode(job, identity, value)
+        keys::jobs::of_row(key).ok_or_else(|| damage_error("job row", "invalid key"))?;
+    Ok(decode::<JobRow>(value)?.with_key(job, identity))
 }

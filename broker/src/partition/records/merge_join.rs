@@ -2,14 +2,15 @@
 
 use std::ops::ControlFlow;
 
+use ironhub_api::records::Record;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{Area, StateStore, StorageError};
 use ironhub_domain::device::Presence;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::twin::Twin;
 
-use crate::partition::encode::{presence, twin};
-use crate::partition::keys;
+use crate::partition::keys::{self, Key};
+use crate::partition::record_source::decode;
 
 /// Maximum number of unwanted records that a scan skips one by one. After that, a new scan starts at the next wanted
 /// record, because a device can have 50 modules whose twins are not needed.
@@ -23,8 +24,7 @@ pub fn visit_with_twins<T>(
     rows: Vec<(IdentityId, T)>,
     visit: &mut dyn FnMut(T, Option<Twin>) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    let key = |identity: &IdentityId| keys::twin(group, identity);
-    merge_join(store, rows, &key, &twin::decode, visit)
+    merge_join(store, rows, &|identity| keys::twin(group, identity), visit)
 }
 
 /// Like [`visit_with_twins`], but with the presence of each identity, if there is a record.
@@ -34,21 +34,20 @@ pub fn visit_with_presences<T>(
     rows: Vec<(IdentityId, T)>,
     visit: &mut dyn FnMut(T, Option<Presence>) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    let key = |identity: &IdentityId| keys::presence(group, identity);
-    merge_join(store, rows, &key, &presence::decode, visit)
+    merge_join(store, rows, &|identity| keys::presence(group, identity), visit)
 }
 
-fn merge_join<T, R>(
+fn merge_join<T, R: Record>(
     store: &dyn StateStore,
     rows: Vec<(IdentityId, T)>,
-    key_of: &dyn Fn(&IdentityId) -> Vec<u8>,
-    decode: &dyn Fn(&[u8]) -> Result<R, StorageError>,
+    key_of: &dyn Fn(&IdentityId) -> Key<R>,
     visit: &mut dyn FnMut(T, Option<R>) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
     let Some((last, _)) = rows.last() else { return Ok(()) };
-    let mut end = key_of(last);
+    let mut end = key_of(last).bytes;
     end.push(0);
-    let mut rows = rows.into_iter().map(|(identity, row)| (key_of(&identity), row)).peekable();
+    let mut rows =
+        rows.into_iter().map(|(identity, row)| (key_of(&identity).bytes, row)).peekable();
     let mut flow = ControlFlow::Continue(());
     // `rows` starts with the first row that was not visited yet. Each scan starts at a row and visits at least one.
     while flow.is_continue()
@@ -121,7 +120,7 @@ mod tests {
         let store = MemoryStore::new();
         let put = |name: &String| {
             let twin = Twin { version: name.len() as u64, ..Twin::new(UnixMs(1)) };
-            Change::Put(Area::Records, keys::twin(GROUP, &id(name)), twin::encode(&twin))
+            Change::Put(Area::Records, keys::twin(GROUP, &id(name)).bytes, twin.encode())
         };
         store.write(&stored.iter().map(put).collect::<Vec<_>>()).unwrap();
         let mut visited = Vec::new();
@@ -161,7 +160,7 @@ mod tests {
     #[test]
     fn a_damaged_record_is_an_error() {
         let store = MemoryStore::new();
-        let change = Change::Put(Area::Records, keys::twin(GROUP, &id("b")), vec![0xff]);
+        let change = Change::Put(Area::Records, keys::twin(GROUP, &id("b")).bytes, vec![0xff]);
         store.write(&[change]).unwrap();
         let rows = vec![(id("a"), ()), (id("b"), ()), (id("c"), ())];
         let mut count = 0;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use ironhub_api::commands::decode;
 use ironhub_domain::blob::lease::{Action, Lease};
 use ironhub_domain::blob::{
     Blob, BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Block, Claim, Conditions,
@@ -13,7 +14,7 @@ use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
 
 use super::{GROUP, Rig};
-use crate::partition::{commands, encode, records};
+use crate::partition::{commands, records};
 
 fn id(number: u32) -> ContainerId {
     ContainerId { name: "checkpoints".into(), number }
@@ -114,7 +115,7 @@ fn blob_commands_can_be_decoded() {
     actions.extend(changes.map(|one| change("a/b", one)));
     for action in actions {
         let command = command(7, action);
-        assert_eq!(encode::command::decode(&commands::encode(&command)).unwrap(), command);
+        assert_eq!(decode(&commands::encode(&command)).unwrap(), command);
     }
 }
 

@@ -1,3 +1,4 @@
+use ironhub_api::commands::decode;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::c2d::{
@@ -300,11 +301,11 @@ fn commands_can_be_decoded() {
     all.push(Command::PutSession { identity: module, session });
     for command in all {
         let bytes = commands::encode(&command);
-        let read = super::super::encode::command::decode(&bytes);
+        let read = decode(&bytes);
         assert_eq!(read.as_ref(), Ok(&command));
         for cut in 0..bytes.len() {
             // The truncated bytes may be another valid command. Decoding must not panic.
-            let _ = super::super::encode::command::decode(&bytes[..cut]);
+            let _ = decode(&bytes.slice(..cut));
         }
     }
 }

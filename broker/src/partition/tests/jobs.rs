@@ -1,5 +1,6 @@
 use std::ops::ControlFlow;
 
+use ironhub_api::commands::decode;
 use ironhub_cluster::testing::MemoryStore;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{IdentityId, ModuleId};
@@ -14,7 +15,7 @@ use ironhub_domain::twin::{Twin, TwinUpdate};
 
 use super::devices::create;
 use super::*;
-use crate::partition::{encode, records};
+use crate::partition::records;
 
 fn job(id: &str) -> JobId {
     JobId::new(id).unwrap()
@@ -112,7 +113,7 @@ fn job_commands_can_be_decoded() {
         update_rows(JobRowsAction::Delete, None),
     ] {
         let bytes = commands::encode(&command);
-        assert_eq!(encode::command::decode(&bytes), Ok(command));
+        assert_eq!(decode(&bytes), Ok(command));
     }
 }
 

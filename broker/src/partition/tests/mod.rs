@@ -8,6 +8,7 @@ mod jobs;
 mod notices;
 mod positions;
 mod registry;
+mod schema;
 mod twins;
 
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 //! Tests of stored presence records, counters, indexes and documents.
 
+use ironhub_api::commands::decode;
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::device::{DeviceStatus, Presence};
 use ironhub_domain::document::{Document, DocumentKind};
@@ -12,7 +13,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::partition::index::{self, RegistryCounts};
-use crate::partition::{encode, records};
+use crate::partition::records;
 
 fn id(text: &str) -> DeviceId {
     DeviceId::new(text).unwrap()
@@ -77,7 +78,7 @@ fn index_tags(paths: &[&str]) -> Bytes {
 
 fn found(rig: &Rig, name: &str, value: impl Into<Value>) -> Vec<String> {
     let value = index::index_value(&value.into()).unwrap();
-    let found = records::indexed(&*rig.store, GROUP, (name, &value), None, 100).unwrap();
+    let found = records::list_indexed(&*rig.store, GROUP, (name, &value), None, 100).unwrap();
     found.iter().map(ToString::to_string).collect()
 }
 
@@ -118,7 +119,7 @@ fn an_index_is_read_page_by_page_in_the_order_of_ids() {
     let mut all = Vec::new();
     loop {
         let place = (index::STATUS, value.as_slice());
-        let page = records::indexed(&*rig.store, GROUP, place, after.as_ref(), 2).unwrap();
+        let page = records::list_indexed(&*rig.store, GROUP, place, after.as_ref(), 2).unwrap();
         assert!(page.len() <= 2);
         let Some(last) = page.last() else { break };
         after = Some(last.clone());
@@ -191,6 +192,6 @@ fn presence_records_can_be_read_and_commands_decoded() {
         Command::UpdatePresence { identity: identity("a"), presence },
     ] {
         let bytes = commands::encode(&command);
-        assert_eq!(encode::command::decode(&bytes), Ok(command));
+        assert_eq!(decode(&bytes), Ok(command));
     }
 }

@@ -1,3 +1,4 @@
+use ironhub_api::records::Record;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, SymmetricKeys};
 use ironhub_domain::device::{Authentication, ModuleIdentity, Thumbprints};
@@ -11,7 +12,7 @@ use ironhub_domain::registry::{
 use ironhub_domain::twin::{Twin, TwinChange, TwinUpdate, parse};
 
 use super::*;
-use crate::partition::{encode, records};
+use crate::partition::records;
 
 fn id(text: &str) -> DeviceId {
     DeviceId::new(text).unwrap()
@@ -376,11 +377,11 @@ fn stored_twins_can_be_read() {
         let patch = parse::parse_reported(section.as_bytes()).unwrap();
         let change = twin.patch_reported(patch, None, &TwinLimits::DEFAULT, UnixMs(3));
         let twin = change.unwrap().twin;
-        let bytes = encode::twin::encode(&twin);
-        let again = encode::twin::decode(&bytes).unwrap();
+        let bytes = twin.encode();
+        let again = Twin::decode(&bytes[..]).unwrap();
         assert_eq!(again, twin, "{section}");
         assert_eq!(
-            encode::twin::encode(&again),
+            again.encode(),
             bytes,
             "the encoding must be deterministic, because replicas compare it"
         );

@@ -5,13 +5,14 @@ use std::ops::ControlFlow;
 use ironhub_cluster::storage::StorageError;
 use ironhub_domain::device::{DeviceIdentity, DeviceStatus, Presence};
 use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::job::{DeviceJob, DeviceJobStatus, JobStatistics};
 use ironhub_domain::partition::Records;
 use ironhub_domain::twin::Twin;
 
 use super::Transaction;
-use crate::partition::encode::{presence as record, twin as twin_record};
 use crate::partition::index::{self, Entry, RegistryCounts};
 use crate::partition::keys;
+use crate::partition::record_source::{RecordSource, decode};
 
 impl Transaction<'_, '_> {
     /// Updates the index for a device that will be stored as `after`, or deleted.
@@ -21,13 +22,11 @@ impl Transaction<'_, '_> {
         after: Option<&DeviceIdentity>,
     ) -> Result<(), StorageError> {
         let before = self.device(id)?;
-        let is_disabled =
-            |device: &DeviceIdentity| u64::from(device.status == DeviceStatus::Disabled);
         let mut counts = self.counts()?;
         counts.devices -= before.iter().count() as u64;
         counts.devices += after.iter().count() as u64;
-        counts.disabled -= before.iter().map(is_disabled).sum::<u64>();
-        counts.disabled += after.into_iter().map(is_disabled).sum::<u64>();
+        counts.disabled -= u64::from(before.as_ref().is_some_and(is_disabled));
+        counts.disabled += u64::from(after.is_some_and(is_disabled));
         self.put_counts(&counts);
         let old = index::of_device(before.as_ref());
         let new = index::of_device(after);
@@ -70,6 +69,28 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
+    /// Updates the counters for a result that will get this status, or be deleted.
+    pub(super) fn count_device_job(
+        &mut self,
+        row: &DeviceJob,
+        after: Option<DeviceJobStatus>,
+    ) -> Result<(), StorageError> {
+        let before = self.device_job(&row.job, &row.identity)?.map(|row| row.status);
+        if before == after {
+            return Ok(());
+        }
+        let key = keys::jobs::counts(self.group, &row.job);
+        let counts = self.tx.read(&key)?.unwrap_or_default();
+        let counts =
+            counts.plus(JobStatistics::of_rows(after)).minus(JobStatistics::of_rows(before));
+        if counts == JobStatistics::default() {
+            self.delete(key);
+        } else {
+            self.put(key, &counts);
+        }
+        Ok(())
+    }
+
     fn move_entries(&mut self, identity: &IdentityId, old: Vec<Entry>, new: Vec<Entry>) {
         for entry in old.iter().filter(|entry| !new.contains(entry)) {
             self.tx.delete(keys::index::entry(self.group, &entry.0, &entry.1, identity));
@@ -80,21 +101,20 @@ impl Transaction<'_, '_> {
     }
 
     fn indexed_tags(&self) -> Result<Vec<String>, StorageError> {
-        let paths = self.read(&keys::indexed_tags(self.group), record::decode_indexed_tags)?;
-        Ok(paths.unwrap_or_default())
+        Ok(self.tx.read(&keys::indexed_tags(self.group))?.unwrap_or_default())
     }
 
     fn counts(&self) -> Result<RegistryCounts, StorageError> {
-        Ok(self.read(&keys::counts(self.group), record::decode_counts)?.unwrap_or_default())
+        Ok(self.tx.read(&keys::counts(self.group))?.unwrap_or_default())
     }
 
     /// A partition without devices has no counters.
     fn put_counts(&mut self, counts: &RegistryCounts) {
         let key = keys::counts(self.group);
         if *counts == RegistryCounts::default() {
-            self.tx.delete(key);
+            self.delete(key);
         } else {
-            self.tx.put(key, record::encode_counts(counts));
+            self.put(key, counts);
         }
     }
 
@@ -103,46 +123,31 @@ impl Transaction<'_, '_> {
     pub(super) fn change_indexed_tags(&mut self, paths: &[String]) -> Result<(), StorageError> {
         let before = self.indexed_tags()?;
         for path in before.iter().filter(|path| !paths.contains(path)) {
-            let (from, to) = keys::index::of_name(self.group, &index::tag(path));
-            let mut stale = Vec::new();
-            self.tx.scan(&from, &to, &mut |key, _| {
-                stale.push(key.to_vec());
-                ControlFlow::Continue(())
-            })?;
-            stale.into_iter().for_each(|key| self.tx.delete(key));
+            let range = keys::index::of_name(self.group, &index::tag(path));
+            for key in self.tx.list(&range, usize::MAX, |key, _| Ok(Some(key.to_vec())))? {
+                self.tx.delete(key);
+            }
         }
         let new: Vec<String> =
             paths.iter().filter(|path| !before.contains(path)).cloned().collect();
         if !new.is_empty() {
-            let (from, to) = keys::twins(self.group);
-            let mut found = Vec::new();
-            let mut failed = None;
-            self.tx.scan(&from, &to, &mut |key, value| match (
-                keys::key_identity(key),
-                twin_record::decode(value),
-            ) {
-                (Some(identity), Ok(twin)) => {
-                    found.extend(
-                        index::of_twin(Some(&twin), &new)
-                            .into_iter()
-                            .map(|(name, value)| (name, value, identity.clone())),
-                    );
-                    ControlFlow::Continue(())
+            let mut entries = Vec::new();
+            self.tx.try_scan(&keys::twins(self.group), |key, value| {
+                let twin = decode(value)?;
+                if let Some(identity) = keys::key_identity(key) {
+                    for (name, value) in index::of_twin(Some(&twin), &new) {
+                        entries.push(keys::index::entry(self.group, &name, &value, &identity));
+                    }
                 }
-                (_, Err(error)) => {
-                    failed = Some(error);
-                    ControlFlow::Break(())
-                }
-                (None, _) => ControlFlow::Continue(()),
+                Ok(ControlFlow::Continue(()))
             })?;
-            if let Some(error) = failed {
-                return Err(error);
-            }
-            for (name, value, identity) in found {
-                self.tx.put(keys::index::entry(self.group, &name, &value, &identity), Vec::new());
-            }
+            entries.into_iter().for_each(|key| self.tx.put(key, Vec::new()));
         }
-        self.tx.put(keys::indexed_tags(self.group), record::encode_indexed_tags(paths));
+        self.put(keys::indexed_tags(self.group), &paths.to_vec());
         Ok(())
     }
+}
+
+fn is_disabled(device: &DeviceIdentity) -> bool {
+    device.status == DeviceStatus::Disabled
 }

@@ -1,21 +1,20 @@
 //! The queues of notices. An additional index finds the feedback of a device.
 
-use std::ops::ControlFlow;
-
+use ironhub_api::records::NoticeCounters;
 use ironhub_cluster::storage::StorageError;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::NOTICES_MAX;
 use ironhub_domain::notice::{Notice, NoticeKind};
 
-use super::super::encode::{damaged, notice};
-use super::super::keys::c2d as keys;
 use super::Transaction;
+use crate::partition::keys::c2d as keys;
+use crate::partition::record_source::{RecordSource, damage_error};
 
 impl Transaction<'_, '_> {
     pub(super) fn append_notice(&mut self, new: &Notice) -> Result<(), StorageError> {
         let kind = new.kind();
         let mut counters = self.notice_counters(kind)?;
-        self.tx.put(keys::notice(self.group, kind, counters.next), notice::encode(new));
+        self.put(keys::notice(self.group, kind, counters.next), new);
         if let Notice::Feedback { identity, .. } = new {
             let by_device = keys::feedback_of(self.group, &identity.device, counters.next);
             self.tx.put(by_device, Vec::new());
@@ -28,7 +27,7 @@ impl Transaction<'_, '_> {
             counters.first = oldest + 1;
             counters.count -= 1;
         }
-        self.tx.put(keys::notice_counters(self.group, kind), notice::encode_counters(counters));
+        self.put(keys::notice_counters(self.group, kind), &counters);
         Ok(())
     }
 
@@ -47,48 +46,40 @@ impl Transaction<'_, '_> {
         if counters != before {
             // Readers then skip the deleted range.
             counters.first = self.oldest_notice(kind, counters)?.unwrap_or(counters.next);
-            self.tx.put(keys::notice_counters(self.group, kind), notice::encode_counters(counters));
+            self.put(keys::notice_counters(self.group, kind), &counters);
         }
         Ok(())
     }
 
     pub(super) fn remove_feedback_of(&mut self, device: &DeviceId) -> Result<(), StorageError> {
-        let (from, to) = keys::all_feedback_of(self.group, device);
-        let mut sequences = Vec::new();
-        self.tx.scan(&from, &to, &mut |key, _| {
-            sequences.extend(keys::sequence_of(key));
-            ControlFlow::Continue(())
-        })?;
+        let range = keys::all_feedback_of(self.group, device);
+        let sequences = self.tx.list(&range, usize::MAX, |key, _| Ok(keys::sequence_of(key)))?;
         self.remove_notices(NoticeKind::Feedback, &sequences)
     }
 
-    fn notice_counters(&self, kind: NoticeKind) -> Result<notice::Counters, StorageError> {
-        let counters =
-            self.read(&keys::notice_counters(self.group, kind), notice::decode_counters)?;
-        Ok(counters.unwrap_or_default())
+    fn notice_counters(&self, kind: NoticeKind) -> Result<NoticeCounters, StorageError> {
+        Ok(self.tx.read(&keys::notice_counters(self.group, kind))?.unwrap_or_default())
     }
 
     fn oldest_notice(
         &self,
         kind: NoticeKind,
-        counters: notice::Counters,
+        counters: NoticeCounters,
     ) -> Result<Option<u64>, StorageError> {
-        let from = keys::notice(self.group, kind, counters.first);
-        let to = keys::notice(self.group, kind, counters.next);
-        let mut oldest = Ok(None);
-        self.tx.scan(&from, &to, &mut |key, _| {
-            let sequence = keys::sequence_of(key);
-            oldest = sequence.map(Some).ok_or_else(|| damaged("key of a notice", "too short"));
-            ControlFlow::Break(())
+        let range = keys::notices(self.group, kind, counters.first..counters.next);
+        let mut oldest = self.tx.list(&range, 1, |key, _| {
+            keys::sequence_of(key)
+                .map(Some)
+                .ok_or_else(|| damage_error("key of a notice", "too short"))
         })?;
-        oldest
+        Ok(oldest.pop())
     }
 
     /// Returns whether the notice existed.
     fn remove_notice(&mut self, kind: NoticeKind, sequence: u64) -> Result<bool, StorageError> {
         let key = keys::notice(self.group, kind, sequence);
-        let Some(found) = self.read(&key, notice::decode)? else { return Ok(false) };
-        self.tx.delete(key);
+        let Some(found) = self.tx.read(&key)? else { return Ok(false) };
+        self.delete(key);
         if let Notice::Feedback { identity, .. } = found {
             self.tx.delete(keys::feedback_of(self.group, &identity.device, sequence));
         }

@@ -1,21 +1,19 @@
 //! Batches of events. They are encoded by hand, directly from the message of the frontend, because every message passes
-//! through this code. The format is `EventBatch` in `event.proto`, and tests compare both.
+//! through this code. A batch is a message with the [`Origin`] in field 1 and a [`D2cMessage`] for each event in field 2.
+//! Tests compare it with the encoding of `ironhub_api`.
+//!
+//! Offsets are relative to the first byte of the batch, so a stored batch must never be encoded again.
 
 use bytes::{Buf, Bytes};
+use ironhub_api::wire::Value;
 use ironhub_cluster::storage::StorageError;
-use ironhub_domain::event::{
-    AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, MessageSource, Origin,
-    SystemProperties,
-};
-use ironhub_domain::ids::{DeviceId, ModuleId};
-use ironhub_proto as proto;
-use prost::Message;
+use ironhub_domain::event::{AppProperty, D2cMessage, Origin, SystemProperties};
 use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint,
     encoded_len_varint, key_len, skip_field, string,
 };
 
-use super::damaged;
+use super::record_source::{damage_error, decode};
 
 const BATCH_ORIGIN: u32 = 1;
 const BATCH_EVENTS: u32 = 2;
@@ -27,10 +25,9 @@ const PROPERTY_VALUE: u32 = 2;
 
 /// Appends the encoded batch to `out`. Returns the position of the last event in the batch. The first event starts at
 /// 0, which includes the origin.
-pub(crate) fn encode_batch(out: &mut Vec<u8>, origin: &Origin, messages: &[D2cMessage]) -> usize {
+pub(super) fn encode_batch(out: &mut Vec<u8>, origin: &Origin, messages: &[D2cMessage]) -> usize {
     let start = out.len();
-    let origin = origin_to_proto(origin);
-    prost::encoding::message::encode(BATCH_ORIGIN, &origin, out);
+    origin.write(BATCH_ORIGIN, out);
     let mut last = 0;
     for (n, message) in messages.iter().enumerate() {
         if n > 0 {
@@ -43,7 +40,7 @@ pub(crate) fn encode_batch(out: &mut Vec<u8>, origin: &Origin, messages: &[D2cMe
 }
 
 /// The approximate encoded size of this batch.
-pub(crate) fn size_hint(origin: &Origin, messages: &[D2cMessage]) -> usize {
+pub(super) fn size_hint(origin: &Origin, messages: &[D2cMessage]) -> usize {
     /// Encoding overhead of an origin, and of a message with two or three properties.
     const OVERHEAD: usize = 48;
     let origin = origin.device.as_str().len() + origin.generation.len() + OVERHEAD;
@@ -124,143 +121,63 @@ fn system_fields(system: &SystemProperties) -> impl Iterator<Item = (u32, &Strin
 }
 
 /// A decoded batch whose events are still encoded.
-pub(crate) struct Batch {
-    pub(crate) origin: Origin,
+pub(super) struct Batch {
+    pub(super) origin: Origin,
     /// The position in the batch and the encoding of each event.
-    pub(crate) events: Vec<(u64, Bytes)>,
+    pub(super) events: Vec<(u64, Bytes)>,
 }
 
 /// Decodes a batch of `count` events.
-pub(crate) fn decode_batch(payload: &Bytes, count: usize) -> Result<Batch, StorageError> {
-    let wrong = |error: prost::DecodeError| damaged("batch of events", error);
+pub(super) fn decode_batch(payload: &Bytes, count: usize) -> Result<Batch, StorageError> {
     let mut rest = payload.clone();
     let mut origin = None;
     // A wrong count must not reserve more memory than the bytes can need.
     let mut events = Vec::with_capacity(count.min(payload.len() / 2));
     while rest.has_remaining() {
         let position = (payload.len() - rest.len()) as u64;
-        let (tag, wire_type) = decode_key(&mut rest).map_err(wrong)?;
+        let (tag, wire_type) = decode_key(&mut rest).map_err(damaged_batch)?;
         match (tag, wire_type) {
             (BATCH_ORIGIN | BATCH_EVENTS, WireType::LengthDelimited) => {
-                let len = decode_varint(&mut rest).map_err(wrong)?;
+                let len = decode_varint(&mut rest).map_err(damaged_batch)?;
                 let len = usize::try_from(len).ok().filter(|len| *len <= rest.len());
-                let len =
-                    len.ok_or_else(|| damaged("batch of events", "a length beyond its end"))?;
+                let len = len.ok_or_else(|| damaged_batch("a length beyond its end"))?;
                 let field = rest.split_to(len);
                 if tag == BATCH_ORIGIN {
-                    origin = Some(proto::EventOrigin::decode(field).map_err(wrong)?);
+                    origin = Some(decode(&field)?);
                 } else {
                     let position = if events.is_empty() { 0 } else { position };
                     events.push((position, field));
                 }
             }
             (tag, wire_type) => {
-                skip_field(wire_type, tag, &mut rest, DecodeContext::default()).map_err(wrong)?;
+                skip_field(wire_type, tag, &mut rest, DecodeContext::default())
+                    .map_err(damaged_batch)?;
             }
         }
     }
     if events.len() != count {
-        return Err(damaged("batch of events", format!("{} events, not {count}", events.len())));
+        return Err(damaged_batch(format!("{} events, not {count}", events.len())));
     }
-    let origin = origin.ok_or_else(|| damaged("batch of events", "no origin"))?;
-    Ok(Batch { origin: origin_from_proto(origin)?, events })
+    let origin = origin.ok_or_else(|| damaged_batch("no origin"))?;
+    Ok(Batch { origin, events })
 }
 
-/// Decodes one event of a batch.
-pub(crate) fn decode_message(encoded: Bytes) -> Result<D2cMessage, StorageError> {
-    let body = proto::EventBody::decode(encoded).map_err(|error| damaged("event", error))?;
-    let system = body.system.unwrap_or_default();
-    Ok(D2cMessage {
-        system: SystemProperties {
-            message_id: system.message_id,
-            correlation_id: system.correlation_id,
-            user_id: system.user_id,
-            to: system.to,
-            content_type: system.content_type,
-            content_encoding: system.content_encoding,
-            absolute_expiry_time: system.absolute_expiry_time,
-            creation_time: system.creation_time,
-            output_name: system.output_name,
-            interface_id: system.interface_id,
-            component_name: system.component_name,
-            message_schema: system.message_schema,
-        },
-        properties: body
-            .properties
-            .into_iter()
-            .map(|property| AppProperty { name: property.name, value: property.value })
-            .collect(),
-        body: body.body,
-    })
-}
-
-fn origin_to_proto(origin: &Origin) -> proto::EventOrigin {
-    let scope = match origin.auth.scope {
-        AuthScope::Hub => proto::AuthScope::Hub,
-        AuthScope::Device => proto::AuthScope::Device,
-        AuthScope::Module => proto::AuthScope::Module,
-    };
-    let kind = match origin.auth.kind {
-        AuthType::SymmetricKey => proto::AuthType::SymmetricKey,
-        AuthType::Sas => proto::AuthType::Sas,
-        AuthType::X509 => proto::AuthType::X509,
-    };
-    proto::EventOrigin {
-        device_id: origin.device.as_str().to_owned(),
-        module_id: origin.module.as_ref().map(|module| module.as_str().to_owned()),
-        generation: origin.generation.clone(),
-        auth_scope: scope.into(),
-        auth_type: kind.into(),
-        model_id: origin.model_id.clone(),
-        source: match origin.source {
-            MessageSource::Telemetry => 0,
-            MessageSource::TwinChange => 1,
-            MessageSource::DeviceLifecycle => 2,
-            MessageSource::ConnectionState => 3,
-            MessageSource::JobLifecycle => 4,
-        },
-    }
-}
-
-fn origin_from_proto(origin: proto::EventOrigin) -> Result<Origin, StorageError> {
-    let wrong = |error| damaged("origin of events", error);
-    let scope = match origin.auth_scope() {
-        proto::AuthScope::Hub => AuthScope::Hub,
-        proto::AuthScope::Device => AuthScope::Device,
-        proto::AuthScope::Module => AuthScope::Module,
-        proto::AuthScope::Unspecified => return Err(damaged("origin of events", "no scope")),
-    };
-    let kind = match origin.auth_type() {
-        proto::AuthType::SymmetricKey => AuthType::SymmetricKey,
-        proto::AuthType::Sas => AuthType::Sas,
-        proto::AuthType::X509 => AuthType::X509,
-        proto::AuthType::Unspecified => return Err(damaged("origin of events", "no type")),
-    };
-    Ok(Origin {
-        device: DeviceId::new(&origin.device_id).map_err(wrong)?,
-        module: origin.module_id.as_deref().map(ModuleId::new).transpose().map_err(wrong)?,
-        generation: origin.generation,
-        auth: AuthMethod { scope, kind },
-        model_id: origin.model_id,
-        source: match origin.source {
-            0 => MessageSource::Telemetry,
-            1 => MessageSource::TwinChange,
-            2 => MessageSource::DeviceLifecycle,
-            3 => MessageSource::ConnectionState,
-            4 => MessageSource::JobLifecycle,
-            other => return Err(damaged("origin of events", format!("source {other}"))),
-        },
-    })
+fn damaged_batch(why: impl std::fmt::Display) -> StorageError {
+    damage_error("batch of events", why)
 }
 
 #[cfg(test)]
 mod tests {
+    use ironhub_api::wire::{Delimited, Payload};
+    use ironhub_domain::event::MessageSource;
+    use ironhub_domain::ids::ModuleId;
+
     use super::*;
     use crate::partition::tests::{message, origin};
 
-    /// The generated code must decode the batch, and encode it to the same bytes.
+    /// The codec must decode the batch, and encode it to the same bytes.
     #[test]
-    fn batches_have_the_format_of_the_proto_file() {
+    fn batches_have_the_declared_format() {
         let mut full = message("body");
         full.properties = vec![
             AppProperty { name: "name".into(), value: Some("value".into()) },
@@ -293,15 +210,17 @@ mod tests {
             let last = encode_batch(&mut out, &origin, &messages);
             let payload = Bytes::from(out).slice(6..);
 
-            let generated = proto::EventBatch::decode(payload.clone()).unwrap();
-            assert_eq!(generated.encode_to_vec(), payload);
+            let declared = <(Origin, Vec<D2cMessage>)>::read(Payload::from(&payload)).unwrap();
+            let mut again = Vec::new();
+            declared.write_content(&mut again);
+            assert_eq!(again, payload);
 
             let batch = decode_batch(&payload, 3).unwrap();
             assert_eq!(batch.origin, origin);
             assert_eq!(batch.events[0].0, 0);
             assert_eq!(batch.events[2].0, last as u64);
             let decoded: Vec<_> =
-                batch.events.into_iter().map(|(_, e)| decode_message(e).unwrap()).collect();
+                batch.events.into_iter().map(|(_, e)| decode::<D2cMessage>(&e).unwrap()).collect();
             assert_eq!(decoded, messages);
         }
     }

@@ -1,0 +1,43 @@
+//! Compares the declarations of all stored formats with their documentation.
+
+use std::path::Path;
+
+use ironhub_api::records;
+use ironhub_api::wire::Schema;
+use ironhub_domain::partition::Command;
+
+const HEADER: &str = "\
+// The formats that nodes store and replicate. A test generates this file from the declarations in broker/api.
+//
+// The encoding is that of protocol buffers, with the fields in the listed order. Numbers that are 0 and empty texts are
+// omitted unless the field is optional. A message has at most one of its `oneof` fields. Times are Unix times in
+// milliseconds.
+//
+// In the log, a command is one byte with the number of its variant, followed by the content of the variant. The variants
+// of JobCommand take the place of `Job`, and a `Blob` that deletes data has the number 97. Batches of events (1) and
+// bundles (3) are described in broker/src/partition/commands.rs.
+
+";
+
+fn build_schema() -> Schema {
+    let mut schema = Schema::default();
+    schema.add_root::<Command>("command");
+    records::describe(&mut schema);
+    schema
+}
+
+#[test]
+fn the_stored_formats_are_those_in_the_documentation() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/stored-formats.txt");
+    let declared = format!("{HEADER}{}", build_schema());
+    if std::env::var_os("UPDATE_SCHEMA").is_some() {
+        std::fs::write(&path, &declared).unwrap();
+    }
+    let documented = std::fs::read_to_string(&path).unwrap();
+    let difference = documented.lines().zip(declared.lines()).find(|(old, new)| old != new);
+    assert!(
+        documented == declared,
+        "docs/stored-formats.txt differs from the declarations, first in {difference:?}. Fields and variants may be added, \
+         but not changed. To regenerate the file, run `UPDATE_SCHEMA=1 cargo test --release -p ironhub --lib stored_formats`"
+    );
+}
