@@ -8,6 +8,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{Area, StateStore, StorageError};
 use ironhub_domain::HubError;
@@ -18,7 +19,7 @@ use tokio::sync::watch;
 use super::event_batch::decode_batch;
 use super::keys;
 use super::record_source::{damage_error, decode};
-use super::row::{RowBatch, RowBatches, RowHeader};
+use super::row::{RowBatch, RowBatches, RowHeader, RowWindow};
 
 /// Reads the events of one event log. Cheap to clone. The methods read from the disk, which can take a moment for older
 /// events.
@@ -84,11 +85,11 @@ impl EventReader {
                 found
             }
             StartPosition::EnqueuedTime { time, inclusive } => {
-                let is_after = |enqueued| enqueued > time || inclusive && enqueued == time;
+                let start = LowerBound { value: time.0, inclusive };
                 self.first_event(
                     &log,
-                    |row| is_after(row.last_enqueued),
-                    |batch| Ok(is_after(batch.enqueued).then_some(batch.first_sequence)),
+                    |row| start.admits(row.last_enqueued.0),
+                    |batch| Ok(start.admits(batch.enqueued.0).then_some(batch.first_sequence)),
                 )
                 .map_err(hub_error)?
             }
@@ -103,9 +104,13 @@ impl EventReader {
         value: u64,
         inclusive: bool,
     ) -> Result<u64, HubError> {
-        let is_after = |offset: u64| offset > value || inclusive && offset == value;
-        let in_batch = |batch: &RowBatch| batch_offsets(batch, is_after);
-        self.first_event(log, |row| is_after(row.last_offset), in_batch).map_err(hub_error)
+        let start = LowerBound { value, inclusive };
+        self.first_event(
+            log,
+            |row| start.admits(row.last_offset),
+            |batch| find_offset(batch, start),
+        )
+        .map_err(hub_error)
     }
 
     /// Returns the events from `sequence` on, or from the oldest available event: at most `events_max`, and no further
@@ -118,35 +123,26 @@ impl EventReader {
     ) -> Result<Vec<Event>, HubError> {
         let log = self.bounds();
         let from = sequence.max(log.first_sequence);
-        let mut events = Vec::new();
         if from >= log.next_sequence || events_max == 0 {
-            return Ok(events);
+            return Ok(Vec::new());
         }
         // The row with the event `from` may start with an earlier event.
         let start = self.row_at(&log, from).map_err(hub_error)?;
         let start = start.map_or(from, |row| row.first_sequence);
-        let mut bytes = 0;
-        let mut failed = None;
+        let mut page = Page { from, events_max, bytes_left: bytes_max, events: Vec::new() };
+        let mut result = Ok(());
         let first = self.key(start);
         let last = self.key(log.next_sequence);
         let scanned = self.store.scan(Area::Events, &first, &last, &mut |key, value| {
-            let mut collect = || {
-                let row = read_header(key, value)?;
-                collect_row(&row, value, from, events_max, bytes_max, &mut bytes, &mut events)
-            };
-            match collect() {
-                Ok(flow) => flow,
-                Err(error) => {
-                    failed = Some(error);
-                    ControlFlow::Break(())
-                }
-            }
+            page.add_row(key, value).unwrap_or_else(|error| {
+                result = Err(error);
+                ControlFlow::Break(())
+            })
         });
-        match scanned.and(failed.map_or(Ok(()), Err)) {
-            Ok(()) => Ok(events),
-            // Return the events before the damaged record. The next read will return the error.
-            Err(_) if !events.is_empty() => Ok(events),
-            Err(error) => Err(hub_error(error)),
+        match scanned.and(result) {
+            Err(error) if page.events.is_empty() => Err(hub_error(error)),
+            // Return the events before a damaged record. The next read will return the error.
+            _ => Ok(page.events),
         }
     }
 
@@ -213,58 +209,74 @@ fn read_header(key: &[u8], value: &[u8]) -> Result<RowHeader, StorageError> {
     RowHeader::read(sequence, value)
 }
 
+/// The offset or time at which a consumer starts.
+#[derive(Clone, Copy)]
+struct LowerBound {
+    value: u64,
+    inclusive: bool,
+}
+
+impl LowerBound {
+    fn admits(self, value: u64) -> bool {
+        value > self.value || self.inclusive && value == self.value
+    }
+}
+
 /// Returns the first event of the batch with a wanted offset.
-fn batch_offsets(
-    batch: &RowBatch,
-    wanted: impl Fn(u64) -> bool,
-) -> Result<Option<u64>, StorageError> {
+fn find_offset(batch: &RowBatch, start: LowerBound) -> Result<Option<u64>, StorageError> {
     // All events start before the last byte of the batch, so most batches need no decoding.
-    if !wanted(batch.first_offset + batch.payload.len().saturating_sub(1) as u64) {
+    if !start.admits(batch.first_offset + batch.payload.len().saturating_sub(1) as u64) {
         return Ok(None);
     }
-    let decoded = decode_batch(&batch.payload, batch.count as usize)?;
+    let decoded = decode_batch(&Bytes::copy_from_slice(batch.payload), batch.count as usize)?;
     Ok((batch.first_sequence..)
         .zip(&decoded.events)
-        .find(|(_, (position, _))| wanted(batch.first_offset + position))
+        .find(|(_, (position, _))| start.admits(batch.first_offset + position))
         .map(|(sequence, _)| sequence))
 }
 
-fn collect_row(
-    row: &RowHeader,
-    value: &[u8],
+/// The events of one read, and its limits.
+struct Page {
     from: u64,
     events_max: usize,
-    bytes_max: usize,
-    bytes: &mut usize,
-    events: &mut Vec<Event>,
-) -> Result<ControlFlow<()>, StorageError> {
-    if row.end() <= from {
-        return Ok(ControlFlow::Continue(()));
-    }
-    for batch in RowBatches::new(row, value) {
-        let batch = batch?;
-        if batch.first_sequence + u64::from(batch.count) <= from {
-            continue;
+    bytes_left: usize,
+    events: Vec<Event>,
+}
+
+impl Page {
+    /// Returns `Break` when the page is full.
+    fn add_row(&mut self, key: &[u8], value: &[u8]) -> Result<ControlFlow<()>, StorageError> {
+        let row = read_header(key, value)?;
+        if row.end() <= self.from {
+            return Ok(ControlFlow::Continue(()));
         }
-        let decoded = decode_batch(&batch.payload, batch.count as usize)?;
-        for (sequence, (position, encoded)) in (batch.first_sequence..).zip(decoded.events) {
-            if sequence < from {
+        let mut window = RowWindow::new(value);
+        for batch in RowBatches::new(&row, value) {
+            let batch = batch?;
+            if batch.first_sequence + u64::from(batch.count) <= self.from {
                 continue;
             }
-            *bytes += encoded.len();
-            events.push(Event {
-                sequence,
-                offset: batch.first_offset + position,
-                enqueued: batch.enqueued,
-                origin: decoded.origin.clone(),
-                message: decode(&encoded)?,
-            });
-            if *bytes >= bytes_max || events.len() >= events_max {
-                return Ok(ControlFlow::Break(()));
+            let decoded =
+                decode_batch(&window.payload(&batch, self.bytes_left), batch.count as usize)?;
+            for (sequence, (position, encoded)) in (batch.first_sequence..).zip(decoded.events) {
+                if sequence < self.from {
+                    continue;
+                }
+                self.bytes_left = self.bytes_left.saturating_sub(encoded.len());
+                self.events.push(Event {
+                    sequence,
+                    offset: batch.first_offset + position,
+                    enqueued: batch.enqueued,
+                    origin: decoded.origin.clone(),
+                    message: decode(&encoded)?,
+                });
+                if self.bytes_left == 0 || self.events.len() >= self.events_max {
+                    return Ok(ControlFlow::Break(()));
+                }
             }
         }
+        Ok(ControlFlow::Continue(()))
     }
-    Ok(ControlFlow::Continue(()))
 }
 
 /// Converts a storage error.

@@ -93,26 +93,55 @@ impl RowHeader {
 
 /// A batch of a row with its encoded events.
 #[derive(Clone, Debug)]
-pub(super) struct RowBatch {
+pub(super) struct RowBatch<'r> {
     pub(super) first_sequence: u64,
     pub(super) count: u32,
     pub(super) first_offset: u64,
     pub(super) enqueued: UnixMs,
-    pub(super) payload: Bytes,
+    pub(super) payload: &'r [u8],
+    /// The position of the payload in the row.
+    at: usize,
+}
+
+/// A copy of a part of a row, which decoded events share. The store only lends a row, and a reader often needs just 32 KiB
+/// of a row of 1 MiB.
+pub(super) struct RowWindow<'r> {
+    row: &'r [u8],
+    at: usize,
+    copy: Bytes,
+}
+
+impl<'r> RowWindow<'r> {
+    pub(super) fn new(row: &'r [u8]) -> Self {
+        Self { row, at: 0, copy: Bytes::new() }
+    }
+
+    /// Returns the payload of the next batch. If it was not copied yet, copies about `bytes_wanted` from there on.
+    pub(super) fn payload(&mut self, batch: &RowBatch<'r>, bytes_wanted: usize) -> Bytes {
+        let end = batch.at + batch.payload.len();
+        if end > self.at + self.copy.len() {
+            let copy_end = batch.at.saturating_add(bytes_wanted).clamp(end, self.row.len());
+            self.copy = Bytes::copy_from_slice(&self.row[batch.at..copy_end]);
+            self.at = batch.at;
+        }
+        self.copy.slice(batch.at - self.at..end - self.at)
+    }
 }
 
 /// Iterates over the batches of a row.
-pub(super) struct RowBatches {
-    rest: Bytes,
+pub(super) struct RowBatches<'r> {
+    rest: &'r [u8],
+    row_bytes: usize,
     sequence: u64,
     end: u64,
     offset: u64,
 }
 
-impl RowBatches {
-    pub(super) fn new(header: &RowHeader, value: &[u8]) -> Self {
+impl<'r> RowBatches<'r> {
+    pub(super) fn new(header: &RowHeader, value: &'r [u8]) -> Self {
         Self {
-            rest: Bytes::copy_from_slice(&value[HEADER_BYTES..]),
+            rest: &value[HEADER_BYTES..],
+            row_bytes: value.len(),
             sequence: header.first_sequence,
             end: header.end(),
             offset: header.first_offset,
@@ -120,8 +149,8 @@ impl RowBatches {
     }
 }
 
-impl Iterator for RowBatches {
-    type Item = Result<RowBatch, StorageError>;
+impl<'r> Iterator for RowBatches<'r> {
+    type Item = Result<RowBatch<'r>, StorageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.rest.is_empty() {
@@ -131,26 +160,56 @@ impl Iterator for RowBatches {
             return (!whole).then(|| Err(damage_error("event row", "missing events")));
         }
         if self.rest.len() < BATCH_HEADER_BYTES {
-            self.rest.clear();
+            self.rest = &[];
             return Some(Err(damage_error("event row", "incomplete batch header")));
         }
         let count = self.rest.get_u32();
         let enqueued = self.rest.get_u64();
-        let len = self.rest.get_u32();
-        let len = len as usize;
-        if self.rest.len() < len {
-            self.rest.clear();
+        let len = self.rest.get_u32() as usize;
+        let at = self.row_bytes - self.rest.len();
+        let Some(payload) = self.rest.split_off(..len) else {
+            self.rest = &[];
             return Some(Err(damage_error("event row", "incomplete batch")));
-        }
+        };
         let batch = RowBatch {
             first_sequence: self.sequence,
             count,
             first_offset: self.offset,
             enqueued: UnixMs(enqueued),
-            payload: self.rest.split_to(len),
+            payload,
+            at,
         };
         self.sequence += u64::from(count);
         self.offset += len as u64;
         Some(Ok(batch))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_copies_only_the_wanted_part_of_a_row() {
+        let mut row = vec![0; HEADER_BYTES];
+        for number in 0..100 {
+            row.extend(
+                [0, 0, 0, 1].iter().chain(&[0; 8]).chain(&[0, 0, 0, 84]).chain(&[number; 84]),
+            );
+        }
+        let header = RowHeader {
+            first_sequence: 0,
+            count: 100,
+            first_offset: 0,
+            last_offset: 0,
+            last_enqueued: UnixMs(0),
+        };
+        for (bytes_wanted, copy_max) in [(0, 84), (250, 250), (usize::MAX, 5000)] {
+            let mut window = RowWindow::new(&row);
+            for (batch, number) in RowBatches::new(&header, &row).zip(0..).skip(50) {
+                assert_eq!(window.payload(&batch.unwrap(), bytes_wanted), [number; 84][..]);
+                assert!(window.copy.len() <= copy_max);
+            }
+        }
     }
 }
