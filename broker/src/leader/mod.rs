@@ -224,14 +224,7 @@ impl Leader {
     /// Returns the actor of an existing device. The caller may not be authenticated yet, so an unknown device id must
     /// not create an actor.
     fn existing_actor(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {
-        let directory = self.state.directory(device);
-        match directory.active(device) {
-            Some(handle) => Ok(handle),
-            None if directory.context().load_identity(device)?.is_none() => {
-                Err(HubError::DeviceNotFound(device.to_string()))
-            }
-            None => directory.handle(device),
-        }
+        self.state.directory(device).handle_if_registered(device)
     }
 
     fn writable(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {

@@ -80,7 +80,7 @@ async fn reset_connection(directory: &Directory, identity: IdentityId) -> Result
     device
         .ask(move |actor, reply, ctx| {
             if let Some(module) = &identity.module {
-                actor.restore_module_presence(module, ctx);
+                actor.restore_presence(Some(module), ctx);
             }
             let _ = reply.send(Ok(()));
         })

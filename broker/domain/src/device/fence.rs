@@ -1,5 +1,5 @@
 //! The live sessions of a device: the latest connection of an identity replaces older ones (device-protocols.md 2.3,
-//! design.md 10).
+//! ARCHITECTURE.md, invariant 5).
 
 use std::collections::BTreeMap;
 
@@ -82,11 +82,6 @@ impl<S> SessionTable<S> {
     pub fn identities(&self) -> impl Iterator<Item = Option<&ModuleId>> {
         self.device.iter().map(|_| None).chain(self.modules.keys().map(Some))
     }
-
-    pub fn end_all(&mut self) -> Vec<S> {
-        let modules = std::mem::take(&mut self.modules).into_values();
-        self.device.take().into_iter().chain(modules).map(|(_, session)| session).collect()
-    }
 }
 
 #[cfg(test)]
@@ -122,8 +117,6 @@ mod tests {
         assert_eq!(table.current(None), Some((2, &"two")));
         assert_eq!(table.end(None, 2), Some("two"));
         assert_eq!(table.end(None, 2), None);
-        table.connect(None, 3, "three");
-        assert_eq!(table.end_all(), ["three"]);
         assert_eq!(table.current(None), None);
     }
 }

@@ -2,19 +2,19 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use actix::{Actor, ArbiterHandle};
+use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
+use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::DeviceId;
 use parking_lot::Mutex;
 
-use super::device::DeviceActor;
+use super::device_actor::DeviceActor;
 use super::handle::{DeviceHandle, Slot};
+use super::identities::Identities;
 use crate::leader::context::PartitionContext;
-use crate::leader::context::WrittenBytes;
-use ironhub_api::session::CloseReason;
 
 /// Maximum number of active devices of a partition; the next one gets "busy". Connections and requests of a node need
 /// far fewer, because idle actors leave memory.
@@ -24,80 +24,100 @@ const ACTIVE_MAX: usize = 1 << 20;
 pub(crate) struct Directory {
     context: Arc<PartitionContext>,
     arbiter: ArbiterHandle,
-    slots: Mutex<HashMap<DeviceId, Arc<Slot>>>,
+    active: Mutex<ActiveDevices>,
+}
+
+#[derive(Default)]
+struct ActiveDevices {
+    slots: HashMap<DeviceId, Arc<Slot>>,
+    /// Increases whenever actors are removed.
+    removals: u64,
 }
 
 impl Directory {
     pub(crate) fn new(context: Arc<PartitionContext>, arbiter: ArbiterHandle) -> Self {
-        Self { context, arbiter, slots: Mutex::new(HashMap::new()) }
+        Self { context, arbiter, active: Mutex::default() }
     }
 
-    /// Returns the actor of a device, and activates it if necessary.
+    /// Returns the actor of a device, and activates it if necessary. The device need not exist.
     pub(crate) fn handle(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {
-        let mut slots = self.slots.lock();
-        let now = self.context.facts().clock_seconds();
-        if let Some(slot) = slots.get(device) {
-            return Ok(DeviceHandle::new(slot.clone(), now));
-        }
-        if slots.len() >= ACTIVE_MAX {
-            return Err(HubError::Busy);
-        }
-        // Loaded under the lock, so that two activations of a device cannot see different states.
-        let identity = self.context.load_identity(device)?;
-        let context = self.context.clone();
-        let id = device.clone();
-        let addr = DeviceActor::start_in_arbiter(&self.arbiter, move |_| {
-            DeviceActor::new(id, context, identity)
-        });
-        let slot = Arc::new(Slot {
-            addr,
-            budget: self.context.budget().clone(),
-            shares: self.context.facts().condition.disk.clone(),
-            written: WrittenBytes::default(),
-            used: AtomicU64::new(now),
-        });
-        slots.insert(device.clone(), slot.clone());
-        Ok(DeviceHandle::new(slot, now))
+        self.activate(&mut self.active.lock(), device, None)
+    }
+
+    /// Returns the actor of an existing device. The caller may not be authenticated yet, so an unknown device id neither
+    /// creates an actor nor holds the lock during a read.
+    pub(crate) fn handle_if_registered(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {
+        let removals = {
+            let active = self.active.lock();
+            if let Some(slot) = active.slots.get(device) {
+                return Ok(self.new_handle(slot));
+            }
+            active.removals
+        };
+        let Some(identity) = self.context.load_identity(device)? else {
+            return Err(HubError::DeviceNotFound(device.to_string()));
+        };
+        let mut active = self.active.lock();
+        // Only its actor changes an identity. One may have come and gone during the read.
+        let current = (active.removals == removals).then_some(identity);
+        self.activate(&mut active, device, current)
     }
 
     /// Returns the actor of a device if it is active.
     pub(crate) fn active(&self, device: &DeviceId) -> Option<DeviceHandle> {
-        let slots = self.slots.lock();
-        slots
-            .get(device)
-            .map(|slot| DeviceHandle::new(slot.clone(), self.context.facts().clock_seconds()))
+        self.active.lock().slots.get(device).map(|slot| self.new_handle(slot))
     }
 
-    /// Removes actors from memory that have been idle for `idle` and have no handles. Actors of devices that have
-    /// written more than their share of a nearly full disk stay: otherwise a new connection would give the device
-    /// another share. Handles are created under the same lock, so no handle can appear between the check and the
-    /// removal. An actor without addresses stops by itself.
+    /// Starts an actor unless the device has one. `identity` saves a read if the caller knows the current one.
+    fn activate(
+        &self,
+        active: &mut ActiveDevices,
+        device: &DeviceId,
+        identity: Option<DeviceIdentity>,
+    ) -> Result<DeviceHandle, HubError> {
+        if let Some(slot) = active.slots.get(device) {
+            return Ok(self.new_handle(slot));
+        }
+        if active.slots.len() >= ACTIVE_MAX {
+            return Err(HubError::Busy);
+        }
+        let identity = match identity {
+            Some(identity) => Some(identity),
+            // Loaded under the lock, so that two activations of a device cannot see different states.
+            None => self.context.load_identity(device)?,
+        };
+        let identities = Identities::new(device.clone(), self.context.clone(), identity);
+        let addr = DeviceActor::start_in_arbiter(&self.arbiter, |_| DeviceActor::new(identities));
+        let slot = Slot::new(addr, &self.context);
+        let handle = self.new_handle(&slot);
+        active.slots.insert(device.clone(), slot);
+        Ok(handle)
+    }
+
+    /// Removes actors from memory that have been idle for `idle` and are not needed. Handles are created under the same lock,
+    /// so no handle can appear between the check and the removal. An actor without addresses stops by itself.
     pub(crate) fn passivate(&self, idle: Duration) {
         let before = self.context.facts().clock_seconds().saturating_sub(idle.as_secs());
-        let mut slots = self.slots.lock();
-        slots.retain(|_, slot| {
-            Arc::strong_count(slot) > 1
-                || slot.used.load(Ordering::Relaxed) > before
-                || slot.written.matters(&slot.shares)
-        });
+        let ActiveDevices { slots, removals } = &mut *self.active.lock();
+        slots.retain(|_, slot| slot.is_needed() || slot.is_used_after(before));
+        *removals += 1;
         if slots.capacity() > 4 * slots.len().max(64) {
             slots.shrink_to_fit();
         }
     }
 
-    /// Removes a device from memory immediately if it has no handles. For callers that process many devices once.
+    /// Removes a device from memory immediately if it is not needed. For callers that process many devices once.
     pub(crate) fn release(&self, device: &DeviceId) {
-        let mut slots = self.slots.lock();
-        let is_idle =
-            |slot: &Arc<Slot>| Arc::strong_count(slot) == 1 && !slot.written.matters(&slot.shares);
-        if slots.get(device).is_some_and(is_idle) {
+        let ActiveDevices { slots, removals } = &mut *self.active.lock();
+        if slots.get(device).is_some_and(|slot| !slot.is_needed()) {
             slots.remove(device);
+            *removals += 1;
         }
     }
 
     /// The number of active devices.
     pub(crate) fn len(&self) -> usize {
-        self.slots.lock().len()
+        self.active.lock().slots.len()
     }
 
     /// The context that the actors of this partition share.
@@ -122,6 +142,10 @@ impl Directory {
 
     fn all(&self) -> Vec<DeviceHandle> {
         let now = self.context.facts().clock_seconds();
-        self.slots.lock().values().map(|slot| DeviceHandle::new(slot.clone(), now)).collect()
+        self.active.lock().slots.values().map(|slot| DeviceHandle::new(slot.clone(), now)).collect()
+    }
+
+    fn new_handle(&self, slot: &Arc<Slot>) -> DeviceHandle {
+        DeviceHandle::new(slot.clone(), self.context.facts().clock_seconds())
     }
 }

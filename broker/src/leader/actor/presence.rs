@@ -2,12 +2,11 @@
 //!
 //! The actor always has the current state. The record in the partition is updated at every connect and disconnect, and
 //! after messages: within [`FLUSH_CONNECTED`] for a connected identity and within [`FLUSH_ALONE`] otherwise. Until
-//! then, queries take the last activity from [`RecentActivity`](crate::leader::context::RecentActivity).
+//! then, queries take the last activity from the `RecentActivity` of the partition.
 
 use std::time::Duration;
 
-use actix::fut::wrap_future;
-use actix::{ActorFutureExt, AsyncContext};
+use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::device::Presence as PresenceRecord;
 use ironhub_domain::ids::ModuleId;
@@ -15,11 +14,11 @@ use ironhub_domain::partition::Command;
 use ironhub_domain::time::UnixMs;
 use tokio::sync::oneshot;
 
-use super::device::{Ctx, DeviceActor};
-use super::method::Waiters;
+use super::events::connection_event;
+use super::identities::Identities;
+use super::per_identity::PerIdentity;
 use crate::clock::now;
-use crate::leader::context::EventContext;
-use crate::leader::context::UnsavedActivity;
+use crate::leader::context::{EventContext, UnsavedActivity};
 
 /// Maximum age of the last activity in the record of a connected identity.
 const FLUSH_CONNECTED: Duration = Duration::from_secs(60);
@@ -27,135 +26,155 @@ const FLUSH_CONNECTED: Duration = Duration::from_secs(60);
 const FLUSH_ALONE: Duration = Duration::from_secs(1);
 
 /// Resolves when a presence is stored, and fails if it cannot be stored.
-type StoredSignal = oneshot::Receiver<()>;
+pub(super) type StoredSignal = oneshot::Receiver<()>;
 
-/// The state of an identity that exists also without a session.
+/// The presence of the device, and of the registered modules that have connected or sent messages.
 #[derive(Default)]
-pub(super) struct Presence {
+pub(super) struct Presence(PerIdentity<IdentityPresence>);
+
+#[derive(Default)]
+struct IdentityPresence {
     /// Time of the last message or connect.
-    pub(super) last_activity: UnixMs,
+    last_activity: UnixMs,
     /// Time of the last connect or disconnect.
-    pub(super) connection_updated: UnixMs,
+    connection_updated: UnixMs,
     /// Number of the last connect or disconnect.
     sequence: u64,
     /// Set while the record does not contain the last activity. A timer will update the record.
     unsaved: Option<UnsavedActivity>,
-    /// The newest desired `$version` that the client has received, as far as this actor knows. The record is updated
-    /// shortly afterwards.
-    pub(super) desired_seen: u64,
-    /// Direct method calls that wait for a session.
-    pub(super) waiters: Option<Box<Waiters>>,
 }
 
 impl Presence {
-    /// Returns the sequence number for a connect or disconnect at this time.
-    pub(super) fn next_sequence(&mut self, now: UnixMs) -> u64 {
-        let record = PresenceRecord { sequence: self.sequence, ..PresenceRecord::default() };
-        self.sequence = record.next_sequence(now);
-        self.sequence
-    }
-}
-
-impl DeviceActor {
-    /// The presence of a registered identity.
-    pub(super) fn presence_mut(&mut self, module: Option<&ModuleId>) -> &mut Presence {
-        let Some(module) = module else { return &mut self.presence };
-        if !self.modules.contains_key(module) {
-            let (restored, _) = self.restore(Some(module));
-            self.modules.insert(module.clone(), restored);
+    /// Loads the presence of the device when the actor starts, or that of a module unless it is loaded. Returns a signal
+    /// if the record has to be corrected.
+    pub(super) fn restore(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+    ) -> Option<StoredSignal> {
+        if module.is_some() && self.0.get(module).is_some() {
+            return None;
         }
-        self.modules.entry(module.clone()).or_default()
+        let (presence, stored) = IdentityPresence::restore(identities, module);
+        *self.0.get_or_default(module) = presence;
+        stored
     }
 
     /// The times of the last activity and of the last connect or disconnect.
-    pub(super) fn times(&self, module: Option<&ModuleId>) -> (UnixMs, UnixMs) {
-        let presence = match module {
-            None => Some(&self.presence),
-            Some(module) => self.modules.get(module),
-        };
-        match presence {
+    pub(super) fn times(
+        &self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+    ) -> (UnixMs, UnixMs) {
+        match self.0.get(module) {
             Some(presence) => (presence.last_activity, presence.connection_updated),
             None => {
-                let record = self.presence_record(module).unwrap_or_default();
+                let record = load_record(identities, module).unwrap_or_default();
                 (record.last_activity, record.connection_updated)
             }
         }
     }
 
-    /// The model id that the identity announced when it last connected.
-    pub(super) fn model_id(&self, module: Option<&ModuleId>) -> Option<String> {
-        match self.sessions.current(module) {
-            Some((_, live)) => live.origin.model_id.clone(),
-            None => self.presence_record(module).unwrap_or_default().model_id,
-        }
-    }
-
-    fn presence_record(&self, module: Option<&ModuleId>) -> Result<PresenceRecord, HubError> {
-        let identity = self.identity_id(module);
-        self.context.presence(&identity)
-    }
-
-    /// Loads the presence of the device when the actor starts.
-    pub(super) fn restore_device_presence(&mut self, ctx: &mut Ctx) {
-        let (restored, stored) = self.restore(None);
-        self.presence = restored;
-        self.configure_after(None, stored, ctx);
-    }
-
-    /// Loads the presence of a module after a restart of the node, unless it is already loaded.
-    pub(crate) fn restore_module_presence(&mut self, module: &ModuleId, ctx: &mut Ctx) {
-        if !self.modules.contains_key(module) {
-            let (restored, stored) = self.restore(Some(module));
-            self.modules.insert(module.clone(), restored);
-            self.configure_after(Some(module), stored, ctx);
-        }
-    }
-
-    /// Loads the presence of an identity from its record. If the record says "connected", the node stopped before it
-    /// could store the disconnect, so this function stores it.
-    fn restore(&self, module: Option<&ModuleId>) -> (Presence, Option<StoredSignal>) {
-        let record = match self.presence_record(module) {
-            Ok(record) => record,
-            Err(error) => {
-                tracing::error!(%error, "failed to read a presence record");
-                return (Presence::default(), None);
-            }
-        };
-        let mut presence = Presence {
-            last_activity: record.last_activity,
-            connection_updated: record.connection_updated,
-            sequence: record.sequence,
-            ..Presence::default()
-        };
-        let mut stored = None;
-        if record.connected {
-            let at = now();
-            presence.sequence = record.next_sequence(at);
-            presence.connection_updated = at;
-            let record = PresenceRecord {
-                connected: false,
-                connection_updated: at,
-                sequence: presence.sequence,
-                ..record
-            };
-            let transition = (false, presence.sequence);
-            let event = self.connection_event(module, transition, "nodeStopped", at);
-            stored = Some(self.store(module, record, event, None));
-        }
-        (presence, stored)
-    }
-
-    /// Stores a connect or disconnect.
-    pub(super) fn note_connection(
+    pub(super) fn store_connect(
         &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        model_id: Option<String>,
+    ) -> StoredSignal {
+        self.store_connection(identities, module, true, "connected", model_id)
+    }
+
+    /// `reason` is `None` if the client closed the connection.
+    pub(super) fn store_disconnect(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        reason: Option<CloseReason>,
+        model_id: Option<String>,
+    ) -> StoredSignal {
+        self.store_connection(identities, module, false, reason_text(reason), model_id)
+    }
+
+    /// Stores only the event of a disconnect, because a deleted identity has no presence record.
+    pub(super) fn store_disconnect_event(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+    ) {
+        let now = now();
+        let sequence = self.get_or_restore(identities, module).next_sequence(now);
+        let reason = reason_text(Some(CloseReason::Deleted));
+        if let Some(event) = connection_event(identities, module, false, sequence, reason, now) {
+            let (ignored, _) = oneshot::channel();
+            identities.context().append_event(event, ignored);
+        }
+    }
+
+    /// Registers a message of the identity. If it is the first one that the record lacks, returns the time after which
+    /// [`Self::flush_activity`] must be called.
+    pub(super) fn note_activity(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        is_connected: bool,
+    ) -> Option<Duration> {
+        let now = now();
+        let presence = self.get_or_restore(identities, module);
+        presence.last_activity = now;
+        if let Some(unsaved) = &presence.unsaved {
+            unsaved.set(now);
+            return None;
+        }
+        presence.unsaved =
+            Some(identities.context().recent_activity().insert(identities.id(module), now));
+        Some(if is_connected { FLUSH_CONNECTED } else { FLUSH_ALONE })
+    }
+
+    pub(super) fn flush_activity(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+    ) -> Option<StoredSignal> {
+        let presence = self.get_or_restore(identities, module);
+        let last_activity = presence.last_activity;
+        // A connect or disconnect may have stored the last activity.
+        let unsaved = presence.unsaved.take()?;
+        let record = load_record(identities, module)
+            .inspect_err(|error| tracing::error!(%error, "failed to read a presence record"))
+            .ok()
+            .filter(|record| record.last_activity < last_activity)?;
+        let record = PresenceRecord { last_activity, ..record };
+        Some(store(identities, module, record, None, Some(unsaved)))
+    }
+
+    /// The sequence number of the device continues if it is created again.
+    pub(super) fn on_device_deleted(&mut self) {
+        let sequence = std::mem::take(&mut self.0).take(None).sequence;
+        self.0.get_or_default(None).sequence = sequence;
+    }
+
+    pub(super) fn on_module_deleted(&mut self, module: &ModuleId) {
+        self.0.take(Some(module));
+    }
+
+    fn get_or_restore(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+    ) -> &mut IdentityPresence {
+        self.0.get_or_insert_with(module, || IdentityPresence::restore(identities, module).0)
+    }
+
+    fn store_connection(
+        &mut self,
+        identities: &Identities,
         module: Option<&ModuleId>,
         connected: bool,
         reason: &str,
         model_id: Option<String>,
-        ctx: &mut Ctx,
-    ) {
+    ) -> StoredSignal {
         let now = now();
-        let presence = self.presence_mut(module);
+        let presence = self.get_or_restore(identities, module);
         if connected {
             presence.last_activity = now;
         }
@@ -169,91 +188,97 @@ impl DeviceActor {
         };
         // This update contains the last activity, too.
         let unsaved = presence.unsaved.take();
-        let event = self.connection_event(module, (connected, record.sequence), reason, now);
-        let stored = self.store(module, record, event, unsaved);
-        self.configure_after(module, Some(stored), ctx);
+        let event = connection_event(identities, module, connected, record.sequence, reason, now);
+        store(identities, module, record, event, unsaved)
     }
+}
 
-    /// Registers a message of the identity.
-    pub(super) fn note_activity(&mut self, module: Option<&ModuleId>, ctx: &mut Ctx) {
-        let is_connected = self.sessions.current(module).is_some();
-        let now = now();
-        let presence = self.presence_mut(module);
-        presence.last_activity = now;
-        if let Some(unsaved) = &presence.unsaved {
-            return unsaved.set(now);
-        }
-        let unsaved = self.context.recent_activity().insert(self.identity_id(module), now);
-        self.presence_mut(module).unsaved = Some(unsaved);
-        let module = module.cloned();
-        let after = if is_connected { FLUSH_CONNECTED } else { FLUSH_ALONE };
-        ctx.run_later(after, move |actor, ctx| actor.flush_activity(module.as_ref(), ctx));
-    }
-
-    fn flush_activity(&mut self, module: Option<&ModuleId>, ctx: &mut Ctx) {
-        let presence = self.presence_mut(module);
-        let last_activity = presence.last_activity;
-        // A connect or disconnect has already stored the last activity.
-        let Some(unsaved) = presence.unsaved.take() else { return };
-        match self.presence_record(module) {
-            Ok(record) if record.last_activity < last_activity => {
-                let record = PresenceRecord { last_activity, ..record };
-                let stored = self.store(module, record, None, Some(unsaved));
-                self.configure_after(module, Some(stored), ctx);
+impl IdentityPresence {
+    /// Loads the presence of an identity from its record. If the record says "connected", the node stopped before it
+    /// could store the disconnect, so this function stores it.
+    fn restore(identities: &Identities, module: Option<&ModuleId>) -> (Self, Option<StoredSignal>) {
+        let record = match load_record(identities, module) {
+            Ok(record) => record,
+            Err(error) => {
+                tracing::error!(%error, "failed to read a presence record");
+                return (Self::default(), None);
             }
-            Ok(_) => {}
-            Err(error) => tracing::error!(%error, "failed to read a presence record"),
+        };
+        let mut presence = Self {
+            last_activity: record.last_activity,
+            connection_updated: record.connection_updated,
+            sequence: record.sequence,
+            ..Self::default()
+        };
+        let mut stored = None;
+        if record.connected {
+            let at = now();
+            presence.sequence = record.next_sequence(at);
+            presence.connection_updated = at;
+            let record = PresenceRecord {
+                connected: false,
+                connection_updated: at,
+                sequence: presence.sequence,
+                ..record
+            };
+            let event =
+                connection_event(identities, module, false, presence.sequence, "nodeStopped", at);
+            stored = Some(store(identities, module, record, event, None));
         }
+        (presence, stored)
     }
 
-    /// Resets the presence of a deleted identity. The sequence number continues if the identity is created again.
-    pub(super) fn forget_presence(&mut self) {
-        let sequence = self.presence.sequence;
-        self.presence = Presence { sequence, ..Presence::default() };
+    /// Returns the sequence number for a connect or disconnect at this time.
+    fn next_sequence(&mut self, now: UnixMs) -> u64 {
+        let record = PresenceRecord { sequence: self.sequence, ..PresenceRecord::default() };
+        self.sequence = record.next_sequence(now);
+        self.sequence
     }
+}
 
-    /// Proposes an update of the record. `unsaved` is dropped when the record contains the update.
-    fn store(
-        &self,
-        module: Option<&ModuleId>,
-        presence: PresenceRecord,
-        event: Option<EventContext>,
-        unsaved: Option<UnsavedActivity>,
-    ) -> StoredSignal {
-        let identity = self.identity_id(module);
-        let device = self.id.clone();
-        let update = self.with_event(&Command::UpdatePresence { identity, presence }, event);
-        let (applied, stored) = oneshot::channel();
-        self.context.propose_encoded(update, move |outcome| {
-            drop(unsaved);
-            match outcome {
-                Ok(_) => drop(applied.send(())),
-                // Each connected device causes one of these when another node takes over.
-                Err(error @ (HubError::NoLeader { .. } | HubError::OutcomeUnknown)) => {
-                    tracing::debug!(%device, %error, "failed to store a presence record");
-                }
-                Err(error) => tracing::warn!(%device, %error, "failed to store a presence record"),
+fn load_record(
+    identities: &Identities,
+    module: Option<&ModuleId>,
+) -> Result<PresenceRecord, HubError> {
+    identities.context().presence(&identities.id(module))
+}
+
+/// Proposes an update of the record. `unsaved` is dropped when the record contains the update.
+fn store(
+    identities: &Identities,
+    module: Option<&ModuleId>,
+    presence: PresenceRecord,
+    event: Option<EventContext>,
+    unsaved: Option<UnsavedActivity>,
+) -> StoredSignal {
+    let context = identities.context();
+    let identity = identities.id(module);
+    let device = identities.device_id().clone();
+    let update = context.encode(&Command::UpdatePresence { identity, presence }, event);
+    let (applied, stored) = oneshot::channel();
+    context.propose_encoded(update, move |outcome| {
+        drop(unsaved);
+        match outcome {
+            Ok(_) => drop(applied.send(())),
+            // Each connected device causes one of these when another node takes over.
+            Err(error @ (HubError::NoLeader { .. } | HubError::OutcomeUnknown)) => {
+                tracing::debug!(%device, %error, "failed to store a presence record");
             }
-        });
-        stored
-    }
-
-    /// Checks the configurations after the presence is stored, if one of them has a condition on the presence.
-    fn configure_after(
-        &self,
-        module: Option<&ModuleId>,
-        stored: Option<StoredSignal>,
-        ctx: &mut Ctx,
-    ) {
-        let Some(stored) = stored else { return };
-        if !self.context.facts().configurations.load().read_presence() {
-            return;
+            Err(error) => tracing::warn!(%device, %error, "failed to store a presence record"),
         }
-        let module = module.cloned();
-        ctx.spawn(wrap_future(stored).map(move |stored, actor: &mut Self, ctx| {
-            if stored.is_ok() {
-                actor.update_configured_twins(module.as_ref(), None, ctx);
-            }
-        }));
+    });
+    stored
+}
+
+/// The reason for a disconnect, as events show it.
+fn reason_text(close: Option<CloseReason>) -> &'static str {
+    match close {
+        None => "closed",
+        Some(CloseReason::TakenOver) => "takenOver",
+        Some(CloseReason::Disabled) => "disabled",
+        Some(CloseReason::Deleted) => "deleted",
+        Some(CloseReason::Rekeyed) => "rekeyed",
+        Some(CloseReason::Slow) => "slow",
+        Some(CloseReason::ShuttingDown) => "nodeStopping",
     }
 }

@@ -1,34 +1,56 @@
-//! The handle through which all other code reaches a device actor.
+//! The handle of an active device. It enforces the limits of writes before a message enters the mailbox.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::Addr;
 use actix::dev::SendError;
+use ironhub_api::session::CloseReason;
+use ironhub_api::views::{Connected, Credentials, DeviceView};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::registry::PutDevice;
 use tokio::sync::oneshot;
 
-use super::call::{Call, OpenedSession, Reply, Run, SessionKey};
-use super::connect::{ConnectRequest, D2cReply};
-use super::device::{Ctx, DeviceActor};
-use super::edge_gateway::GatewayLogin;
-use crate::leader::context::{Admission, Budget, counted_bytes};
-use crate::leader::context::{CHANGE_BYTES, DiskShares, WrittenBytes};
-use ironhub_api::session::CloseReason;
-use ironhub_api::views::{Connected, Credentials, DeviceView};
+use crate::leader::actor::device_actor::{Call, Ctx, DeviceActor, Run};
+use crate::leader::actor::reply::{D2cReply, Reply};
+use crate::leader::actor::sessions::SessionKey;
+use crate::leader::context::{
+    Admission, Budget, CHANGE_BYTES, DiskShares, PartitionContext, WrittenBytes, counted_bytes,
+};
 
 /// The entry of an active device in the directory.
-pub(super) struct Slot {
-    pub(super) addr: Addr<DeviceActor>,
-    pub(super) budget: Arc<Budget>,
+pub(crate) struct Slot {
+    addr: Addr<DeviceActor>,
+    budget: Arc<Budget>,
     /// Write limits while disk space is scarce, and the bytes that this device has written.
-    pub(super) shares: Arc<DiskShares>,
-    pub(super) written: WrittenBytes,
+    shares: Arc<DiskShares>,
+    written: WrittenBytes,
     /// Time when the handle was last given out, in seconds on the node's monotonic clock.
-    pub(super) used: AtomicU64,
+    used: AtomicU64,
+}
+
+impl Slot {
+    pub(crate) fn new(addr: Addr<DeviceActor>, context: &PartitionContext) -> Arc<Self> {
+        Arc::new(Self {
+            addr,
+            budget: context.budget().clone(),
+            shares: context.facts().condition.disk.clone(),
+            written: WrittenBytes::default(),
+            used: AtomicU64::new(0),
+        })
+    }
+
+    /// Whether the actor must stay in memory: it has handles, or its device has written more than its share of a nearly full
+    /// disk. Otherwise a new connection would give the device another share.
+    pub(crate) fn is_needed(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) > 1 || self.written.matters(&self.shares)
+    }
+
+    pub(crate) fn is_used_after(&self, seconds: u64) -> bool {
+        self.used.load(Ordering::Relaxed) > seconds
+    }
 }
 
 /// A reference to an active device. The actor stays in memory as long as a handle exists.
@@ -38,35 +60,9 @@ pub(crate) struct DeviceHandle {
 }
 
 impl DeviceHandle {
-    pub(super) fn new(slot: Arc<Slot>, now_seconds: u64) -> Self {
+    pub(crate) fn new(slot: Arc<Slot>, now_seconds: u64) -> Self {
         slot.used.store(now_seconds, Ordering::Relaxed);
         Self { slot }
-    }
-
-    /// Authenticates a session and makes it the live session of its identity. `gateway_login` replaces the credentials
-    /// of the identity.
-    pub(crate) async fn connect(
-        &self,
-        request: ConnectRequest,
-        gateway_login: Option<GatewayLogin>,
-    ) -> Result<OpenedSession, HubError> {
-        let gateway_login = gateway_login.map(Box::new);
-        if let Err(busy) = self.slot.written.check_session(&self.slot.shares) {
-            if gateway_login.is_some() {
-                return Err(busy);
-            }
-            // A client without valid credentials must not learn whether the device exists.
-            let module = request.identity.module;
-            let credentials = request.credentials;
-            return Err(self.authenticate(module, credentials).await.err().unwrap_or(busy));
-        }
-        let request = Box::new(request);
-        let handle = self.clone();
-        let opened =
-            self.call(|reply| Call::Connect { request, handle, gateway_login, reply }).await?;
-        // Only after the login: a client without credentials must not use up the share of the device.
-        self.slot.written.add(CHANGE_BYTES, &self.slot.shares);
-        Ok(opened)
     }
 
     pub(super) fn send_d2c(
@@ -99,6 +95,16 @@ impl DeviceHandle {
         self.slot.written.check(&self.slot.shares)
     }
 
+    /// Returns `Busy` if the device has written far more than its share of a nearly full disk.
+    pub(super) fn check_session_share(&self) -> Result<(), HubError> {
+        self.slot.written.check_session(&self.slot.shares)
+    }
+
+    /// Counts a change of `bytes` bytes against the share of the device.
+    pub(super) fn count_change(&self, bytes: usize) {
+        self.slot.written.add(CHANGE_BYTES + bytes, &self.slot.shares);
+    }
+
     /// Executes a change of `bytes` bytes that the device requests. Like telemetry, these changes are limited to the
     /// device's share of the disk. Unlike telemetry, they continue when the hub refuses telemetry.
     pub(crate) fn within_disk_share<T>(
@@ -108,7 +114,7 @@ impl DeviceHandle {
     ) -> Result<T, HubError> {
         self.slot.written.check(&self.slot.shares)?;
         let accepted = change()?;
-        self.slot.written.add(CHANGE_BYTES + bytes, &self.slot.shares);
+        self.count_change(bytes);
         Ok(accepted)
     }
 
@@ -121,7 +127,7 @@ impl DeviceHandle {
         model_id: Option<String>,
         will: D2cMessage,
     ) -> D2cReply {
-        self.slot.written.check_session(&self.slot.shares)?;
+        self.check_session_share()?;
         let admission = self.slot.budget.admit(counted_bytes(std::slice::from_ref(&will)));
         self.store(module, (auth, model_id), vec![will], admission).await
     }
@@ -161,15 +167,15 @@ impl DeviceHandle {
         module: Option<ModuleId>,
         credentials: Credentials,
     ) -> Result<Connected, HubError> {
-        let verify = move |actor: &mut DeviceActor, reply: Reply<_>, _: &mut Ctx| {
-            let _ = reply.send(actor.authenticate(module, &credentials));
-        };
-        self.ask(verify).await
+        self.ask(move |actor, reply, _| {
+            let _ = reply.send(actor.authenticate(module.as_ref(), &credentials));
+        })
+        .await
     }
 
     /// The identity and presence of the device.
     pub(crate) async fn view(&self) -> Result<DeviceView, HubError> {
-        self.ask(|actor, reply, _| drop(reply.send(actor.device_view()))).await
+        self.ask(|actor, reply, _| drop(reply.send(actor.device_view(None)))).await
     }
 
     /// Creates the device, or updates its identity.
@@ -178,12 +184,12 @@ impl DeviceHandle {
     }
 
     /// Closes the live sessions of the device and its modules.
-    pub(super) async fn close_sessions(&self, reason: CloseReason) {
+    pub(crate) async fn close_sessions(&self, reason: CloseReason) {
         self.tell(move |actor, ctx| actor.close_sessions(reason, ctx)).await;
     }
 
     /// Closes the live sessions that depend on a removed policy key or certificate authority.
-    pub(super) async fn review_sessions(&self) {
+    pub(crate) async fn review_sessions(&self) {
         let review: Run = Box::new(|actor, ctx| actor.review_sessions(ctx));
         if let Err(SendError::Full(call)) = self.try_send(Call::Run(review)) {
             self.deliver(call).await;

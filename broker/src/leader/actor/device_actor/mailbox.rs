@@ -9,50 +9,22 @@ use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::event::D2cMessage;
-use ironhub_domain::ids::ModuleId;
-use tokio::sync::oneshot;
+use parking_lot::Mutex;
 
-use super::connect::{ConnectRequest, D2cReply};
-use super::control::Backlog;
-use super::device::{Ctx, DeviceActor};
-use super::edge_gateway::GatewayLogin;
-use super::handle::DeviceHandle;
-use super::session_handle::SessionHandle;
+use crate::leader::actor::login::GatewayLogin;
+use crate::leader::actor::reply::Reply;
+use crate::leader::actor::sessions::{ConnectAttempt, SessionKey};
 use crate::leader::context::Admission;
-
-/// One session of an identity. A newer session fences the older one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct SessionKey {
-    /// `None` for the device itself.
-    pub(super) module: Option<ModuleId>,
-    /// Unique during the lifetime of the process.
-    pub(super) number: u64,
-}
-
-/// A session that was opened. Dropping it ends the session.
-pub(crate) struct OpenedSession {
-    pub(crate) session: SessionHandle,
-    pub(crate) connected: Connected,
-}
-
-pub(crate) type Reply<T> = oneshot::Sender<Result<T, HubError>>;
 
 /// A message to a device actor, which processes them in order. Large, rare variants are boxed to keep the mailbox
 /// small.
-pub(super) enum Call {
-    Connect {
-        request: Box<ConnectRequest>,
-        /// The session uses it to reach the actor.
-        handle: DeviceHandle,
-        /// The login of a gateway, which replaces the credentials of the identity.
-        gateway_login: Option<Box<GatewayLogin>>,
-        reply: Reply<OpenedSession>,
-    },
+pub(crate) enum Call<Run> {
+    Connect(ConnectAttempt),
     SendD2c {
         session: SessionKey,
         messages: Vec<D2cMessage>,
         admission: Admission,
-        reply: oneshot::Sender<D2cReply>,
+        reply: Reply<()>,
     },
     Control {
         session: SessionKey,
@@ -65,17 +37,14 @@ pub(super) enum Call {
     },
     FromSession {
         session: SessionKey,
-        ask: SessionCall,
+        call: SessionCall,
     },
-    /// All requests that do not belong to a session.
+    /// All requests that do not belong to a session, as a function that the actor runs.
     Run(Run),
 }
 
-/// Processes a request within the actor.
-pub(super) type Run = Box<dyn FnOnce(&mut DeviceActor, &mut Ctx) + Send>;
-
 /// Requests of a session. They are refused if the session is not the live one of its identity.
-pub(super) enum SessionCall {
+pub(crate) enum SessionCall {
     Settle {
         lock: LockToken,
         how: Settlement,
@@ -100,6 +69,21 @@ pub(super) enum SessionCall {
     },
 }
 
-impl actix::Message for Call {
+impl SessionCall {
+    pub(super) fn refuse(self, error: HubError) {
+        match self {
+            Self::Settle { reply, .. } | Self::Store { reply, .. } => drop(reply.send(Err(error))),
+            Self::Twin { reply } => drop(reply.send(Err(error))),
+            Self::PatchReported { reply, .. } => drop(reply.send(Err(error))),
+            Self::Renew { reply, .. } => drop(reply.send(Err(error))),
+        }
+    }
+}
+
+/// Controls of a session that wait for room in the mailbox. They are merged into one value, which keeps them in order and
+/// small.
+pub(crate) type Backlog = Mutex<Option<Control>>;
+
+impl<Run> actix::Message for Call<Run> {
     type Result = ();
 }

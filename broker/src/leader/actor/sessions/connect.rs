@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use ironhub_api::session::{CloseReason, Push, SessionStart};
-use ironhub_api::views::Credentials;
+use ironhub_api::views::{Connected, Credentials};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::LockToken;
-use ironhub_domain::ids::IdentityId;
-use tokio::sync::oneshot;
+use ironhub_domain::ids::{IdentityId, ModuleId};
+
+use crate::leader::actor::login::GatewayLogin;
 
 /// The receiving end of a session, through which its device actor reaches the connection. Called from any thread, so it
 /// must not block.
@@ -45,8 +46,29 @@ pub struct ConnectRequest {
     pub sink: Arc<dyn SessionSink>,
 }
 
-/// A pending reply. It resolves with the result, or fails if the node stops.
-pub type Pending<T> = oneshot::Receiver<Result<T, HubError>>;
+/// One session of an identity. A newer session fences the older one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SessionKey {
+    /// `None` for the device itself.
+    pub(crate) module: Option<ModuleId>,
+    /// Unique during the lifetime of the process.
+    pub(crate) number: u64,
+}
 
-/// The result for a batch of D2C messages: all are durable, or none.
-pub type D2cReply = Result<(), HubError>;
+/// A client that wants to connect.
+pub(crate) struct ConnectAttempt {
+    pub(crate) request: Box<ConnectRequest>,
+    /// The login of a gateway, which replaces the credentials of the identity.
+    pub(crate) gateway_login: Option<Box<GatewayLogin>>,
+    pub(crate) reply: Box<dyn ConnectReply>,
+}
+
+/// The reply to a [`ConnectAttempt`]. It is a trait because it sends a handle of the session, and the actor does not know
+/// handles.
+pub(crate) trait ConnectReply: Send {
+    /// Whether the client has given up.
+    fn is_closed(&self) -> bool;
+
+    /// If the client has given up, the session ends again.
+    fn send(self: Box<Self>, result: Result<(SessionKey, Connected), HubError>);
+}

@@ -4,6 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use actix::dev::SendError;
 use bytes::Bytes;
+use ironhub_api::session::{Control, DeviceTwin};
+use ironhub_api::views::{Connected, Credentials};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
@@ -11,13 +13,69 @@ use ironhub_domain::event::{AuthMethod, D2cMessage};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::call::{Call, Reply, SessionCall, SessionKey};
-use super::connect::{D2cReply, Pending};
-use super::control::{Backlog, join};
-use super::edge_gateway::GatewayLogin;
-use super::handle::DeviceHandle;
-use ironhub_api::session::{Control, DeviceTwin};
-use ironhub_api::views::{Connected, Credentials};
+use super::device::DeviceHandle;
+use crate::leader::actor::device_actor::{Backlog, Call, SessionCall};
+use crate::leader::actor::login::GatewayLogin;
+use crate::leader::actor::reply::{D2cReply, Pending, Reply};
+use crate::leader::actor::sessions::{ConnectAttempt, ConnectReply, ConnectRequest, SessionKey};
+
+/// A session that was opened. Dropping it ends the session.
+pub(crate) struct OpenedSession {
+    pub(crate) session: SessionHandle,
+    pub(crate) connected: Connected,
+}
+
+impl DeviceHandle {
+    /// Authenticates a session and makes it the live session of its identity. `gateway_login` replaces the credentials
+    /// of the identity.
+    pub(crate) async fn connect(
+        &self,
+        request: ConnectRequest,
+        gateway_login: Option<GatewayLogin>,
+    ) -> Result<OpenedSession, HubError> {
+        let gateway_login = gateway_login.map(Box::new);
+        if let Err(busy) = self.check_session_share() {
+            if gateway_login.is_some() {
+                return Err(busy);
+            }
+            // A client without valid credentials must not learn whether the device exists.
+            let module = request.identity.module;
+            let credentials = request.credentials;
+            return Err(self.authenticate(module, credentials).await.err().unwrap_or(busy));
+        }
+        let request = Box::new(request);
+        let handle = self.clone();
+        let opened = self
+            .call(|reply| {
+                let reply = Box::new(WaitingClient { handle, reply });
+                Call::Connect(ConnectAttempt { request, gateway_login, reply })
+            })
+            .await?;
+        // Only after the login: a client without credentials must not use up the share of the device.
+        self.count_change(0);
+        Ok(opened)
+    }
+}
+
+struct WaitingClient {
+    /// Keeps the actor in memory, and becomes the handle of the session.
+    handle: DeviceHandle,
+    reply: Reply<OpenedSession>,
+}
+
+impl ConnectReply for WaitingClient {
+    fn is_closed(&self) -> bool {
+        self.reply.is_closed()
+    }
+
+    fn send(self: Box<Self>, result: Result<(SessionKey, Connected), HubError>) {
+        let Self { handle, reply } = *self;
+        let _ = reply.send(result.map(|(session, connected)| {
+            let session = SessionHandle { handle, session, backlog: OnceLock::new() };
+            OpenedSession { session, connected }
+        }));
+    }
+}
 
 /// Connects a session with the actor of its device. Dropping it ends the session.
 pub(crate) struct SessionHandle {
@@ -28,10 +86,6 @@ pub(crate) struct SessionHandle {
 }
 
 impl SessionHandle {
-    pub(super) const fn new(handle: DeviceHandle, session: SessionKey) -> Self {
-        Self { handle, session, backlog: OnceLock::new() }
-    }
-
     /// Sends a batch to the actor without waiting. Returns `Busy` if the mailbox is full or the partition has too much
     /// unfinished telemetry.
     pub(crate) fn send_d2c(
@@ -95,8 +149,11 @@ impl SessionHandle {
             let renewed = match login.await {
                 Ok(gateway_login) => {
                     let credentials = Box::new(credentials);
-                    let ask = |reply| SessionCall::Renew { credentials, gateway_login, reply };
-                    handle.call(|reply| Call::FromSession { session, ask: ask(reply) }).await
+                    let renewed = handle.call(|reply| {
+                        let call = SessionCall::Renew { credentials, gateway_login, reply };
+                        Call::FromSession { session, call }
+                    });
+                    renewed.await
                 }
                 Err(error) => Err(error),
             };
@@ -106,11 +163,11 @@ impl SessionHandle {
         answer
     }
 
-    fn ask<T>(&self, ask: impl FnOnce(Reply<T>) -> SessionCall) -> Result<Pending<T>, HubError> {
+    fn ask<T>(&self, call: impl FnOnce(Reply<T>) -> SessionCall) -> Result<Pending<T>, HubError> {
         let (reply, answer) = oneshot::channel();
         match self
             .handle
-            .try_send(Call::FromSession { session: self.session.clone(), ask: ask(reply) })
+            .try_send(Call::FromSession { session: self.session.clone(), call: call(reply) })
         {
             Ok(()) => Ok(answer),
             Err(SendError::Full(_)) => Err(HubError::Busy),
@@ -121,13 +178,11 @@ impl SessionHandle {
     /// Sends a control that must not be lost. If the mailbox is full, a task waits for room. It holds at most one
     /// message for this session, and later controls are merged into it.
     pub(crate) fn control(&self, control: Control) {
-        let control = match self.backlog.get() {
-            Some(backlog) => match join(backlog, control) {
-                Some(control) => control,
-                None => return,
-            },
-            None => control,
-        };
+        if let Some(backlog) = self.backlog.get()
+            && let Some(waiting) = &mut *backlog.lock()
+        {
+            return waiting.merge(control);
+        }
         let call = Call::Control { session: self.session.clone(), control: Box::new(control) };
         // If the actor is gone, its sessions are gone, too.
         let Err(SendError::Full(Call::Control { session, control })) = self.handle.try_send(call)

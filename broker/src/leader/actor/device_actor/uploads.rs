@@ -1,18 +1,18 @@
 //! File uploads of devices (device-protocols.md 5). Open uploads are stored as tickets in the records, not in memory.
 
 use ironhub_domain::HubError;
-use ironhub_domain::partition::{Command, Outcome};
+use ironhub_domain::partition::Command;
 use ironhub_domain::upload::{self, UploadResult, UploadTicket};
 
-use super::call::Reply;
-use super::device::{Ctx, DeviceActor};
+use super::{Ctx, DeviceActor};
 use crate::clock::now;
+use crate::leader::actor::reply::Reply;
 use crate::partition::records;
 
 impl DeviceActor {
     pub(crate) fn open_upload(&self, ticket: UploadTicket, reply: Reply<()>) {
-        let device = self.id.clone();
-        self.upload_command(Command::OpenUpload { device, ticket, now: now() }, reply);
+        let device = self.identities.device_id().clone();
+        self.propose_upload(Command::OpenUpload { device, ticket, now: now() }, reply);
     }
 
     pub(crate) fn close_upload(
@@ -22,14 +22,14 @@ impl DeviceActor {
         notify: bool,
         reply: Reply<()>,
     ) {
-        let device = self.id.clone();
+        let device = self.identities.device_id().clone();
         let close = Command::CloseUpload { device, correlation_id, result, notify, now: now() };
-        self.upload_command(close, reply);
+        self.propose_upload(close, reply);
     }
 
-    fn upload_command(&self, command: Command, reply: Reply<()>) {
-        match self.check_may_act(None) {
-            Ok(()) => self.context.propose(&command, |outcome: Result<Outcome, HubError>| {
+    fn propose_upload(&self, command: Command, reply: Reply<()>) {
+        match self.identities.check_may_act(None) {
+            Ok(()) => self.identities.context().propose(&command, |outcome| {
                 let _ = reply.send(outcome.map(|_| ()));
             }),
             Err(error) => drop(reply.send(Err(error))),
@@ -44,19 +44,24 @@ impl DeviceActor {
         ctx: &mut Ctx,
     ) {
         self.after_barrier(ctx, move |actor, passed| {
-            let tickets = passed.and_then(|()| actor.check_may_act(None)).and_then(|()| {
-                actor.context.read(|store, group| records::uploads(store, group, &actor.id))
-            });
-            let ticket = tickets
-                .and_then(|tickets| upload::find(tickets, &actor.id, &correlation_id, now()));
+            let device = actor.identities.device_id();
+            let ticket = passed
+                .and_then(|()| actor.identities.check_may_act(None))
+                .and_then(|()| actor.load_uploads())
+                .and_then(|tickets| upload::find(tickets, device, &correlation_id, now()));
             let _ = reply.send(ticket);
         });
     }
 
     /// Returns the correlation id of the oldest unfinished upload.
     pub(crate) fn oldest_upload(&self, reply: Reply<Option<String>>) {
-        let tickets = self.context.read(|store, group| records::uploads(store, group, &self.id));
-        let oldest = |tickets: Vec<UploadTicket>| Some(tickets.into_iter().next()?.correlation_id);
-        let _ = reply.send(tickets.map(oldest));
+        let oldest =
+            self.load_uploads().map(|tickets| Some(tickets.into_iter().next()?.correlation_id));
+        let _ = reply.send(oldest);
+    }
+
+    fn load_uploads(&self) -> Result<Vec<UploadTicket>, HubError> {
+        let device = self.identities.device_id();
+        self.identities.context().read(|store, group| records::uploads(store, group, device))
     }
 }

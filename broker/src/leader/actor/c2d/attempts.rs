@@ -9,14 +9,12 @@ use ironhub_domain::ids::ModuleId;
 use ironhub_domain::limits::C2D_LOCK_MS;
 use ironhub_domain::time::UnixMs;
 
-use super::session::ActiveSession;
-
 /// Minimum time between the beginnings of two attempts that count.
 const ATTEMPT_MS: u64 = 60 * 1000;
 
 /// A message that was sent to a session and is not settled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct HeldMessage {
+pub(crate) struct HeldMessage {
     /// The sequence number in the queue.
     pub(super) sequence: u64,
     /// The lock that the client knows.
@@ -59,17 +57,6 @@ pub(super) fn renew(
     outcomes
 }
 
-impl ActiveSession {
-    /// Messages that were sent to the client and not settled.
-    pub(super) fn sent_c2d(&self) -> Vec<HeldMessage> {
-        let Some(flow) = self.c2d.as_ref().filter(|flow| !flow.held.is_empty()) else {
-            return Vec::new();
-        };
-        let unsent = self.sink.unsent_c2d();
-        flow.held.iter().copied().filter(|held| !unsent.contains(&held.known)).collect()
-    }
-}
-
 /// The attempts of a device and its modules that were counted within the last minute. At most one for each message.
 #[derive(Default)]
 pub(super) struct CountedAttempts(Vec<(Option<ModuleId>, HeldMessage)>);
@@ -78,10 +65,9 @@ impl CountedAttempts {
     /// Returns whether this attempt counts.
     pub(super) fn count(&mut self, module: Option<&ModuleId>, attempt: HeldMessage) -> bool {
         self.0.retain(|(_, counted)| attempt.sent.0.saturating_sub(counted.sent.0) < ATTEMPT_MS);
-        let is_same = |(identity, counted): &(Option<ModuleId>, HeldMessage)| {
+        let counts = !self.0.iter().any(|(identity, counted)| {
             identity.as_ref() == module && counted.sequence == attempt.sequence
-        };
-        let counts = !self.0.iter().any(is_same);
+        });
         if counts {
             self.0.push((module.cloned(), attempt));
         }

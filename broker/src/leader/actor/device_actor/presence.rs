@@ -1,0 +1,62 @@
+//! The timer of the presence, and its effect on configurations. No request waits for a write of the presence.
+
+use actix::fut::wrap_future;
+use actix::{ActorFutureExt, AsyncContext};
+use ironhub_api::session::CloseReason;
+use ironhub_domain::ids::ModuleId;
+
+use super::{Ctx, DeviceActor};
+use crate::leader::actor::presence::StoredSignal;
+
+impl DeviceActor {
+    /// Loads the presence, and stores a disconnect that the last run of the hub could not store.
+    pub(crate) fn restore_presence(&mut self, module: Option<&ModuleId>, ctx: &mut Ctx) {
+        if let Some(stored) = self.presence.restore(&self.identities, module) {
+            self.configure_after_presence(module, stored, ctx);
+        }
+    }
+
+    pub(super) fn store_disconnect(
+        &mut self,
+        module: Option<&ModuleId>,
+        reason: Option<CloseReason>,
+        model_id: Option<String>,
+        ctx: &mut Ctx,
+    ) {
+        let stored = self.presence.store_disconnect(&self.identities, module, reason, model_id);
+        self.configure_after_presence(module, stored, ctx);
+    }
+
+    pub(super) fn note_activity(&mut self, module: Option<&ModuleId>, ctx: &mut Ctx) {
+        let is_connected = self.sessions.current(module).is_some();
+        let Some(delay) = self.presence.note_activity(&self.identities, module, is_connected)
+        else {
+            return;
+        };
+        let module = module.cloned();
+        ctx.run_later(delay, move |actor, ctx| {
+            if let Some(stored) = actor.presence.flush_activity(&actor.identities, module.as_ref())
+            {
+                actor.configure_after_presence(module.as_ref(), stored, ctx);
+            }
+        });
+    }
+
+    /// Checks the configurations after the presence is stored, if one of them has a condition on the presence.
+    pub(super) fn configure_after_presence(
+        &self,
+        module: Option<&ModuleId>,
+        stored: StoredSignal,
+        ctx: &mut Ctx,
+    ) {
+        if !self.identities.context().facts().configurations.load().read_presence() {
+            return;
+        }
+        let module = module.cloned();
+        ctx.spawn(wrap_future(stored).map(move |stored, actor: &mut Self, ctx| {
+            if stored.is_ok() {
+                actor.update_configured_twins(module.as_ref(), None, ctx);
+            }
+        }));
+    }
+}

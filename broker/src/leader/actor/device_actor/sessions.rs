@@ -1,0 +1,280 @@
+//! The life of a session: connect, take over, subscribe, close. All parts take part in it.
+
+use std::time::Duration;
+
+use actix::AsyncContext;
+use ironhub_api::session::{CloseReason, Control, Features, SessionStart};
+use ironhub_api::views::{Connected, Credentials};
+use ironhub_domain::HubError;
+use ironhub_domain::device::StoredSession;
+use ironhub_domain::ids::ModuleId;
+
+use super::{Ctx, DeviceActor};
+use crate::leader::actor::login::{GatewayKey, GatewayLogin, Proof, VerifiedLogin};
+use crate::leader::actor::reply::Reply;
+use crate::leader::actor::sessions::{
+    ConnectAttempt, ConnectRequest, Finish, Session, SessionKey, SlowSession, stored,
+};
+use crate::metrics::device as meters;
+
+/// Maximum time for a session to finish; then it is fenced. Clients wait longer than this for their CONNACK.
+const FINISH_TIME_MAX: Duration = Duration::from_secs(5);
+
+impl DeviceActor {
+    pub(crate) fn authenticate(
+        &self,
+        module: Option<&ModuleId>,
+        credentials: &Credentials,
+    ) -> Result<Connected, HubError> {
+        let (login, _) = self.identities.verify(module, credentials, None)?;
+        Ok(login.to_connected(None))
+    }
+
+    /// Opens a session. If the identity has an older session that can still hand over received messages, the new
+    /// session waits for its end.
+    pub(super) fn connect(&mut self, attempt: ConnectAttempt, ctx: &mut Ctx) {
+        if attempt.reply.is_closed() {
+            return;
+        }
+        let module = attempt.request.identity.module.clone();
+        let module = module.as_ref();
+        let gateway_login = attempt.gateway_login.as_deref();
+        let (login, generation) =
+            match self.identities.verify(module, &attempt.request.credentials, gateway_login) {
+                Ok(verified) => verified,
+                Err(error) => return attempt.reply.send(Err(error)),
+            };
+        if self.finish_session(module, CloseReason::TakenOver, ctx) {
+            return self.sessions.add_successor(module, attempt);
+        }
+        let ConnectAttempt { request, reply, .. } = attempt;
+        let stored = match request.start {
+            SessionStart::None => Ok(None),
+            SessionStart::Resume | SessionStart::Clean => stored::load(&self.identities, module),
+        };
+        match stored {
+            Err(error) => reply.send(Err(error)),
+            Ok(Some(_)) if request.start == SessionStart::Clean => {
+                let delete = stored::encode_put(&self.identities, module, None);
+                self.change(delete, ctx, move |actor, outcome, ctx| {
+                    reply.send(outcome.map(|_| actor.open(*request, login, generation, None, ctx)));
+                });
+            }
+            Ok(stored) => reply.send(Ok(self.open(*request, login, generation, stored, ctx))),
+        }
+    }
+
+    fn open(
+        &mut self,
+        request: ConnectRequest,
+        login: VerifiedLogin,
+        generation: String,
+        resumed: Option<StoredSession>,
+        ctx: &mut Ctx,
+    ) -> (SessionKey, Connected) {
+        let protocol = request.protocol;
+        let model_id = request.model_id.clone();
+        let (key, older) = self.sessions.open(&self.identities, request, login, generation);
+        if let Some(older) = older {
+            self.on_session_end(*older, Some(CloseReason::TakenOver), ctx);
+        }
+        let stored = self.presence.store_connect(&self.identities, key.module.as_ref(), model_id);
+        self.configure_after_presence(key.module.as_ref(), stored, ctx);
+        meters::session_opened(protocol);
+        (key, login.to_connected(resumed))
+    }
+
+    pub(super) fn renew(
+        &mut self,
+        key: &SessionKey,
+        credentials: &Credentials,
+        gateway_login: Option<&GatewayLogin>,
+    ) -> Result<Connected, HubError> {
+        let (login, _) = self.identities.verify(key.module.as_ref(), credentials, gateway_login)?;
+        self.sessions.renew(key, login)?;
+        if gateway_login.is_some() {
+            self.identities.note_gateway_renewal();
+        }
+        Ok(login.to_connected(None))
+    }
+
+    pub(super) fn store_session(
+        &mut self,
+        module: Option<ModuleId>,
+        session: StoredSession,
+        reply: Reply<()>,
+        ctx: &mut Ctx,
+    ) {
+        match stored::load(&self.identities, module.as_ref()) {
+            Err(error) => drop(reply.send(Err(error))),
+            Ok(Some(known)) if known == session => drop(reply.send(Ok(()))),
+            Ok(_) => {
+                let put = stored::encode_put(&self.identities, module.as_ref(), Some(session));
+                self.change(put, ctx, move |_, outcome, _| drop(reply.send(outcome.map(|_| ()))));
+            }
+        }
+    }
+
+    /// Executes the controls of a session. A fenced session is ignored.
+    pub(super) fn control(&mut self, key: &SessionKey, control: Control, ctx: &mut Ctx) {
+        let Control { clear_credit, release, features, credit, seen, answers, end } = control;
+        let module = key.module.as_ref();
+        let Some(session) = self.sessions.live(module, key.number) else { return };
+        for (id, answer) in answers {
+            self.methods.on_response(&self.identities, module, id, answer);
+        }
+        if let Some(version) = seen {
+            self.twins.mark_seen(&self.identities, module, version);
+        }
+        if end {
+            if let Some(session) = self.sessions.end(module, key.number) {
+                self.on_session_end(*session, None, ctx);
+            }
+            return;
+        }
+        if clear_credit {
+            self.c2d.clear_credit(module);
+        }
+        if credit > 0 {
+            self.c2d.add_credit(module, credit);
+        }
+        if release && let Some(sent) = self.c2d.sent_messages(session) {
+            self.release_c2d(module, sent, ctx);
+        }
+        if let Some(features) = features {
+            self.set_features(key, features, ctx);
+        }
+        self.deliver_c2d(module, ctx);
+    }
+
+    fn set_features(&mut self, key: &SessionKey, features: Features, ctx: &mut Ctx) {
+        let module = key.module.as_ref();
+        let Some(before) = self.sessions.replace_features(key, features) else { return };
+        if features.c2d {
+            self.c2d.on_subscribed(module);
+        }
+        if features.methods
+            && !before.methods
+            && let Some(session) = self.sessions.current(module)
+        {
+            let pushed = self.methods.on_subscribed(&self.identities, session);
+            self.close_if_slow(module, pushed, ctx);
+        }
+        if features.desired
+            && !before.desired
+            && let Some(session) = self.sessions.current(module)
+        {
+            let pushed = self.twins.on_subscribed(&self.identities, session);
+            self.close_if_slow(module, pushed, ctx);
+        }
+    }
+
+    /// Asks the live session of the identity to finish. Returns `false` if there is none or it cannot finish.
+    fn finish_session(
+        &mut self,
+        module: Option<&ModuleId>,
+        reason: CloseReason,
+        ctx: &mut Ctx,
+    ) -> bool {
+        let number = match self.sessions.finish(module, reason) {
+            Finish::Refused => return false,
+            Finish::InProgress => return true,
+            Finish::Started(number) => number,
+        };
+        // Stored early, because the node may stop before the session ends.
+        if reason == CloseReason::ShuttingDown {
+            self.store_disconnect(module, Some(reason), self.model_id(module), ctx);
+        }
+        let module = module.cloned();
+        ctx.run_later(FINISH_TIME_MAX, move |actor, ctx| {
+            if let Some(session) = actor.sessions.end(module.as_ref(), number) {
+                let device = actor.identities.device_id();
+                tracing::debug!(%device, "session did not finish within the time limit");
+                actor.on_session_end(*session, Some(reason), ctx);
+            }
+        });
+        true
+    }
+
+    /// Fences the live session of an identity, if there is one. The hub accepts nothing from it any more.
+    pub(super) fn close_session(
+        &mut self,
+        module: Option<&ModuleId>,
+        reason: CloseReason,
+        ctx: &mut Ctx,
+    ) {
+        let number = self.sessions.current_number(module);
+        if let Some(session) = number.and_then(|number| self.sessions.end(module, number)) {
+            self.on_session_end(*session, Some(reason), ctx);
+        }
+    }
+
+    pub(super) fn close_if_slow(
+        &mut self,
+        module: Option<&ModuleId>,
+        pushed: Result<(), SlowSession>,
+        ctx: &mut Ctx,
+    ) {
+        if pushed.is_err() {
+            self.close_session(module, CloseReason::Slow, ctx);
+        }
+    }
+
+    /// Closes the sessions of the device and its modules. At a shutdown they may finish first.
+    pub(crate) fn close_sessions(&mut self, reason: CloseReason, ctx: &mut Ctx) {
+        let may_finish = reason == CloseReason::ShuttingDown;
+        for module in self.sessions.select(|_| true) {
+            if !may_finish || !self.finish_session(module.as_ref(), reason, ctx) {
+                self.close_session(module.as_ref(), reason, ctx);
+            }
+        }
+    }
+
+    /// Closes the sessions that depend on a removed policy key or certificate authority.
+    pub(crate) fn review_sessions(&mut self, ctx: &mut Ctx) {
+        let facts = self.identities.context().facts();
+        for module in self.sessions.select(|session| !session.proof().is_backed_by(facts)) {
+            self.close_session(module.as_ref(), CloseReason::Rekeyed, ctx);
+        }
+    }
+
+    /// Closes the session of an identity if a gateway opened it with this key.
+    pub(crate) fn revoke_gateway_key(
+        &mut self,
+        module: Option<&ModuleId>,
+        key: GatewayKey,
+        ctx: &mut Ctx,
+    ) {
+        if self.sessions.current(module).is_some_and(|it| it.proof() == Proof::Gateway(key)) {
+            self.close_session(module, CloseReason::Rekeyed, ctx);
+        }
+    }
+
+    /// Tells all parts that a session has ended, and then connects the clients that waited for this. `reason` is `None` if the
+    /// session ended by itself.
+    fn on_session_end(&mut self, session: Session, reason: Option<CloseReason>, ctx: &mut Ctx) {
+        if let Some(reason) = reason {
+            session.close(reason);
+        }
+        let module = session.module();
+        let reason = reason.or(session.finish_reason());
+        let is_disconnect_stored = session.finish_reason() == Some(CloseReason::ShuttingDown);
+        if reason == Some(CloseReason::Deleted) {
+            self.presence.store_disconnect_event(&self.identities, module);
+        } else if !is_disconnect_stored {
+            self.store_disconnect(module, reason, session.origin().model_id.clone(), ctx);
+        }
+        meters::session_closed();
+        if reason == Some(CloseReason::TakenOver) {
+            meters::takeover();
+        }
+        if let Some(sent) = self.c2d.on_session_end(&session, reason) {
+            self.release_c2d(module, sent, ctx);
+        }
+        self.twins.on_session_end(module);
+        self.methods.on_session_end(module);
+        for successor in session.into_successors() {
+            self.connect(successor, ctx);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Device-to-cloud messages. The partition answers the sender when they are durable, without the actor.
+
+use ironhub_domain::HubError;
+use ironhub_domain::event::{AuthMethod, D2cMessage, MessageSource, Origin};
+use ironhub_domain::ids::ModuleId;
+
+use super::{Ctx, DeviceActor};
+use crate::leader::actor::reply::Reply;
+use crate::leader::actor::sessions::SessionKey;
+use crate::leader::context::Admission;
+use crate::metrics::device as meters;
+
+impl DeviceActor {
+    /// Stores a batch of the live session. The frontend has checked the limits of each message.
+    pub(super) fn send_d2c(
+        &mut self,
+        session: &SessionKey,
+        messages: &[D2cMessage],
+        admission: Admission,
+        reply: Reply<()>,
+        ctx: &mut Ctx,
+    ) {
+        let module = session.module.as_ref();
+        let Some(live) = self.sessions.live(module, session.number) else {
+            let _ = reply.send(Err(HubError::SessionFenced));
+            return;
+        };
+        self.identities.context().append(live.origin(), messages, Some(admission), reply);
+        self.note_activity(module, ctx);
+    }
+
+    /// Stores messages that do not belong to a live session: those of an HTTPS request, or a will message.
+    pub(crate) fn store_d2c(
+        &mut self,
+        module: Option<ModuleId>,
+        (auth, model_id): (AuthMethod, Option<String>),
+        messages: &[D2cMessage],
+        admission: Option<Admission>,
+        reply: Reply<()>,
+        ctx: &mut Ctx,
+    ) {
+        let generation = self.identities.load_generation(module.as_ref());
+        let checked = generation.and_then(|generation| {
+            messages.iter().try_for_each(D2cMessage::validate).map(|()| generation)
+        });
+        match checked {
+            Ok(generation) => {
+                self.note_activity(module.as_ref(), ctx);
+                let device = self.identities.device_id().clone();
+                let source = MessageSource::Telemetry;
+                let origin = Origin { device, module, generation, auth, model_id, source };
+                self.identities.context().append(&origin, messages, admission, reply);
+            }
+            Err(error) => {
+                meters::d2c_refused(messages.len() as u64, &error);
+                let _ = reply.send(Err(error));
+            }
+        }
+    }
+}

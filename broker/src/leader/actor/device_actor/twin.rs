@@ -1,0 +1,165 @@
+//! Reads and changes of twins. The mailbox pauses during each of them.
+
+use ironhub_api::session::DeviceTwin;
+use ironhub_api::views::TwinView;
+use ironhub_domain::HubError;
+use ironhub_domain::configuration::Assignments;
+use ironhub_domain::ids::ModuleId;
+use ironhub_domain::job::JobId;
+use ironhub_domain::partition::Outcome;
+use ironhub_domain::registry::IfMatch;
+use ironhub_domain::twin::{DesiredNotice, Twin, TwinChange, TwinUpdate};
+
+use super::{Ctx, DeviceActor};
+use crate::leader::actor::reply::Reply;
+use crate::leader::actor::twin::ConfigurationRun;
+use crate::leader::actor::twin::changes::{
+    encode_job_update, encode_reported, encode_update, into_change,
+};
+
+impl DeviceActor {
+    /// Returns the twin in the form for devices.
+    pub(super) fn device_twin(
+        &mut self,
+        module: Option<ModuleId>,
+        reply: Reply<DeviceTwin>,
+        ctx: &mut Ctx,
+    ) {
+        self.after_barrier(ctx, move |actor, passed| {
+            let twin =
+                passed.and_then(|()| actor.identities.load_twin(module.as_ref())).map(|twin| {
+                    DeviceTwin { desired_version: twin.desired.version, body: twin.device_view() }
+                });
+            let _ = reply.send(twin);
+        });
+    }
+
+    /// Returns the twin in the form for services.
+    pub(crate) fn twin(&mut self, module: Option<ModuleId>, reply: Reply<TwinView>, ctx: &mut Ctx) {
+        self.after_barrier(ctx, move |actor, passed| {
+            let view = passed
+                .and_then(|()| actor.identities.load_twin(module.as_ref()))
+                .and_then(|twin| actor.twin_view(module.as_ref(), twin));
+            let _ = reply.send(view);
+        });
+    }
+
+    pub(super) fn patch_reported(
+        &mut self,
+        module: Option<ModuleId>,
+        patch: &[u8],
+        if_version: Option<u64>,
+        reply: Reply<u64>,
+        ctx: &mut Ctx,
+    ) {
+        let command = match encode_reported(&self.identities, module.as_ref(), patch, if_version) {
+            Ok(command) => command,
+            Err(error) => return drop(reply.send(Err(error))),
+        };
+        self.change(command, ctx, move |actor, outcome, ctx| {
+            let version = into_change(outcome).map(|TwinChange { twin, .. }| {
+                actor.update_configured_twins(module.as_ref(), Some(&twin.assigned), ctx);
+                twin.reported.version
+            });
+            let _ = reply.send(version);
+        });
+    }
+
+    pub(crate) fn update_twin(
+        &mut self,
+        module: Option<ModuleId>,
+        update: TwinUpdate,
+        precondition: IfMatch,
+        reply: Reply<TwinView>,
+        ctx: &mut Ctx,
+    ) {
+        let command = encode_update(&self.identities, module.as_ref(), update, precondition);
+        self.change(command, ctx, move |actor, outcome, ctx| {
+            let view = into_change(outcome).and_then(|mut change| {
+                actor.on_twin_updated(module.as_ref(), &mut change, ctx);
+                actor.twin_view(module.as_ref(), change.twin)
+            });
+            let _ = reply.send(view);
+        });
+    }
+
+    /// The twin and the job's record are changed by one command, so this request can be retried.
+    pub(crate) fn update_twin_of_job(
+        &mut self,
+        module: Option<ModuleId>,
+        job: JobId,
+        update: TwinUpdate,
+        precondition: IfMatch,
+        reply: Reply<()>,
+        ctx: &mut Ctx,
+    ) {
+        let command =
+            encode_job_update(&self.identities, module.as_ref(), job, update, precondition);
+        self.change(command, ctx, move |actor, outcome, ctx| {
+            let done = match outcome {
+                // The update was refused and the record contains the error, or the record was already complete.
+                Ok(Outcome::Done) | Err(HubError::JobFinished(_)) => Ok(()),
+                outcome => into_change(outcome)
+                    .map(|mut change| actor.on_twin_updated(module.as_ref(), &mut change, ctx)),
+            };
+            let _ = reply.send(done);
+        });
+    }
+
+    pub(super) fn on_twin_updated(
+        &mut self,
+        module: Option<&ModuleId>,
+        change: &mut TwinChange,
+        ctx: &mut Ctx,
+    ) {
+        self.notify_desired(module, &change.twin, change.notice.take(), ctx);
+        self.update_configured_twins(module, Some(&change.twin.assigned), ctx);
+    }
+
+    fn notify_desired(
+        &mut self,
+        module: Option<&ModuleId>,
+        twin: &Twin,
+        notice: Option<DesiredNotice>,
+        ctx: &mut Ctx,
+    ) {
+        if let Some(notice) = notice
+            && let Some(session) = self.sessions.current(module)
+        {
+            let pushed = self.twins.notify(session, twin, notice);
+            self.close_if_slow(module, pushed, ctx);
+        }
+    }
+
+    /// Applies the configurations to the twin, and to the twins of a device's modules.
+    pub(crate) fn configure(&mut self, module: Option<ModuleId>, reply: Reply<()>, ctx: &mut Ctx) {
+        self.configure_next(ConfigurationRun::on_request(&self.identities, module, reply), ctx);
+    }
+
+    /// Checks the configurations after a change of the identity.
+    pub(super) fn update_configured_twins(
+        &mut self,
+        module: Option<&ModuleId>,
+        assigned: Option<&Assignments>,
+        ctx: &mut Ctx,
+    ) {
+        if let Some(run) = ConfigurationRun::after_change(&self.identities, module, assigned) {
+            self.configure_next(run, ctx);
+        }
+    }
+
+    fn configure_next(&mut self, mut run: ConfigurationRun, ctx: &mut Ctx) {
+        let (module, command) = match run.next_update(&self.identities) {
+            Ok(Some(update)) => update,
+            Ok(None) => return run.finish(&self.identities, Ok(())),
+            Err(error) => return run.finish(&self.identities, Err(error)),
+        };
+        self.change(command, ctx, move |actor, outcome, ctx| match into_change(outcome) {
+            Ok(TwinChange { twin, notice }) => {
+                actor.notify_desired(module.as_ref(), &twin, notice, ctx);
+                actor.configure_next(run, ctx);
+            }
+            Err(error) => run.finish(&actor.identities, Err(error)),
+        });
+    }
+}

@@ -1,0 +1,9 @@
+//! The handles through which all other code reaches a device actor.
+
+mod device;
+mod method;
+mod session;
+
+pub(crate) use device::DeviceHandle;
+pub(super) use device::Slot;
+pub(crate) use session::SessionHandle;

@@ -1,0 +1,192 @@
+//! Direct methods. A call is sent to the live session, and has at most one response (device-protocols.md 7.5).
+//!
+//! Calls are not replicated, and the actor has no timers for them: a caller that gives up drops its end of the channel.
+
+use std::collections::VecDeque;
+
+use ironhub_api::session::{MethodRequest, Push};
+use ironhub_domain::HubError;
+use ironhub_domain::ids::ModuleId;
+use ironhub_domain::json;
+use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
+use ironhub_domain::method::{MethodAnswer, MethodCall};
+use tokio::sync::oneshot;
+
+use super::identities::Identities;
+use super::per_identity::PerIdentity;
+use super::reply::{Pending, Reply};
+use super::sessions::{Session, SlowSession};
+use crate::metrics::device as meters;
+
+/// The response to a call that was sent to the device. The channel closes if the session ends first.
+pub(super) type PendingResponse = Pending<MethodAnswer>;
+
+/// The open calls of a device and its modules. Allocated at the first call.
+#[derive(Default)]
+pub(super) struct Methods(Option<Box<PerIdentity<Calls>>>);
+
+#[derive(Default)]
+struct Calls {
+    /// The id of the last call that was sent to the live session.
+    last_id: u32,
+    /// Calls that the live session has not answered yet.
+    sent: Vec<(u32, Reply<MethodAnswer>)>,
+    /// Calls that wait for the identity to come online.
+    waiting: VecDeque<(MethodCall, Reply<PendingResponse>)>,
+}
+
+impl Methods {
+    /// Sends a call to the session if it accepts methods. Otherwise the call waits for such a session until its caller
+    /// gives up.
+    pub(super) fn invoke(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        session: Option<&Session>,
+        call: MethodCall,
+        reply: Reply<PendingResponse>,
+    ) -> Result<(), SlowSession> {
+        if let Err(error) = self.check_call(identities, module, &call) {
+            let _ = reply.send(Err(error));
+            return Ok(());
+        }
+        match session.filter(|session| session.features().methods) {
+            Some(session) => return self.calls_or_default(module).send(session, call, reply),
+            None if call.connect_timeout.is_zero() => {
+                let _ = reply.send(Err(HubError::NotOnline { waited_seconds: 0 }));
+            }
+            None => self.calls_or_default(module).waiting.push_back((call, reply)),
+        }
+        Ok(())
+    }
+
+    /// Sends the waiting calls. A call that the session cannot accept fails, and those after it wait for the next session.
+    pub(super) fn on_subscribed(
+        &mut self,
+        identities: &Identities,
+        session: &Session,
+    ) -> Result<(), SlowSession> {
+        let Some(calls) = self.calls(session.module()) else { return Ok(()) };
+        if let Err(error) = check_lead(identities) {
+            calls.refuse_waiting(&error);
+            return Ok(());
+        }
+        while let Some((call, reply)) = calls.waiting.pop_front() {
+            calls.send(session, call, reply)?;
+        }
+        calls.waiting.shrink_to_fit();
+        Ok(())
+    }
+
+    /// Passes the response of the live session to the caller, if it still waits.
+    pub(super) fn on_response(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        id: u32,
+        answer: MethodAnswer,
+    ) {
+        let Some(calls) = self.calls(module) else { return };
+        let Some(index) = calls.sent.iter().position(|(sent, _)| *sent == id) else { return };
+        let (_, reply) = calls.sent.swap_remove(index);
+        let size = answer.payload.len();
+        let max = payload_bytes_max(identities);
+        let answer = if size > max {
+            Err(HubError::MessageTooLarge { size, max })
+        } else {
+            Ok(MethodAnswer { payload: json::answer(&answer.payload), ..answer })
+        };
+        meters::method_answered();
+        let _ = reply.send(answer);
+    }
+
+    /// Fails the calls that the session has not answered.
+    pub(super) fn on_session_end(&mut self, module: Option<&ModuleId>) {
+        if let Some(calls) = self.calls(module) {
+            calls.last_id = 0;
+            calls.sent = Vec::new();
+        }
+    }
+
+    pub(super) fn on_device_deleted(&mut self, identities: &Identities) {
+        for mut calls in self.0.take().into_iter().flat_map(|all| all.into_values()) {
+            calls.refuse_waiting(&identities.not_found(None));
+        }
+    }
+
+    pub(super) fn on_module_deleted(&mut self, identities: &Identities, module: &ModuleId) {
+        if let Some(all) = &mut self.0 {
+            all.take(Some(module)).refuse_waiting(&identities.not_found(Some(module)));
+        }
+    }
+
+    fn check_call(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        call: &MethodCall,
+    ) -> Result<(), HubError> {
+        check_lead(identities)?;
+        identities.check_registered(module)?;
+        call.validate(payload_bytes_max(identities))?;
+        if self.calls(module).map_or(0, Calls::count_open) >= METHODS_IN_FLIGHT_MAX {
+            return Err(HubError::TooManyMethods { max: METHODS_IN_FLIGHT_MAX });
+        }
+        Ok(())
+    }
+
+    fn calls(&mut self, module: Option<&ModuleId>) -> Option<&mut Calls> {
+        self.0.as_mut()?.get_mut(module)
+    }
+
+    fn calls_or_default(&mut self, module: Option<&ModuleId>) -> &mut Calls {
+        self.0.get_or_insert_default().get_or_default(module)
+    }
+}
+
+impl Calls {
+    /// Removes the calls whose callers have given up, and counts the others.
+    fn count_open(&mut self) -> usize {
+        self.sent.retain(|(_, reply)| !reply.is_closed());
+        self.waiting.retain(|(_, reply)| !reply.is_closed());
+        self.sent.len() + self.waiting.len()
+    }
+
+    fn send(
+        &mut self,
+        session: &Session,
+        call: MethodCall,
+        reply: Reply<PendingResponse>,
+    ) -> Result<(), SlowSession> {
+        let (respond, response) = oneshot::channel();
+        // Checked before the call is sent, because a call whose caller has given up must not run.
+        if reply.send(Ok(response)).is_err() {
+            return Ok(());
+        }
+        self.last_id = self.last_id.wrapping_add(1);
+        self.sent.push((self.last_id, respond));
+        meters::method_dispatched();
+        let MethodCall { name, payload, response_timeout, .. } = call;
+        let timeout_ms = u32::try_from(response_timeout.as_millis()).unwrap_or(u32::MAX);
+        session.push(Push::Method(MethodRequest { id: self.last_id, name, payload, timeout_ms }))
+    }
+
+    fn refuse_waiting(&mut self, error: &HubError) {
+        for (_, reply) in std::mem::take(&mut self.waiting) {
+            let _ = reply.send(Err(error.clone()));
+        }
+    }
+}
+
+/// A node that was paused must not send calls whose callers have given up or asked the next leader.
+fn check_lead(identities: &Identities) -> Result<(), HubError> {
+    let partition = identities.context().partition();
+    if !partition.is_led() {
+        return Err(HubError::NoLeader { partition: partition.group().0 });
+    }
+    Ok(())
+}
+
+fn payload_bytes_max(identities: &Identities) -> usize {
+    identities.context().facts().settings.load().method_payload_bytes_max()
+}
