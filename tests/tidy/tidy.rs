@@ -46,6 +46,13 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("broker/src/frontends/", BEHIND_ROUTER),
     ("broker/src/tasks/", BEHIND_ROUTER),
     ("broker/src/router/", STORE),
+    // The parts of the device actor know neither the actor nor its library.
+    ("broker/src/leader/actor/c2d/", ABOVE_PARTS),
+    ("broker/src/leader/actor/identities.rs", ABOVE_PARTS),
+    ("broker/src/leader/actor/methods.rs", ABOVE_PARTS),
+    ("broker/src/leader/actor/presence.rs", ABOVE_PARTS),
+    ("broker/src/leader/actor/sessions/", ABOVE_PARTS),
+    ("broker/src/leader/actor/twin/", ABOVE_PARTS),
     ("broker/src/frontends/mqtt/", &[AMQP, HTTP, WEBSOCKET, ADAPTERS]),
     ("broker/src/frontends/amqp/", &[MQTT, HTTP, WEBSOCKET, ADAPTERS]),
     ("broker/src/frontends/http/", &[MQTT, AMQP, WEBSOCKET, ADAPTERS]),
@@ -73,6 +80,13 @@ const BEHIND_ROUTER: &[&str] = &[
     "crate::partition",
     "ironhub_cluster::storage",
     "ironhub_proto",
+];
+
+const ABOVE_PARTS: &[&str] = &[
+    "actix",
+    "crate::leader::actor::device_actor",
+    "crate::leader::actor::directory",
+    "crate::leader::actor::handle",
 ];
 
 /// The state of partitions. Only code that runs on their leader may read it.
