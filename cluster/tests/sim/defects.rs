@@ -14,6 +14,8 @@ use crate::chaos::run;
 use crate::scenario::{Cluster, GROUP, SECOND};
 
 const MS: u64 = SECOND / 1_000;
+/// Part of the error with which the simulator reports different states at the same index.
+const STATES_DIFFER: &str = "differs between nodes";
 
 /// A scenario that runs with a seed, with or without a defect.
 type Scenario = fn(u64, Defects) -> Result<(), String>;
@@ -220,22 +222,23 @@ fn follower_ack_before_sync_is_noticed() {
 
 #[test]
 fn applying_twice_is_noticed() {
-    assert_noticed(Defect::ApplyTwice, 5, random_faults, "");
+    // The stored applied index lags behind the state, so recovery finds that the log was compacted beyond it.
+    assert_noticed(Defect::ApplyTwice, 5, random_faults, "but the log starts behind");
 }
 
 #[test]
 fn ignoring_the_term_of_an_answer_is_noticed() {
-    assert_noticed(Defect::IgnoreTerm, 40, random_faults, "");
+    assert_noticed(Defect::IgnoreTerm, 40, random_faults, "was acknowledged");
 }
 
 #[test]
 fn dropping_entries_that_a_finished_write_commits_is_noticed() {
-    assert_noticed(Defect::DropAfterPersist, 5, random_faults, "");
+    assert_noticed(Defect::DropAfterPersist, 5, random_faults, STATES_DIFFER);
 }
 
 #[test]
 fn assigning_a_sequence_number_again_is_noticed() {
-    assert_noticed(Defect::ReuseSequence, 5, random_faults, "");
+    assert_noticed(Defect::ReuseSequence, 5, random_faults, STATES_DIFFER);
 }
 
 #[test]
@@ -265,7 +268,7 @@ fn leading_before_everything_is_applied_is_noticed() {
 
 #[test]
 fn queue_that_survives_a_change_of_leader_is_noticed() {
-    assert_noticed(Defect::QueueSurvives, 40, random_faults, "");
+    assert_noticed(Defect::QueueSurvives, 40, random_faults, "commands are never answered");
 }
 
 #[test]
@@ -291,29 +294,30 @@ fn proposal_of_a_former_leadership_is_noticed() {
 
 #[test]
 fn trusted_new_disk_is_noticed() {
-    assert_noticed(Defect::TrustNewDisk, 60, random_faults, "");
+    // The node bootstraps the group a second time. `identity.rs` shows that it can also lose acknowledged commands.
+    assert_noticed(Defect::TrustNewDisk, 60, random_faults, "but the log starts behind");
 }
 
 #[test]
 fn snapshot_of_several_views_is_noticed() {
-    assert_noticed(Defect::MixedSnapshot, 20, changes_during_a_snapshot, "");
+    assert_noticed(Defect::MixedSnapshot, 20, changes_during_a_snapshot, STATES_DIFFER);
 }
 
 #[test]
 fn old_rows_in_a_snapshot_are_noticed() {
-    assert_noticed(Defect::KeepOldRows, 20, snapshots_and_deletions, "");
+    assert_noticed(Defect::KeepOldRows, 20, snapshots_and_deletions, STATES_DIFFER);
 }
 
 #[test]
 fn trusted_partial_state_is_noticed() {
-    assert_noticed(Defect::TrustPartialState, 20, random_faults, "");
+    assert_noticed(Defect::TrustPartialState, 20, random_faults, STATES_DIFFER);
 }
 
 // The next three defects were chosen by a reviewer who had not seen the simulator.
 
 #[test]
 fn commitment_of_entries_that_differ_is_noticed() {
-    assert_noticed(Defect::CommitUnmatched, 20, random_faults, "");
+    assert_noticed(Defect::CommitUnmatched, 20, random_faults, STATES_DIFFER);
 }
 
 #[test]
@@ -323,7 +327,7 @@ fn unknown_outcome_reported_as_a_refusal_is_noticed() {
 
 #[test]
 fn snapshot_that_is_offered_only_once_is_noticed() {
-    assert_noticed(Defect::OfferOnce, 200, random_faults, "");
+    assert_noticed(Defect::OfferOnce, 200, random_faults, "never agree");
 }
 
 #[test]
