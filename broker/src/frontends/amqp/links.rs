@@ -230,7 +230,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             (_, true) => self.connection.return_credit(link),
             (Ok(_), false) => self.connection.settle(link, delivery, DeliveryState::Accepted),
             (Err(error), false) => {
-                let state = DeliveryState::rejected(error.clone().into());
+                let state = DeliveryState::rejection(error.clone().into());
                 self.connection.settle(link, delivery, state);
             }
         }

@@ -65,7 +65,7 @@ impl Faults {
             }
         }
         let (refusal, _) = self.refusal.filter(|(_, until)| now < *until)?;
-        Some(DeliveryState::rejected(error(refusal)))
+        Some(DeliveryState::rejection(error(refusal)))
     }
 
     /// Takes the faults that are due.

@@ -212,12 +212,12 @@ pub(super) fn outcome(error: &HubError) -> DeliveryState {
     match error.class() {
         class if class.is_temporary() => refused_for_now(error),
         ErrorClass::Fenced | ErrorClass::Internal => refused_for_now(error),
-        _ => DeliveryState::rejected(errors::error(error)),
+        _ => DeliveryState::rejection(errors::error(error)),
     }
 }
 
 fn refused_for_now(error: &HubError) -> DeliveryState {
     tracing::debug!(%error, "device messages refused for now");
     let reason = "the message was not stored; send it again";
-    DeliveryState::rejected(Error::new(condition::DEVICE_THROTTLED, reason))
+    DeliveryState::rejection(Error::new(condition::DEVICE_THROTTLED, reason))
 }

@@ -256,7 +256,7 @@ impl Device {
                 let state = match (&result, confirm) {
                     // .NET treats all other states as a failure, even the state that it sent itself.
                     (Ok(()), confirm) => confirm.map(|_| DeliveryState::Accepted),
-                    (Err(error), Some(_)) => Some(DeliveryState::rejected(errors::error(error))),
+                    (Err(error), Some(_)) => Some(DeliveryState::rejection(errors::error(error))),
                     (Err(error), None) => {
                         tracing::debug!(identity = %self.identity, %error, "failed to settle message");
                         None
@@ -371,5 +371,5 @@ fn send(link: LinkId, message: &Bytes, connection: &mut Connection) -> SendResul
 
 fn reject(incoming: IncomingDelivery, error: Error, connection: &mut Connection) {
     tracing::debug!(%error, "device message rejected");
-    incoming.settle(&DeliveryState::rejected(error), connection);
+    incoming.settle(&DeliveryState::rejection(error), connection);
 }

@@ -138,7 +138,7 @@ impl Services {
                 return true;
             }
             Err(error) => {
-                connection.settle(link, delivery, DeliveryState::rejected(error));
+                connection.settle(link, delivery, DeliveryState::rejection(error));
                 return true;
             }
         };

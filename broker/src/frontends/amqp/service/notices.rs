@@ -126,7 +126,7 @@ impl NoticeLinks {
             let state = match answer.unwrap_or(Err(HubError::ShuttingDown)) {
                 // .NET treats all other states as a failure, even the state that it sent itself.
                 Ok(()) => DeliveryState::Accepted,
-                Err(error) => DeliveryState::rejected(errors::error(&error)),
+                Err(error) => DeliveryState::rejection(errors::error(&error)),
             };
             if let Some(delivery) = settlement.delivery {
                 connection.settle_outgoing(settlement.link, delivery, Some(state));

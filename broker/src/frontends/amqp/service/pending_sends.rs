@@ -67,7 +67,7 @@ impl PendingSends {
                 Ok(_) => DeliveryState::Accepted,
                 Err(error) => {
                     tracing::debug!(%error, "cloud-to-device message refused");
-                    DeliveryState::rejected(errors::error(&error))
+                    DeliveryState::rejection(errors::error(&error))
                 }
             };
             match message.delivery {

@@ -39,7 +39,7 @@ pub enum DeliveryState {
 }
 
 impl DeliveryState {
-    pub fn rejected(error: Error) -> Self {
+    pub fn rejection(error: Error) -> Self {
         Self::Rejected(Some(Box::new(error)))
     }
 

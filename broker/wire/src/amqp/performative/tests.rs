@@ -167,7 +167,7 @@ fn delivery_state() -> impl Strategy<Value = DeliveryState> {
         Just(DeliveryState::Accepted),
         Just(DeliveryState::Released),
         Just(DeliveryState::Rejected(None)),
-        "[a-z]{0,20}".prop_map(|text| DeliveryState::rejected(
+        "[a-z]{0,20}".prop_map(|text| DeliveryState::rejection(
             Error::new(condition::NOT_FOUND, text)
                 .with_info(Map::default().with("k", Value::Int(1)))
         )),

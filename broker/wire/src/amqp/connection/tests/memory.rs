@@ -140,7 +140,7 @@ fn does_not_copy_error_info_for_each_link_or_delivery() {
     for _ in 0..2 {
         peer.connection.send(link, b"t"[..].into(), false, b"m"[..].into()).expect("credit");
     }
-    let state = Some(DeliveryState::rejected(error()));
+    let state = Some(DeliveryState::rejection(error()));
     let disposition = Disposition {
         role: Role::Receiver,
         last: Some(1),

@@ -70,7 +70,7 @@ fn combines_consecutive_accepted_deliveries_in_one_disposition() {
         peer.connection.settle(link, delivery, DeliveryState::Accepted);
     }
     let error = Error::new(condition::RESOURCE_LIMIT_EXCEEDED, "full");
-    peer.connection.settle(link, 3, DeliveryState::rejected(error.clone()));
+    peer.connection.settle(link, 3, DeliveryState::rejection(error.clone()));
     let disposition = |first, last, state| {
         let role = Role::Receiver;
         let last = Some(last);
@@ -83,7 +83,7 @@ fn combines_consecutive_accepted_deliveries_in_one_disposition() {
         [
             disposition(0, 2, DeliveryState::Accepted),
             disposition(4, 4, DeliveryState::Accepted),
-            disposition(3, 3, DeliveryState::rejected(error)),
+            disposition(3, 3, DeliveryState::rejection(error)),
         ]
     );
 }
