@@ -239,10 +239,10 @@ fn limits_the_tokens_of_a_connection() {
         // The connection keeps one token for each audience.
         let token = own_token("devices/dev1", FAR);
         for n in 0..crate::frontends::amqp::grants::GRANTS_MAX {
-            assert_eq!(client.put(&format!("{HOST}/{n}"), token.clone()).await, 200);
+            assert_eq!(client.put(&format!("{HOST}/messages/{n}"), token.clone()).await, 200);
         }
         assert_eq!(client.put_own("devices/dev2").await, 403);
         // Renewing a token is possible even at the limit.
-        assert_eq!(client.put(&format!("{HOST}/7"), token).await, 200);
+        assert_eq!(client.put(&format!("{HOST}/messages/7"), token).await, 200);
     });
 }
