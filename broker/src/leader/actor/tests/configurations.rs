@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::{
-    Configuration, ConfigurationId, ConfigurationRequest, DirectContent,
+    Configuration, ConfigurationId, ConfigurationRequest, DirectContent, StoredConfiguration,
 };
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::hub_settings::HubSettings;
@@ -61,8 +61,8 @@ async fn settled(hub: &TestHub) {
     let is_done = || {
         let documents = hub.router.documents(DocumentKind::Configuration).unwrap();
         documents.iter().all(|document| {
-            let body: Value = serde_json::from_slice(&document.body).unwrap();
-            body["rolled_out"] == true
+            let stored: StoredConfiguration = crate::leader::documents::read(document).unwrap();
+            stored.rolled_out
         })
     };
     while !is_done() {

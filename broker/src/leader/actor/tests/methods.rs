@@ -109,12 +109,11 @@ fn pending_calls_fail_when_the_device_disconnects() {
             let invoked = hub.router.invoke_method(device(), call("m", 0, 300));
             let leave = async {
                 client.method().await;
-                match take_over {
-                    true => Some(hub.connect(device()).await),
-                    false => {
-                        drop(client.session);
-                        None
-                    }
+                if take_over {
+                    Some(hub.connect(device()).await)
+                } else {
+                    drop(client.session);
+                    None
                 }
             };
             let (result, newer) = tokio::join!(invoked, leave);
