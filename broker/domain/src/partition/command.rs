@@ -1,21 +1,24 @@
-//! The commands of a partition and their outcomes.
+//! The commands of a partition, and the rule that applies each of them.
 
-use crate::HubError;
 use crate::auth::{Authority, Policy, PolicySet};
-use crate::blob::{BlobCommand, BlobOutcome, BlobRefusal};
-use crate::c2d::{C2dMessage, Delivery, DeliveryPolicy, Holder, LockToken, Settlement};
-use crate::configuration::Assignments;
-use crate::device::{DeviceIdentity, ModuleIdentity, Presence, StoredSession};
+use crate::blob::{self, BlobCommand};
+use crate::c2d::{DeliveryPolicy, Holder, LockToken, Settlement};
+use crate::device::{Presence, StoredSession};
 use crate::document::{Document, DocumentKind};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
-use crate::limits::TwinLimits;
 use crate::notice::NoticeKind;
-use crate::partition::event_log::{BatchPosition, Stream, TrimMark};
+use crate::partition::apply::{
+    authorities, c2d, devices, documents, hub, indexes, jobs, modules, policies, presence,
+    put_with_twin, session_upload, streams, twins,
+};
+use crate::partition::event_log::{Stream, TrimMark};
 use crate::partition::hub::{ConsumerGroup, HubInfo};
 use crate::partition::job_command::JobCommand;
-use crate::registry::{IfMatch, PutDevice, PutMode, PutModule, TwinImport};
+use crate::partition::outcome::Outcome;
+use crate::partition::payloads::{EnqueueC2d, PatchReported, PutWithTwin, UpdateTwin};
+use crate::partition::records::Records;
+use crate::registry::{IfMatch, PutDevice, PutMode, PutModule};
 use crate::time::UnixMs;
-use crate::twin::{Object, TwinChange, TwinUpdate};
 use crate::upload::{UploadResult, UploadTicket};
 
 /// A replicated change of the records. It contains all times and random values, because applying it must not depend on
@@ -186,84 +189,82 @@ pub enum Command {
     },
 }
 
-/// Creates or updates an identity and its twin.
-#[derive(Clone, Debug, PartialEq)]
-pub struct PutWithTwin {
-    pub identity: IdentityPut,
-    /// The new twin. Its precondition applies only if the identity existed before.
-    pub twin: TwinImport,
-    pub limits: TwinLimits,
-}
-
-/// Creates or updates a device or a module.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IdentityPut {
-    Device(PutDevice),
-    Module(PutModule),
-}
-
-/// A change of the tags or desired properties.
-#[derive(Clone, Debug, PartialEq)]
-pub struct UpdateTwin {
-    pub identity: IdentityId,
-    pub update: TwinUpdate,
-    /// The new state of all configurations. Only if configurations cause this change.
-    pub assigned: Option<Assignments>,
-    pub precondition: IfMatch,
-    pub limits: TwinLimits,
-    pub now: UnixMs,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub struct PatchReported {
-    pub identity: IdentityId,
-    /// A JSON merge patch.
-    pub patch: Object,
-    /// The required `$version` of the reported properties.
-    pub if_version: Option<u64>,
-    pub limits: TwinLimits,
-    pub now: UnixMs,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EnqueueC2d {
-    /// The receiver.
-    pub identity: IdentityId,
-    pub message: C2dMessage,
-    /// The time at which the message expires: set by the sender, or the default TTL.
-    pub expires: UnixMs,
-    pub now: UnixMs,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub enum Outcome {
-    /// The events were stored.
-    Events(BatchPosition),
-    Device(Box<DeviceIdentity>),
-    /// The record was deleted.
-    Deleted,
-    Module(Box<ModuleIdentity>),
-    DeviceWithTwin(Box<DeviceIdentity>, Box<TwinChange>),
-    ModuleWithTwin(Box<ModuleIdentity>, Box<TwinChange>),
-    Authority(Box<Authority>),
-    Document(Document),
-    Twin(Box<TwinChange>),
-    /// The message is in the queue and has this sequence number.
-    Enqueued(u64),
-    /// The locked messages, the oldest first. There may be fewer than lock tokens.
-    Locked(Vec<Delivery>),
-    /// The number of changed or removed messages or rows.
-    Affected(u32),
-    /// Rows of a job were changed.
-    JobRows {
-        changed: u32,
-        /// The last row that was processed; `None` if there are no more rows.
-        last: Option<IdentityId>,
-    },
-    /// The result of a [`Command::Blob`].
-    Blob(Result<BlobOutcome, BlobRefusal>),
-    /// Success without a result.
-    Done,
-    /// A rule refused the command. Nothing has changed.
-    Refused(HubError),
+/// Applies a command. Deterministic: depends only on its arguments. An error means that the records cannot be read. If
+/// a rule refuses the command, that is an outcome.
+pub fn apply<R: Records + ?Sized>(command: Command, records: &mut R) -> Result<Outcome, R::Error> {
+    match command {
+        Command::PutDevice(put) => devices::put(&put, records),
+        Command::PutWithTwin(put) => put_with_twin::put(*put, records),
+        Command::DeleteDevice { id, precondition } => devices::delete(&id, &precondition, records),
+        Command::TrimEvents(position) => Ok(streams::trim(position, records)),
+        Command::DeleteStream(stream) => Ok(streams::delete(stream, records)),
+        Command::SetEventTime { stream, time } => {
+            let log = records.event_log(stream);
+            log.last_enqueued = log.last_enqueued.min(time);
+            Ok(Outcome::Done)
+        }
+        Command::MoveCursor { stream, sequence } => streams::move_cursor(stream, sequence, records),
+        Command::PutHub(hub) => hub::put(&hub, records),
+        Command::PutPolicies(policies) => hub::put_policies(&policies, records),
+        Command::PutPolicy { policy, before } => policies::put(policy, before.as_ref(), records),
+        Command::DeletePolicy(name) => policies::delete(&name, records),
+        Command::PutDocument { kind, document, mode } => {
+            documents::put(kind, document, &mode, records)
+        }
+        Command::DeleteDocument { kind, id, precondition } => {
+            documents::delete(kind, &id, &precondition, records)
+        }
+        Command::UpdatePresence { identity, presence } => {
+            presence::update(&identity, &presence, records)
+        }
+        Command::SetIndexedTags(paths) => indexes::set_indexed_tags(&paths, records),
+        Command::PutConsumerGroup(group) => hub::put_consumer_group(group, records),
+        Command::DeleteConsumerGroup(name) => hub::delete_consumer_group(&name, records),
+        Command::PutAuthority { authority, precondition } => {
+            authorities::put(*authority, &precondition, records)
+        }
+        Command::DeleteAuthority { name, precondition } => {
+            authorities::delete(&name, &precondition, records)
+        }
+        Command::PutModule(put) => modules::put(&put, records),
+        Command::DeleteModule { device, module, precondition } => {
+            modules::delete(&device, &module, &precondition, records)
+        }
+        Command::UpdateTwin(update) => twins::update(*update, records),
+        Command::PatchReported(patch) => twins::patch_reported(*patch, records),
+        Command::MarkDesiredSeen { identity, version } => {
+            twins::mark_desired_seen(&identity, version, records)
+        }
+        Command::Job(command) => jobs::apply(command, records),
+        Command::Blob(command) => Ok(Outcome::Blob(blob::apply(*command, records.blobs())?)),
+        Command::EnqueueC2d(enqueue) => c2d::enqueue(&enqueue, records),
+        Command::LockC2d { identity, tokens, holder, now } => {
+            c2d::lock(&identity, &tokens, holder, now, records)
+        }
+        Command::SettleC2d { identity, lock, settlement, deliveries_max, now } => {
+            c2d::settle(&identity, lock, settlement, deliveries_max, now, records)
+        }
+        Command::ReleaseC2d { identity, delivery_policy, now } => {
+            c2d::update_queue(&identity, now, records, |queue| queue.release(&delivery_policy, now))
+        }
+        Command::SweepC2d { identity, delivery_policy, now } => {
+            c2d::update_queue(&identity, now, records, |queue| queue.sweep(&delivery_policy, now))
+        }
+        Command::PurgeC2d { identity, now } => {
+            c2d::update_queue(&identity, now, records, |queue| (0, queue.purge()))
+        }
+        Command::PutSession { identity, session } => {
+            session_upload::put_session(&identity, session.as_ref(), records)
+        }
+        Command::OpenUpload { device, ticket, now } => {
+            session_upload::open(&device, ticket, now, records)
+        }
+        Command::CloseUpload { device, correlation_id, result, notify, now } => {
+            session_upload::close(&device, &correlation_id, result, notify, now, records)
+        }
+        Command::DropNotices { kind, sequences } => {
+            records.drop_notices(kind, &sequences)?;
+            Ok(Outcome::Done)
+        }
+    }
 }

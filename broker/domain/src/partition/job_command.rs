@@ -3,7 +3,7 @@
 use crate::ids::IdentityId;
 use crate::job::{DeviceJobError, JobId, JobType};
 use crate::method::MethodAnswer;
-use crate::partition::command::UpdateTwin;
+use crate::partition::payloads::UpdateTwin;
 use crate::time::UnixMs;
 
 #[derive(Clone, Debug, PartialEq)]

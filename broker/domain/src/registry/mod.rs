@@ -8,7 +8,6 @@ pub mod create;
 pub mod delete;
 pub mod etag;
 pub mod import;
-pub mod members;
 pub mod module;
 pub mod regenerate;
 pub mod request;
@@ -28,7 +27,7 @@ pub use import::{
 };
 pub use module::{ModuleRequest, PutModule, module_name, put_module};
 pub use regenerate::{PolicyKey, RegenerateRequest, RotatedKeys};
-pub use request::{AuthenticationRequest, DeviceRequest, Fresh};
+pub use request::{AuthenticationRequest, DeviceRequest, Fresh, write_members};
 pub use update::update;
 
 /// Whether an identity must exist when it is created or updated.

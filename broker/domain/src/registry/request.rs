@@ -1,13 +1,17 @@
 //! Requests to create or update devices.
 
+use serde_json::{Value, json};
+
 use crate::auth::SymmetricKeys;
 use crate::device::{Authentication, DeviceIdentity, DeviceStatus, Thumbprints};
 use crate::error::{HubError, refuse};
 use crate::ids::DeviceId;
 use crate::limits::{PARENT_SCOPES_MAX, RECORD_TEXT_BYTES_MAX, STATUS_REASON_CHARS_MAX};
 use crate::registry::create::authentication;
+use crate::registry::import::item::{excerpt, inner, member, text};
 use crate::registry::scope::scopes;
 use crate::time::UnixMs;
+use crate::twin::Object;
 
 /// `authentication` in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,6 +143,58 @@ impl DeviceRequest {
         }
         self.authentication.validate()
     }
+}
+
+/// The members that services set, for the REST API, twins and exports. The keys of `authentication` are not in all of these
+/// documents, so it is omitted.
+pub fn write_members(device: &DeviceIdentity) -> Object {
+    let members = [
+        ("status", device.status.as_str().into()),
+        ("statusReason", json!(device.status_reason)),
+        ("capabilities", json!({"iotEdge": device.iot_edge})),
+        ("deviceScope", json!(device.device_scope)),
+        ("parentScopes", json!(device.parent_scopes)),
+    ];
+    members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+/// Reads the members from an import line or an item of a bulk request.
+pub(super) fn read_members(
+    object: &Object,
+    id: DeviceId,
+    authentication: AuthenticationRequest,
+) -> Result<DeviceRequest, HubError> {
+    let status = match text(object, "status")? {
+        None => DeviceStatus::default(),
+        Some(word) => DeviceStatus::parse(&word).ok_or_else(|| {
+            HubError::Malformed(format!("status {:?} must be enabled or disabled", excerpt(&word)))
+        })?,
+    };
+    let iot_edge = match inner(object, "capabilities")?.and_then(|c| member(c, "iotEdge")) {
+        None => false,
+        Some(Value::Bool(edge)) => *edge,
+        Some(_) => {
+            return Err(HubError::Malformed("capabilities.iotEdge must be true or false".into()));
+        }
+    };
+    let parent_scopes = match member(object, "parentScopes") {
+        None => Some(Vec::new()),
+        Some(Value::Array(scopes)) => {
+            scopes.iter().map(|scope| scope.as_str().map(str::to_owned)).collect()
+        }
+        Some(_) => None,
+    };
+    Ok(DeviceRequest {
+        id,
+        status,
+        status_reason: text(object, "statusReason")?,
+        authentication,
+        iot_edge,
+        device_scope: text(object, "deviceScope")?,
+        parent_scopes: parent_scopes.ok_or_else(|| {
+            HubError::Malformed("parentScopes must be an array of strings".into())
+        })?,
+    })
 }
 
 /// Checks that a thumbprint is a SHA-1 or SHA-256 in hexadecimal.

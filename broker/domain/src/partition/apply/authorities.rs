@@ -3,13 +3,13 @@
 use crate::HubError;
 use crate::auth::Authority;
 use crate::limits::AUTHORITIES_MAX;
-use crate::partition::command::Outcome;
+use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 use crate::registry::IfMatch;
 
 /// Creates or updates an authority. An ETag for an authority that does not exist is refused with 404, as for devices.
 /// An update keeps the letter case of the name and the creation time.
-pub(super) fn put<R: Records + ?Sized>(
+pub(in crate::partition) fn put<R: Records + ?Sized>(
     mut authority: Authority,
     precondition: &IfMatch,
     records: &mut R,
@@ -43,7 +43,7 @@ pub(super) fn put<R: Records + ?Sized>(
     Ok(Outcome::Authority(Box::new(authority)))
 }
 
-pub(super) fn delete<R: Records + ?Sized>(
+pub(in crate::partition) fn delete<R: Records + ?Sized>(
     name: &str,
     precondition: &IfMatch,
     records: &mut R,

@@ -5,7 +5,8 @@ use crate::c2d::{Delivery, Holder, LockToken, Queue, RemovedMessage, Settlement,
 use crate::device::DeviceIdentity;
 use crate::ids::IdentityId;
 use crate::notice::Notice;
-use crate::partition::command::{EnqueueC2d, Outcome};
+use crate::partition::outcome::Outcome;
+use crate::partition::payloads::EnqueueC2d;
 use crate::partition::records::Records;
 use crate::registry::module_name;
 use crate::time::UnixMs;
@@ -38,7 +39,7 @@ pub(super) fn enabled_owner<R: Records + ?Sized>(
 }
 
 /// Messages for disabled devices are queued, too.
-pub(super) fn enqueue<R: Records + ?Sized>(
+pub(in crate::partition) fn enqueue<R: Records + ?Sized>(
     enqueue: &EnqueueC2d,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
@@ -61,7 +62,7 @@ pub(super) fn enqueue<R: Records + ?Sized>(
     Ok(Outcome::Enqueued(sequence))
 }
 
-pub(super) fn lock<R: Records + ?Sized>(
+pub(in crate::partition) fn lock<R: Records + ?Sized>(
     identity: &IdentityId,
     tokens: &[LockToken],
     holder: Holder,
@@ -100,7 +101,7 @@ pub(super) fn lock<R: Records + ?Sized>(
     Ok(Outcome::Locked(deliveries))
 }
 
-pub(super) fn settle<R: Records + ?Sized>(
+pub(in crate::partition) fn settle<R: Records + ?Sized>(
     identity: &IdentityId,
     token: LockToken,
     settlement: Settlement,
@@ -123,7 +124,7 @@ pub(super) fn settle<R: Records + ?Sized>(
 }
 
 /// Changes a queue. `change` returns the number of messages that stay in the queue, and the removed ones.
-pub(super) fn update_queue<R: Records + ?Sized>(
+pub(in crate::partition) fn update_queue<R: Records + ?Sized>(
     identity: &IdentityId,
     now: UnixMs,
     records: &mut R,

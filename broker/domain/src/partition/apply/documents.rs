@@ -3,11 +3,11 @@
 use crate::HubError;
 use crate::document::{Document, DocumentKind, check_delete, check_put};
 use crate::limits::{DOCUMENT_BYTES_MAX, DOCUMENT_ID_CHARS_MAX};
-use crate::partition::command::Outcome;
+use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 use crate::registry::{IfMatch, PutMode};
 
-pub(super) fn put<R: Records + ?Sized>(
+pub(in crate::partition) fn put<R: Records + ?Sized>(
     kind: DocumentKind,
     document: Document,
     mode: &PutMode,
@@ -34,7 +34,7 @@ pub(super) fn put<R: Records + ?Sized>(
     })
 }
 
-pub(super) fn delete<R: Records + ?Sized>(
+pub(in crate::partition) fn delete<R: Records + ?Sized>(
     kind: DocumentKind,
     id: &str,
     if_match: &IfMatch,

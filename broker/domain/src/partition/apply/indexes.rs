@@ -2,10 +2,10 @@
 
 use super::refuse;
 use crate::limits::{INDEXED_TAGS_MAX, TWIN_KEY_BYTES_MAX};
-use crate::partition::command::Outcome;
+use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 
-pub(super) fn set_indexed_tags<R: Records + ?Sized>(
+pub(in crate::partition) fn set_indexed_tags<R: Records + ?Sized>(
     paths: &[String],
     records: &mut R,
 ) -> Result<Outcome, R::Error> {

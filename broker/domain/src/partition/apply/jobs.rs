@@ -5,12 +5,13 @@ use crate::HubError;
 use crate::ids::IdentityId;
 use crate::job::{DeviceJob, DeviceJobError, JobId, JobType};
 use crate::limits::JOB_ROWS_AT_ONCE;
-use crate::partition::command::{Outcome, UpdateTwin};
 use crate::partition::job_command::{DeviceJobUpdate, JobCommand, JobRowsAction};
+use crate::partition::outcome::Outcome;
+use crate::partition::payloads::UpdateTwin;
 use crate::partition::records::Records;
 use crate::time::UnixMs;
 
-pub(super) fn apply<R: Records + ?Sized>(
+pub(in crate::partition) fn apply<R: Records + ?Sized>(
     command: JobCommand,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {

@@ -2,11 +2,11 @@
 
 use crate::HubError;
 use crate::ids::{DeviceId, IdentityId, ModuleId};
-use crate::partition::command::Outcome;
+use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 use crate::registry::{self, IfMatch, PutModule};
 
-pub(super) fn put<R: Records + ?Sized>(
+pub(in crate::partition) fn put<R: Records + ?Sized>(
     put: &PutModule,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
@@ -21,7 +21,7 @@ pub(super) fn put<R: Records + ?Sized>(
     })
 }
 
-pub(super) fn delete<R: Records + ?Sized>(
+pub(in crate::partition) fn delete<R: Records + ?Sized>(
     device: &DeviceId,
     module: &ModuleId,
     precondition: &IfMatch,

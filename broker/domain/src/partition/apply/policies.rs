@@ -4,10 +4,10 @@ use crate::HubError;
 use crate::auth::Policy;
 use crate::limits::POLICIES_MAX;
 use crate::partition::apply::refuse;
-use crate::partition::command::Outcome;
+use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 
-pub(super) fn put<R: Records + ?Sized>(
+pub(in crate::partition) fn put<R: Records + ?Sized>(
     policy: Policy,
     before: Option<&Policy>,
     records: &mut R,
@@ -32,7 +32,7 @@ pub(super) fn put<R: Records + ?Sized>(
 }
 
 /// The owner policy cannot be deleted: without it nobody could manage the hub.
-pub(super) fn delete<R: Records + ?Sized>(
+pub(in crate::partition) fn delete<R: Records + ?Sized>(
     name: &str,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {

@@ -3,11 +3,11 @@
 use super::c2d::owner;
 use crate::device::Presence;
 use crate::ids::IdentityId;
-use crate::partition::command::Outcome;
+use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 
 /// Ignores deleted identities, and states that are older than the stored one.
-pub(super) fn update<R: Records + ?Sized>(
+pub(in crate::partition) fn update<R: Records + ?Sized>(
     identity: &IdentityId,
     presence: &Presence,
     records: &mut R,

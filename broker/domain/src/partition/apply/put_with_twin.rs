@@ -1,14 +1,15 @@
 //! Creates or updates an identity together with its twin, for bulk requests and imports.
 
-use super::{modules, put_device};
+use super::{devices, modules};
 use crate::ids::IdentityId;
-use crate::partition::command::{IdentityPut, Outcome, PutWithTwin};
+use crate::partition::outcome::Outcome;
+use crate::partition::payloads::{IdentityPut, PutWithTwin};
 use crate::partition::records::Records;
 use crate::registry;
 use crate::twin::Twin;
 
 /// Computes the twin first, because a stored identity cannot be undone if the twin is refused.
-pub(super) fn put<R: Records + ?Sized>(
+pub(in crate::partition) fn put<R: Records + ?Sized>(
     put: PutWithTwin,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
@@ -44,7 +45,7 @@ pub(super) fn put<R: Records + ?Sized>(
         Err(refusal) => return Ok(Outcome::Refused(refusal)),
     };
     let outcome = match &put {
-        IdentityPut::Device(put) => put_device(put, records)?,
+        IdentityPut::Device(put) => devices::put(put, records)?,
         IdentityPut::Module(put) => modules::put(put, records)?,
     };
     Ok(match outcome {

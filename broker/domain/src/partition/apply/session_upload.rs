@@ -3,12 +3,12 @@
 use crate::device::StoredSession;
 use crate::ids::{DeviceId, IdentityId};
 use crate::partition::apply::c2d::enabled_owner;
-use crate::partition::command::Outcome;
+use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 use crate::time::UnixMs;
 use crate::upload::{self, UploadResult, UploadTicket};
 
-pub(super) fn put_session<R: Records + ?Sized>(
+pub(in crate::partition) fn put_session<R: Records + ?Sized>(
     identity: &IdentityId,
     session: Option<&StoredSession>,
     records: &mut R,
@@ -31,7 +31,7 @@ pub(super) fn put_session<R: Records + ?Sized>(
     })
 }
 
-pub(super) fn open<R: Records + ?Sized>(
+pub(in crate::partition) fn open<R: Records + ?Sized>(
     device: &DeviceId,
     ticket: UploadTicket,
     now: UnixMs,
@@ -49,7 +49,7 @@ pub(super) fn open<R: Records + ?Sized>(
     })
 }
 
-pub(super) fn close<R: Records + ?Sized>(
+pub(in crate::partition) fn close<R: Records + ?Sized>(
     device: &DeviceId,
     correlation_id: &str,
     result: UploadResult,

@@ -1,10 +1,13 @@
 //! The event logs of a partition.
 
-use crate::partition::command::Outcome;
 use crate::partition::event_log::{Stream, TrimMark};
+use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 
-pub(super) fn trim<R: Records + ?Sized>(position: TrimMark, records: &mut R) -> Outcome {
+pub(in crate::partition) fn trim<R: Records + ?Sized>(
+    position: TrimMark,
+    records: &mut R,
+) -> Outcome {
     let log = records.event_log(position.stream);
     let from = log.first_sequence;
     if log.trim(position) {
@@ -14,7 +17,10 @@ pub(super) fn trim<R: Records + ?Sized>(position: TrimMark, records: &mut R) -> 
 }
 
 /// The log of the built-in endpoint cannot be deleted.
-pub(super) fn delete<R: Records + ?Sized>(stream: Stream, records: &mut R) -> Outcome {
+pub(in crate::partition) fn delete<R: Records + ?Sized>(
+    stream: Stream,
+    records: &mut R,
+) -> Outcome {
     if stream != Stream::BUILT_IN {
         let log = *records.event_log(stream);
         records.drop_events(stream, log.first_sequence, log.next_sequence);
@@ -24,7 +30,7 @@ pub(super) fn delete<R: Records + ?Sized>(stream: Stream, records: &mut R) -> Ou
 }
 
 /// Cursors move only forward, and not past the end of the log.
-pub(super) fn move_cursor<R: Records + ?Sized>(
+pub(in crate::partition) fn move_cursor<R: Records + ?Sized>(
     stream: Stream,
     sequence: u64,
     records: &mut R,

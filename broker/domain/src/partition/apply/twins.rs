@@ -4,11 +4,12 @@ use super::c2d::{enabled_owner, owner};
 use crate::HubError;
 use crate::device::DeviceIdentity;
 use crate::ids::IdentityId;
-use crate::partition::command::{Outcome, PatchReported, UpdateTwin};
+use crate::partition::outcome::Outcome;
+use crate::partition::payloads::{PatchReported, UpdateTwin};
 use crate::partition::records::Records;
 use crate::twin::{Twin, TwinChange};
 
-pub(super) fn update<R: Records + ?Sized>(
+pub(in crate::partition) fn update<R: Records + ?Sized>(
     command: UpdateTwin,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
@@ -24,7 +25,7 @@ pub(super) fn update<R: Records + ?Sized>(
 }
 
 /// Devices cannot change their twins while they are disabled.
-pub(super) fn patch_reported<R: Records + ?Sized>(
+pub(in crate::partition) fn patch_reported<R: Records + ?Sized>(
     command: PatchReported,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
@@ -34,7 +35,7 @@ pub(super) fn patch_reported<R: Records + ?Sized>(
 }
 
 /// Ignores deleted identities, and twins that were never changed.
-pub(super) fn mark_desired_seen<R: Records + ?Sized>(
+pub(in crate::partition) fn mark_desired_seen<R: Records + ?Sized>(
     identity: &IdentityId,
     version: u64,
     records: &mut R,

@@ -11,7 +11,8 @@ use crate::error::{HubError, refuse, truncate};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
 use crate::json;
 use crate::limits::IMPORT_LINE_BYTES_MAX;
-use crate::registry::{AuthenticationRequest, IfMatch, ModuleRequest, PutMode, members};
+use crate::registry::request::read_members;
+use crate::registry::{AuthenticationRequest, IfMatch, ModuleRequest, PutMode};
 use crate::twin::parse::{read, take_reported};
 use crate::twin::{Object, SectionChange, TwinUpdate};
 
@@ -106,7 +107,7 @@ fn put(
     let authentication = read_authentication(member(object, "authentication"))?;
     let twin = read_twin(object, SectionChange::Replace, twin_precondition)?;
     let Some(module) = identity.module else {
-        let request = members::read(object, identity.device, authentication)?;
+        let request = read_members(object, identity.device, authentication)?;
         request.validate()?;
         return Ok(RegistryOperation::PutDevice { mode, request, twin });
     };

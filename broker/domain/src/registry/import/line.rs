@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::auth::SymmetricKeys;
 use crate::device::{Authentication, DeviceIdentity, DeviceStatus, ModuleIdentity, Thumbprints};
-use crate::registry::members;
+use crate::registry::write_members;
 use crate::twin::{Object, Twin};
 
 /// The line of a device, without line break. A twin that was never changed is omitted. With `without_keys` the keys are
@@ -15,7 +15,7 @@ pub fn device_line(device: &DeviceIdentity, twin: Option<&Twin>, without_keys: b
     line.insert("eTag".into(), device.etag.as_str().into());
     line.insert("authentication".into(), authentication(&device.authentication, without_keys));
     add_twin(&mut line, twin);
-    line.extend(members::write(device));
+    line.extend(write_members(device));
     Value::Object(line).to_string()
 }
 

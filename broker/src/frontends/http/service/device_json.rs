@@ -9,7 +9,7 @@ use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::device::{Authentication, DeviceStatus, Thumbprints};
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::json;
-use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, members};
+use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, write_members};
 use ironhub_domain::time::UnixMs;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -136,7 +136,7 @@ pub(super) fn authentication(body: AuthenticationBody) -> Result<AuthenticationR
 /// Converts an identity to JSON.
 pub fn write(device: &DeviceView) -> Value {
     let identity = &device.identity;
-    let mut document = members::write(identity);
+    let mut document = write_members(identity);
     let others = json!({
         "deviceId": identity.id.as_str(),
         "generationId": identity.generation,

@@ -1,7 +1,7 @@
 //! Converts twins to JSON (service-protocols.md 2.6).
 
 use ironhub_domain::device::{Authentication, Thumbprints};
-use ironhub_domain::registry::members;
+use ironhub_domain::registry::write_members;
 use serde_json::{Value, json};
 
 use super::device_json::moment;
@@ -20,7 +20,7 @@ pub fn write(view: &TwinView) -> Value {
             Thumbprints::default()
         }
     };
-    let mut document = members::write(device);
+    let mut document = write_members(device);
     // Absent scopes are omitted, unlike in identities. The twins of modules never contain scopes.
     document.retain(|name, value| match name.as_str() {
         "deviceScope" | "parentScopes" => view.module.is_none() && is_set(value),

@@ -6,8 +6,8 @@ use crate::ids::IdentityId;
 use crate::job::{DeviceJobError, DeviceJobStatus, JobId, JobStatistics, JobType};
 use crate::limits::{JOB_ROWS_AT_ONCE, TwinLimits};
 use crate::method::MethodAnswer;
-use crate::partition::command::UpdateTwin;
 use crate::partition::job_command::{DeviceJobUpdate, JobCommand, JobRowsAction};
+use crate::partition::payloads::UpdateTwin;
 use crate::twin::TwinUpdate;
 
 fn job() -> JobId {

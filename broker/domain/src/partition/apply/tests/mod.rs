@@ -13,7 +13,12 @@ mod streams;
 mod twins;
 
 use self::memory::Memory;
-use super::*;
+use crate::HubError;
+use crate::auth::PolicySet;
+use crate::ids::DeviceId;
+use crate::limits::CONSUMER_GROUPS_MAX;
+use crate::partition::{Command, ConsumerGroup, HubInfo, Outcome, Records, apply};
+use crate::registry::{IfMatch, PutDevice};
 use crate::time::UnixMs;
 
 fn run(command: Command, records: &mut Memory) -> Outcome {

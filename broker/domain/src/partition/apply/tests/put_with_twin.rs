@@ -3,7 +3,7 @@ use super::*;
 use crate::auth::SymmetricKeys;
 use crate::ids::IdentityId;
 use crate::limits::TwinLimits;
-use crate::partition::command::{IdentityPut, PutWithTwin};
+use crate::partition::payloads::{IdentityPut, PutWithTwin};
 use crate::registry::{Fresh, ImportItem, PutModule, RegistryOperation};
 use crate::twin::{Object, Twin};
 

@@ -3,7 +3,7 @@ use super::*;
 use crate::device::DeviceStatus;
 use crate::ids::IdentityId;
 use crate::limits::TwinLimits;
-use crate::partition::command::{PatchReported, UpdateTwin};
+use crate::partition::payloads::{PatchReported, UpdateTwin};
 use crate::twin::{Object, Twin, TwinChange, TwinUpdate};
 
 fn object(json: &str) -> Object {
