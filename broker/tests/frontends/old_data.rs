@@ -1,8 +1,9 @@
-//! Opens a data directory of the first version. All later versions must read it, and compute the same state from its log.
+//! Opens a data directory of the previous version (2fab95c3). All later versions must read it, and compute the same state
+//! from its log.
 //!
-//! `tests/data/first-version/data` is the directory after the hub was killed, so its log contains all commands.
-//! The frames of the log were converted to the current format; the commands in them are unchanged.
-//! `state-after` is the state store after the first version had opened this directory and was stopped.
+//! `tests/data/previous-version/data` is the directory after the hub was killed, so its log contains all commands, with the
+//! keys of this test hub. The unused end of the log is cut off. `state-after` is the state store after the previous version
+//! had opened this directory and was stopped.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -24,7 +25,7 @@ const ENGINE: u8 = 0;
 const PARTITION_BYTES: usize = 4;
 
 #[test]
-fn the_hub_starts_with_data_of_the_first_version() {
+fn the_hub_starts_with_data_of_the_previous_version() {
     let mut hub = HubProcess::stopped(&["--hostname", "localhost"]);
     copy(&samples().join("data"), hub.dir());
     hub.launch();
@@ -35,7 +36,7 @@ fn the_hub_starts_with_data_of_the_first_version() {
 
 /// Without a hub, because its tasks delete expired data.
 #[test]
-fn commands_of_the_first_version_have_the_same_effect() {
+fn commands_of_the_previous_version_have_the_same_effect() {
     let dir = std::env::temp_dir().join(format!("ironhub-old-data-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
     copy(&samples(), &dir);
@@ -70,7 +71,7 @@ fn commands_of_the_first_version_have_the_same_effect() {
 }
 
 fn samples() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/first-version")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/previous-version")
 }
 
 fn open(dir: &Path) -> Arc<dyn StateStore> {
