@@ -38,7 +38,13 @@ macro_rules! messages {
         }
 
         ironhub_api::message!($name { $($number $field),* });
-    )*};
+    )*
+
+        #[cfg(test)]
+        pub(crate) fn describe_calls(schema: &mut wire::Schema) {
+            $(schema.add_root::<$name>("between nodes");)*
+        }
+    };
 }
 
 messages! {

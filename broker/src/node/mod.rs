@@ -43,6 +43,8 @@ use crate::frontends::Listeners;
 use crate::frontends::http::AdminContext;
 use crate::hub::shutdown;
 use crate::metrics;
+#[cfg(test)]
+pub(crate) use calls::describe_calls;
 pub use recover::recover;
 use start::Admin;
 

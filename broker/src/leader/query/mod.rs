@@ -34,7 +34,7 @@ use tokio::sync::Semaphore;
 use crate::leader::context::PartitionContext;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
-pub(super) use continuation::Continuation;
+pub(crate) use continuation::Continuation;
 use continuation::TokenKey;
 use count_plan::CountPlan;
 use page::{GroupCollector, PageCollector};

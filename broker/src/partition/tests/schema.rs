@@ -4,7 +4,13 @@ use std::path::Path;
 
 use ironhub_api::records;
 use ironhub_api::wire::Schema;
+use ironhub_domain::configuration::StoredConfiguration;
+use ironhub_domain::job::Job;
+use ironhub_domain::job::transfer::TransferJob;
 use ironhub_domain::partition::Command;
+
+use crate::leader::query::Continuation;
+use crate::node::describe_calls;
 
 const HEADER: &str = "\
 // The formats that nodes store and replicate. A test generates this file from the declarations in broker/api.
@@ -15,7 +21,8 @@ const HEADER: &str = "\
 //
 // In the log, a command is one byte with the number of its variant, followed by the content of the variant. The variants
 // of JobCommand take the place of `Job`, and a `Blob` that deletes data has the number 97. Batches of events (1) and
-// bundles (3) are described in broker/src/partition/commands.rs.
+// bundles (3) are described in broker/src/partition/commands.rs. Bodies of documents, tokens and calls between nodes
+// are a message with the listed type in field 1.
 
 ";
 
@@ -23,6 +30,11 @@ fn build_schema() -> Schema {
     let mut schema = Schema::default();
     schema.add_root::<Command>("command");
     records::describe(&mut schema);
+    schema.add_root::<Job>("body of a job document");
+    schema.add_root::<TransferJob>("body of an import or export document");
+    schema.add_root::<StoredConfiguration>("body of a configuration document");
+    schema.add_root::<Continuation>("continuation token");
+    describe_calls(&mut schema);
     schema
 }
 
