@@ -59,9 +59,10 @@ fn main() -> ExitCode {
         Command::Serve(args) => match ironhub::node::run(*args) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
-                match ironhub::node::logging::is_json() {
-                    true => tracing::error!("{error:#}"),
-                    false => complain(&format!("{error:#}")),
+                if ironhub::node::logging::is_json() {
+                    tracing::error!("{error:#}");
+                } else {
+                    complain(&format!("{error:#}"));
                 }
                 ExitCode::from(EXIT_REFUSED)
             }

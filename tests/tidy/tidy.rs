@@ -1,11 +1,12 @@
 //! Checks the conventions of this repository: the length of files, imports between modules, forbidden words and calls,
-//! and references to documents.
+//! names, and references to documents.
 //!
 //! Each rule is a function that returns the violations of a file, and has its own test below. Existing violations of
 //! the length rule are listed in [`OFFENDERS`], which must only shrink.
 
 mod citations;
 mod source;
+mod style;
 
 use citations::{CITED, cited, linked, sections};
 use source::{code_only, named_paths};
@@ -129,6 +130,8 @@ fn the_repository_follows_its_conventions() {
             violations.extend(prost(&path, &code));
             violations.extend(layers(&path, &code));
             violations.extend(calls(&path, &code));
+            violations.extend(style::participles(&path, &code));
+            violations.extend(style::tuple_lets(&path, &code));
         }
     }
     for (path, _) in OFFENDERS {
@@ -178,12 +181,10 @@ fn length(path: &str, text: &str, offenders: &[(&str, usize)]) -> Vec<String> {
 
 fn name(path: &str) -> Vec<String> {
     let file = path.rsplit('/').next().unwrap_or(path);
-    match MEANINGLESS_NAMES.contains(&file) {
-        true => {
-            vec![format!("{path}:1: the file name has no meaning; name the file after its content")]
-        }
-        false => Vec::new(),
+    if !MEANINGLESS_NAMES.contains(&file) {
+        return Vec::new();
     }
+    vec![format!("{path}:1: the file name has no meaning; name the file after its content")]
 }
 
 fn forbidden_words(path: &str, text: &str) -> Vec<String> {

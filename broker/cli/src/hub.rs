@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use ironhub_domain::hub_settings::{SETTINGS, flattened, is_node_setting, value_text};
+use ironhub_domain::hub_settings::{SETTINGS, flatten, is_node_setting, value_text};
 use serde_json::{Map, Value};
 
 use super::connection::{ConnectionArgs, HubConnection};
@@ -99,7 +99,7 @@ async fn apply(args: &ApplyArgs) -> Result<(), CommandError> {
     let mut changes = Map::new();
     let mut groups = Vec::new();
     let mut skipped = Vec::new();
-    for (key, value) in flattened(&file) {
+    for (key, value) in flatten(&file) {
         if key == CONSUMER_GROUPS {
             let names =
                 value.as_array().and_then(|names| names.iter().map(Value::as_str).collect());
@@ -144,7 +144,7 @@ async fn change(hub: &HubConnection, changes: Map<String, Value>) -> Result<(), 
 /// All settings and their values, in the order of the documentation. Unknown ones of a newer hub are at the end.
 fn values(settings: &Value) -> Vec<(String, String)> {
     let empty = Map::new();
-    let found = flattened(settings.as_object().unwrap_or(&empty));
+    let found = flatten(settings.as_object().unwrap_or(&empty));
     let mut values: Vec<_> =
         found.into_iter().map(|(key, value)| (key, value_text(value))).collect();
     values.sort_by_key(|(key, _)| {
@@ -166,7 +166,7 @@ fn keys() -> String {
     for setting in SETTINGS.iter().filter(|setting| !setting.is_fixed) {
         let key = setting.key;
         let purpose = setting.purpose;
-        let values = setting.rule.expected();
+        let values = setting.rule.describe();
         text.push_str(&format!("  {key}\n      {purpose}; must be {values}\n"));
     }
     text

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Once};
 
 use ironhub_domain::auth::SymmetricKeys;
-use ironhub_domain::hub_settings::{HubSettings, SettingError, flattened};
+use ironhub_domain::hub_settings::{HubSettings, SettingError, flatten};
 use ironhub_domain::limits::{PARTITIONS_DEFAULT, PARTITIONS_DEFAULT_CLUSTER};
 use ironhub_domain::partition::ConsumerGroup;
 use ironhub_domain::time::UnixMs;
@@ -19,7 +19,7 @@ use super::hub_flags::HubArgs;
 /// The settings of the hub that this node was started with.
 #[derive(Clone, Debug)]
 pub struct HubOptions {
-    /// The given settings by key, as [`HubSettings::overridden`] reads them. Settings without an option are absent.
+    /// The given settings by key, as [`HubSettings::with_overrides`] reads them. Settings without an option are absent.
     pub settings: Value,
     /// Number of partitions of a new hub if `settings` does not contain it.
     partitions_default: u32,
@@ -49,7 +49,7 @@ impl HubOptions {
         let mut settings = Map::new();
         for source in [file.hub_settings(), args.settings.into()] {
             let Value::Object(members) = source else { continue };
-            let given = flattened(&members).into_iter().filter(|(_, value)| !value.is_null());
+            let given = flatten(&members).into_iter().filter(|(_, value)| !value.is_null());
             settings.extend(given.map(|(key, value)| (key, value.clone())));
         }
         let compared = Arc::new(Once::new());
@@ -65,7 +65,7 @@ impl HubOptions {
     pub fn new_hub(&self) -> Result<HubSettings, SettingError> {
         let defaults =
             HubSettings { partitions: self.partitions_default, ..HubSettings::default() };
-        defaults.overridden(&self.settings)
+        defaults.with_overrides(&self.settings)
     }
 }
 

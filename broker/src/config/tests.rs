@@ -84,7 +84,7 @@ fn every_setting_of_the_hub_is_a_flag_and_a_key_of_the_file() {
                 _ => json!(7),
             },
         };
-        let expected = default.overridden(&json!({ setting.key: value })).unwrap();
+        let expected = default.with_overrides(&json!({ setting.key: value })).unwrap();
         assert_ne!(expected, default, "{}", setting.key);
         let flag = format!("--{}", setting.key.replace(['.', '_'], "-"));
         assert_eq!(new_hub(&[&flag, &value_text(&value)]), expected, "{flag}");

@@ -37,7 +37,7 @@ impl Leader {
         stored.ok_or_else(|| HubError::Internal("the hub has no settings".into()))
     }
 
-    /// Changes some settings, as [`HubSettings::updated`] describes, and returns all of them with their ETag. They are
+    /// Changes some settings, as [`HubSettings::with_changes`] describes, and returns all of them with their ETag. They are
     /// in force on this node when this function returns, and on other nodes when these have applied the change.
     ///
     /// Errors: `InvalidArgument` with the key and the reason, `PreconditionFailed`.
@@ -51,7 +51,7 @@ impl Leader {
             let (settings, etag) = self.settings()?;
             condition.check_tag(&etag)?;
             let updated = settings
-                .updated(changes)
+                .with_changes(changes)
                 .map_err(|error| HubError::InvalidArgument(error.to_string()))?;
             if updated == settings {
                 return Ok((settings, etag));

@@ -58,7 +58,7 @@ pub(crate) async fn load_or_create(
             Err(error) => Err(error.into()),
         };
     };
-    let hostname = settings.overridden(&options.settings)?.hostname;
+    let hostname = settings.with_overrides(&options.settings)?.hostname;
     if is_only_node && hostname != settings.hostname {
         tracing::info!(from = settings.hostname, to = hostname, "changing the host name");
         settings.hostname = hostname;
@@ -72,7 +72,7 @@ pub(crate) async fn load_or_create(
 /// an effect, so that a node does not repeat the warnings whenever it takes the lead.
 pub(crate) fn compare(store: &dyn StateStore, options: &HubOptions) -> anyhow::Result<()> {
     let Some((settings, _)) = load(store)? else { return Ok(()) };
-    let differences = settings.differences(&settings.overridden(&options.settings)?);
+    let differences = settings.differences(&settings.with_overrides(&options.settings)?);
     let groups = records::consumer_groups(store)?;
     let missing = options
         .consumer_groups
@@ -164,7 +164,7 @@ mod tests {
     fn warnings_contain_both_values_and_the_solution() {
         let hub = HubSettings::default();
         let options = json!({"hub.partitions": 8, "query.indexed_tags": ["a", "b"]});
-        let options = hub.overridden(&options).unwrap();
+        let options = hub.with_overrides(&options).unwrap();
         let warnings: Vec<String> = hub.differences(&options).iter().map(warning).collect();
         assert_eq!(
             warnings,

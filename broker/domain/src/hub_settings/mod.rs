@@ -114,8 +114,8 @@ impl HubSettings {
     /// Returns the settings after a change. `changes` has the structure of the configuration file, and settings that it
     /// does not contain keep their value. A value can also be text as on the command line, and null or `default` restores
     /// the default value. Host name and number of partitions are fixed, so only their current value is accepted.
-    pub fn updated(&self, changes: &Value) -> Result<Self, SettingError> {
-        let updated = self.overridden(changes)?;
+    pub fn with_changes(&self, changes: &Value) -> Result<Self, SettingError> {
+        let updated = self.with_overrides(changes)?;
         match self.differences(&updated).into_iter().find(|changed| changed.setting.is_fixed) {
             Some(Difference { setting, from, .. }) => {
                 Err(SettingError::Fixed { key: setting.key, value: value_text(&from) })
@@ -124,11 +124,11 @@ impl HubSettings {
         }
     }
 
-    /// Like [`updated`](Self::updated), but permits other values for fixed settings. For the creation of a hub.
-    pub fn overridden(&self, changes: &Value) -> Result<Self, SettingError> {
+    /// Like [`with_changes`](Self::with_changes), but permits other values for fixed settings. For the creation of a hub.
+    pub fn with_overrides(&self, changes: &Value) -> Result<Self, SettingError> {
         let Value::Object(changes) = changes else { return Err(SettingError::NotAnObject) };
         let mut updated = self.clone();
-        for (key, value) in flattened(changes) {
+        for (key, value) in flatten(changes) {
             Setting::find(&key)?.write(&mut updated, value)?;
         }
         Ok(updated)
@@ -139,7 +139,7 @@ impl HubSettings {
         let members: Map<String, Value> =
             serde_json::from_slice(document).map_err(|_| SettingError::NotAnObject)?;
         let mut settings = Self::default();
-        for (key, value) in flattened(&members) {
+        for (key, value) in flatten(&members) {
             if let Ok(setting) = Setting::find(&key) {
                 setting.write(&mut settings, value)?;
             }
@@ -191,12 +191,12 @@ impl HubSettings {
 }
 
 /// All values with their keys, such as `events.retention_hours`.
-pub fn flattened(document: &Map<String, Value>) -> Vec<(String, &Value)> {
+pub fn flatten(document: &Map<String, Value>) -> Vec<(String, &Value)> {
     let mut found = Vec::new();
     for (name, value) in document {
         match value {
             Value::Object(members) => {
-                let members = flattened(members).into_iter();
+                let members = flatten(members).into_iter();
                 found.extend(members.map(|(key, value)| (format!("{name}.{key}"), value)));
             }
             value => found.push((name.clone(), value)),
@@ -205,7 +205,7 @@ pub fn flattened(document: &Map<String, Value>) -> Vec<(String, &Value)> {
     found
 }
 
-/// A value as text, which [`HubSettings::updated`] accepts for the same setting.
+/// A value as text, which [`HubSettings::with_changes`] accepts for the same setting.
 pub fn value_text(value: &Value) -> String {
     match value {
         Value::Null => rule::DEFAULT.to_owned(),

@@ -58,7 +58,7 @@ impl Rule {
     }
 
     /// The valid values as text that follows "must be".
-    pub fn expected(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
             Self::Number(allowed) => match (*allowed.start(), *allowed.end()) {
                 (min, u64::MAX) => format!("an integer of at least {min}"),
@@ -75,11 +75,12 @@ impl Rule {
 }
 
 fn is_host_name(name: &str) -> bool {
-    let is_label = |label: &str| {
-        let is_valid = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
-        !label.is_empty() && label.len() <= 63 && label.bytes().all(is_valid)
-    };
     name.len() <= 253 && name.split('.').all(is_label)
+}
+
+fn is_label(label: &str) -> bool {
+    (1..=63).contains(&label.len())
+        && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
 }
 
 /// Removes the prefix `tags.`, sorts the paths, and removes duplicates.
@@ -88,8 +89,9 @@ fn tag_paths(paths: Vec<&str>) -> Option<Vec<&str>> {
         paths.into_iter().map(|path| path.strip_prefix("tags.").unwrap_or(path)).collect();
     paths.sort_unstable();
     paths.dedup();
-    let is_path = |path: &&str| {
-        path.len() <= TWIN_KEY_BYTES_MAX && path.split('.').all(|name| !name.is_empty())
-    };
-    (paths.len() <= INDEXED_TAGS_MAX && paths.iter().all(is_path)).then_some(paths)
+    (paths.len() <= INDEXED_TAGS_MAX && paths.iter().copied().all(is_tag_path)).then_some(paths)
+}
+
+fn is_tag_path(path: &str) -> bool {
+    path.len() <= TWIN_KEY_BYTES_MAX && path.split('.').all(|name| !name.is_empty())
 }

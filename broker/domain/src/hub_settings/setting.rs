@@ -116,7 +116,7 @@ impl Setting {
     ) -> Result<(), SettingError> {
         let invalid = || SettingError::Invalid {
             key: self.key,
-            expected: self.rule.expected(),
+            expected: self.rule.describe(),
             found: echo(&value_text(value)),
         };
         let value = if value.is_null() || value == DEFAULT {
@@ -145,9 +145,12 @@ fn unknown(key: &str) -> SettingError {
     let key = echo(key);
     // Flags have the same names, but with hyphens.
     let wanted = key.trim_start_matches('-').replace('-', "_");
-    let similarity = |setting: &Setting| strsim::jaro(&wanted, setting.key);
-    let best = SETTINGS.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-    let similar = best.filter(|best| similarity(best) > SIMILARITY_MIN).map(|best| best.key);
+    let similar = SETTINGS
+        .iter()
+        .map(|setting| (strsim::jaro(&wanted, setting.key), setting.key))
+        .filter(|(similarity, _)| *similarity > SIMILARITY_MIN)
+        .max_by(|a, b| a.0.total_cmp(&b.0))
+        .map(|(_, key)| key);
     SettingError::Unknown { key, similar }
 }
 

@@ -165,10 +165,8 @@ pub const SETTINGS: &[Setting] = &[
             LimitsProfile::Classic => "classic".into(),
         },
         set: |settings, value| {
-            settings.limits_profile = match value == "classic" {
-                true => LimitsProfile::Classic,
-                false => LimitsProfile::Default,
-            };
+            settings.limits_profile =
+                if value == "classic" { LimitsProfile::Classic } else { LimitsProfile::Default };
             Ok(())
         },
     },

@@ -40,20 +40,20 @@ fn every_setting_can_be_changed_and_restored() {
             Rule::TagPaths => json!(["floor", "place.building"]),
         };
         let changes = json!({ setting.key: other });
-        let changed = default.overridden(&changes).unwrap();
+        let changed = default.with_overrides(&changes).unwrap();
         let differences = default.differences(&changed);
         assert_eq!(differences.len(), 1, "{}", setting.key);
         assert_eq!((differences[0].setting.key, &differences[0].to), (setting.key, &other));
         assert_eq!(HubSettings::parse(changed.to_json().to_string().as_bytes()).unwrap(), changed);
         // The command line sends text.
         let text = json!({ setting.key: value_text(&other) });
-        assert_eq!(default.overridden(&text).unwrap(), changed, "{text}");
+        assert_eq!(default.with_overrides(&text).unwrap(), changed, "{text}");
         let as_default = value_text(&setting.read(&default));
         for restored in [json!(null), json!("default"), json!(as_default)] {
             let restored = json!({ setting.key: restored });
-            assert_eq!(changed.overridden(&restored).unwrap(), default, "{restored}");
+            assert_eq!(changed.with_overrides(&restored).unwrap(), default, "{restored}");
         }
-        assert_eq!(default.updated(&changes).is_err(), setting.is_fixed, "{}", setting.key);
+        assert_eq!(default.with_changes(&changes).is_err(), setting.is_fixed, "{}", setting.key);
     }
 }
 
@@ -64,14 +64,14 @@ fn changes_have_the_structure_of_the_configuration_file() {
         "hostname": "localhost", "hub": {"partitions": 4}, "events": {"retention_hours": 48},
         "query": {"indexed_tags": ["tags.floor", "a.b", "floor"]},
     });
-    let updated = default.updated(&changes).unwrap();
+    let updated = default.with_changes(&changes).unwrap();
     assert_eq!(updated.events_retention_hours, 48);
     assert_eq!(updated.indexed_tags, ["a.b", "floor"]);
     assert_eq!(
         updated.to_json()["events"],
         json!({"retention_hours": 48, "retention_bytes": null})
     );
-    assert_eq!(updated.updated(&updated.to_json()).unwrap(), updated);
+    assert_eq!(updated.with_changes(&updated.to_json()).unwrap(), updated);
 }
 
 #[test]
@@ -104,10 +104,11 @@ fn errors_name_the_key_and_the_solution() {
         ("limits.profile", json!("tiny"), "must be default or classic, found tiny"),
         ("query.indexed_tags", json!("floor,a..b"), "must be at most 16 paths"),
     ] {
-        let error = HubSettings::default().updated(&json!({ key: value })).unwrap_err().to_string();
+        let error =
+            HubSettings::default().with_changes(&json!({ key: value })).unwrap_err().to_string();
         assert!(error.starts_with(&format!("{key}: {expected}")), "{error}");
     }
-    let error = HubSettings::default().updated(&json!([])).unwrap_err();
+    let error = HubSettings::default().with_changes(&json!([])).unwrap_err();
     assert_eq!(error, SettingError::NotAnObject);
 }
 
@@ -115,7 +116,7 @@ fn errors_name_the_key_and_the_solution() {
 fn errors_and_suggestions_are_bounded() {
     let long = "x".repeat(100_000);
     for changes in [json!({ long.as_str(): 1 }), json!({ "limits.profile": long })] {
-        assert!(HubSettings::default().updated(&changes).unwrap_err().to_string().len() < 300);
+        assert!(HubSettings::default().with_changes(&changes).unwrap_err().to_string().len() < 300);
     }
 }
 
