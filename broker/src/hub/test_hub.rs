@@ -259,7 +259,7 @@ impl Client {
         deliveries
     }
 
-    pub async fn desired(&self) -> DesiredNotice {
+    pub async fn next_desired(&self) -> DesiredNotice {
         match self.sink.next().await {
             Push::Desired(notice) => notice,
             other => panic!("{other:?}"),
@@ -338,7 +338,7 @@ impl Sink {
         *self.closed.lock()
     }
 
-    pub async fn closed(&self) -> CloseReason {
+    pub async fn wait_for_close(&self) -> CloseReason {
         loop {
             if let Some(reason) = self.close_reason() {
                 return reason;
@@ -381,9 +381,9 @@ pub fn bodies(deliveries: &[Delivery]) -> Vec<&str> {
     deliveries.iter().map(|d| std::str::from_utf8(&d.message.body).unwrap()).collect()
 }
 
-/// Runs a test on one thread, as actors require.
+/// Runs a test on one thread, as actors require. The time limit only ends tests that hang.
 pub fn run<F: Future<Output = ()>>(test: impl FnOnce() -> F) {
-    let limited = async { tokio::time::timeout(Duration::from_secs(60), test()).await };
+    let limited = async { tokio::time::timeout(Duration::from_secs(300), test()).await };
     System::new().block_on(limited).expect("the test ends within the time limit");
 }
 

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use super::super::event::Ticket;
 use super::*;
 
-fn received(body: &'static [u8]) -> Event {
+fn c2d_event(body: &'static [u8]) -> Event {
     Event::Received(C2dMessage {
         ticket: Ticket(Bytes::new()),
         id: Some("m1".into()),
@@ -38,7 +38,7 @@ fn events_are_formatted_as_text_and_json() {
         json!({"event": "telemetryNotTaken", "number": 3, "reason": "too large"}),
     );
     check(
-        &received(b"hello"),
+        &c2d_event(b"hello"),
         "message m1 received: hello  room=kitchen  flag",
         json!({
             "event": "messageReceived", "messageId": "m1", "body": "hello",
@@ -92,12 +92,12 @@ fn events_are_formatted_as_text_and_json() {
 #[test]
 fn control_characters_are_escaped() {
     let format_line = |event: &Event| line("dev1", event, SystemTime::UNIX_EPOCH, false);
-    assert!(format_line(&received(b"a\x1b[2Jb\n")).contains(r"received: a\u{1b}[2Jb\n  room"));
-    assert!(format_line(&received(b"\xff\xfe")).contains("received: <2 bytes>"));
-    let long = format_line(&received(&[b'x'; 300]));
+    assert!(format_line(&c2d_event(b"a\x1b[2Jb\n")).contains(r"received: a\u{1b}[2Jb\n  room"));
+    assert!(format_line(&c2d_event(b"\xff\xfe")).contains("received: <2 bytes>"));
+    let long = format_line(&c2d_event(&[b'x'; 300]));
     assert!(long.contains(&format!("{} …", "x".repeat(200))) && !long.contains(&"x".repeat(201)));
     let epoch = SystemTime::UNIX_EPOCH;
-    assert_eq!(object("d", &received(b"\xff\xfe"), epoch)["bodyBase64"], "//4=");
+    assert_eq!(object("d", &c2d_event(b"\xff\xfe"), epoch)["bodyBase64"], "//4=");
     assert!(line("d", &Event::Connected, epoch, true).contains("\x1b[1;36md\x1b[0m"));
 }
 
@@ -109,7 +109,7 @@ fn the_summary_contains_all_counters() {
         (Event::Lost { reason: String::new(), retry_in: Duration::ZERO }, 1),
         (Event::Stored { number: 1, latency: Duration::from_millis(2) }, 3),
         (Event::Stored { number: 2, latency: Duration::from_millis(10) }, 1),
-        (received(b"x"), 2),
+        (c2d_event(b"x"), 2),
         (Event::Completed { id: None }, 1),
         (Event::Called { name: "m".into(), payload: Bytes::new() }, 3),
         (Event::Desired { version: 1, patch: Value::Null }, 2),

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::session::{RemoteSession, SessionLink};
-use super::{ToCaller, ToLeader, encoded};
+use super::{ToCaller, ToLeader, encode};
 use crate::leader::actor::{ConnectRequest, SessionSink};
 
 /// Decodes a reply for its caller.
@@ -45,7 +45,7 @@ impl Caller {
         &self,
         request: R,
     ) -> Result<R::Reply, HubError> {
-        let request = encoded(&request);
+        let request = encode(&request);
         let (number, reply) =
             self.send(|number| ToLeader::Call { number, kind: R::KIND, request }, |_| {});
         let _cancel = Cancellation { caller: self, number };
@@ -93,7 +93,7 @@ impl Caller {
         register(&mut state);
         // Sent under the lock, so that messages leave in the order of their numbers. If the connection is closed, the
         // reply never arrives.
-        if self.0.out.send(encoded(&message(number))).is_err() {
+        if self.0.out.send(encode(&message(number))).is_err() {
             state.replies.remove(&number);
         }
         (number, reply)
@@ -103,7 +103,7 @@ impl Caller {
     pub(super) fn notify(&self, message: &ToLeader) {
         let _ordered = self.0.state.lock();
         // If the connection is closed, its sessions are gone, too.
-        let _ = self.0.out.send(encoded(message));
+        let _ = self.0.out.send(encode(message));
     }
 
     /// Ignores further events of a session.

@@ -47,6 +47,6 @@ enum ToCaller {
 }
 choice!(ToCaller { 1 Reply { 1 number, 2 reply }, 2 Session { 1 session, 2 event } });
 
-fn encoded(message: &impl wire::Member) -> Bytes {
+fn encode(message: &impl wire::Member) -> Bytes {
     wire::encode(message).into()
 }

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::{ToCaller, ToLeader, encoded};
+use super::{ToCaller, ToLeader, encode};
 use crate::leader::Leader;
 use crate::leader::actor::{ConnectRequest, Pending, SessionSink};
 use crate::router::DeviceSession;
@@ -92,13 +92,13 @@ impl Server {
 
 fn send(out: &mpsc::UnboundedSender<Bytes>, message: &ToCaller) {
     // If the connection is closed, nobody waits for the message.
-    let _ = out.send(encoded(message));
+    let _ = out.send(encode(message));
 }
 
 /// Answers a request of a session that has ended. The number is 0 if nobody waits for a reply.
 fn refuse(out: &mpsc::UnboundedSender<Bytes>, number: u64) {
     if number != 0 {
-        let reply = encoded(&Err::<(), _>(HubError::SessionFenced));
+        let reply = encode(&Err::<(), _>(HubError::SessionFenced));
         send(out, &ToCaller::Reply { number, reply });
     }
 }
@@ -136,7 +136,7 @@ async fn serve_session(
     };
     let opened = opened.map(DeviceSession::from);
     let connected = opened.as_ref().map(|session| session.info().clone());
-    let reply = encoded(&connected.map_err(Clone::clone));
+    let reply = encode(&connected.map_err(Clone::clone));
     send(out, &ToCaller::Reply { number, reply });
     let Ok(session) = opened else { return };
     while let Some((number, request)) = requests.recv().await {
@@ -173,7 +173,7 @@ async fn serve_session(
             }
             SessionRequest::PublishWill(message) => {
                 let stored = session.publish_will(*message).await;
-                return send(out, &ToCaller::Reply { number, reply: encoded(&stored) });
+                return send(out, &ToCaller::Reply { number, reply: encode(&stored) });
             }
             SessionRequest::Unsent(locks) => *sink.unsent.lock() = locks,
             SessionRequest::Received(pushes) => {
@@ -207,7 +207,7 @@ fn forward<T: wire::Member + 'static>(
             Ok(pending) => pending.await.unwrap_or(Err(HubError::ShuttingDown)),
             Err(error) => Err(error),
         };
-        send(&out, &ToCaller::Reply { number, reply: encoded(&reply) });
+        send(&out, &ToCaller::Reply { number, reply: encode(&reply) });
     });
 }
 

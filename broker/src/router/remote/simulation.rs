@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::server::Server;
 use super::transport::{Endpoint, Frame};
-use super::{Caller, encoded};
+use super::{Caller, encode};
 use crate::leader::Leader;
 
 /// Set to `1`, it lets all requests of this process pass through a simulated connection.
@@ -98,5 +98,5 @@ fn post(line: &mut Line, frame: &Frame) {
     let delay = rand::rng().random_range(Duration::ZERO..DELAY_MAX);
     let at = Instant::now() + delay;
     let at = line.back().map_or(at, |(last, _)| at.max(*last));
-    line.push_back((at, encoded(frame)));
+    line.push_back((at, encode(frame)));
 }

@@ -169,7 +169,7 @@ async fn exercise(caller: &Caller) {
     let if_match = IfMatch::Any;
     let updated = UpdateTwin { identity: identity.clone(), update, if_match };
     assert_eq!(caller.call(updated).await.unwrap().twin.desired.version, 2);
-    assert_eq!(client.desired().await.version, 2);
+    assert_eq!(client.next_desired().await.version, 2);
     let view = caller.call(GetTwin { identity: identity.clone() }).await.unwrap();
     assert_eq!(view.twin.reported.values["a"].to_string(), "1.5");
     assert_eq!(view.model_id.as_deref(), Some("dtmi:x;1"));

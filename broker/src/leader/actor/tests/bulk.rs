@@ -84,7 +84,7 @@ fn a_session_is_notified_of_an_imported_twin() {
             "properties": {"desired": {"a": 1}},
         }]);
         assert!(faults(&hub, item).await.is_empty());
-        assert_eq!(&client.desired().await.body[..], br#"{"a":1,"$version":2}"#);
+        assert_eq!(&client.next_desired().await.body[..], br#"{"a":1,"$version":2}"#);
         assert_eq!(client.sink.close_reason(), None);
     });
 }

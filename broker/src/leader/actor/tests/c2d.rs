@@ -205,7 +205,7 @@ fn a_session_with_a_full_buffer_is_closed_without_losing_messages() {
         client.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
         client.want_c2d(5);
         hub.send_c2d(device(), "1").await;
-        assert_eq!(client.sink.closed().await, CloseReason::Slow);
+        assert_eq!(client.sink.wait_for_close().await, CloseReason::Slow);
         let next = hub.connect(device()).await;
         next.want_c2d(5);
         assert_eq!(bodies(&next.c2d(1).await), ["1"]);

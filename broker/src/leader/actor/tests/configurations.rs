@@ -80,10 +80,10 @@ fn a_twin_is_configured_when_it_meets_the_condition_and_reset_when_it_no_longer_
         check(&hub, device(), json!({ "own": 1 }), &[]).await;
         let client = hub.connect(device()).await;
         client.want(DESIRED);
-        client.desired().await;
+        client.next_desired().await;
         hub.set_tags(device(), r#"{"floor":3}"#).await;
         check(&hub, device(), json!({"own":1,"t":66,"fan":{"speed":2}}), &[("a", "Applied")]).await;
-        let notice: Value = serde_json::from_slice(&client.desired().await.body).unwrap();
+        let notice: Value = serde_json::from_slice(&client.next_desired().await.body).unwrap();
         assert_eq!(notice, json!({ "t": 66, "fan": { "speed": 2 }, "$version": 3 }));
         hub.set_tags(device(), r#"{"floor":4}"#).await;
         check(&hub, device(), json!({ "own": 1 }), &[]).await;
@@ -285,8 +285,9 @@ fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
             client.want(DESIRED);
             becomes(&hub, device(), json!({ "t": 1 })).await;
             // A connected device is notified. It may first receive changes that it missed.
-            let notice =
-                || async { serde_json::from_slice::<Value>(&client.desired().await.body).unwrap() };
+            let notice = || async {
+                serde_json::from_slice::<Value>(&client.next_desired().await.body).unwrap()
+            };
             while notice().await["t"] != 1 {}
             let camera = hub.connect(module()).await;
             becomes(&hub, module(), json!({})).await;

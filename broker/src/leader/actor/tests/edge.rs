@@ -209,7 +209,7 @@ fn sessions_end_when_their_gateway_loses_its_permission() {
                 }
                 _ => tree.change("leaf2", |it| it.status = DeviceStatus::Disabled).await,
             }
-            let reason = client.sink.closed().await;
+            let reason = client.sink.wait_for_close().await;
             assert!(matches!(reason, CloseReason::Rekeyed | CloseReason::Disabled), "{change}");
             assert!(tree.connect("leaf2", gateway).await.is_err(), "{change}");
             assert_eq!(bystander.sink.close_reason(), None, "{change}");

@@ -83,7 +83,7 @@ fn a_twin_job_updates_the_selected_twins_and_notifies_their_devices() {
         assert_eq!(job.status, JobStatus::Completed);
         let expected = JobStatistics { devices: 1, succeeded: 1, ..Default::default() };
         assert_eq!(job.statistics, expected);
-        assert_eq!(client.desired().await.version, 2);
+        assert_eq!(client.next_desired().await.version, 2);
         assert_eq!(version(&hub, &device_of("e")), 1);
         let again = hub.router.create_job(twin_job("*")).await;
         assert_eq!(again, Err(HubError::JobAlreadyExists("j".into())));
@@ -231,7 +231,7 @@ fn a_shutdown_does_not_mark_pending_methods_as_failed() {
         client.method().await;
         hub.state.facts().stopping.store(true, Ordering::Relaxed);
         hub.router.close_sessions(CloseReason::ShuttingDown).await;
-        client.sink.closed().await;
+        client.sink.wait_for_close().await;
         // In the meantime, the job runner notices that its call was cancelled.
         for _ in 0..100 {
             tokio::task::yield_now().await;

@@ -211,7 +211,7 @@ fn if_a_session_is_full_one_waiting_call_fails_and_the_others_continue_to_wait()
             let full = hub.connect(device()).await;
             full.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
             full.want(METHODS);
-            assert_eq!(full.sink.closed().await, CloseReason::Slow);
+            assert_eq!(full.sink.wait_for_close().await, CloseReason::Slow);
             let client = hub.connect(device()).await;
             client.want(METHODS);
             for name in ["m1", "m2"] {

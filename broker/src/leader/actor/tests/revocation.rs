@@ -101,7 +101,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
                 hub.review_sessions().await;
                 assert_eq!(client.sink.close_reason(), None, "{change}");
             } else {
-                assert_eq!(client.sink.closed().await, CloseReason::Rekeyed, "{change}");
+                assert_eq!(client.sink.wait_for_close().await, CloseReason::Rekeyed, "{change}");
             }
             assert_eq!(bystander.sink.close_reason(), None, "{change}");
             let again = hub.router.authenticate(device(), &policy_token("mine")).await;
@@ -153,7 +153,7 @@ fn a_session_ends_when_its_certificate_authority_is_removed() {
                 "replaced" => put_certificate(&hub, "other", true).await,
                 _ => put_authority(&hub, false).await,
             }
-            assert_eq!(client.sink.closed().await, CloseReason::Rekeyed, "{change}");
+            assert_eq!(client.sink.wait_for_close().await, CloseReason::Rekeyed, "{change}");
         }
     });
 }
@@ -169,7 +169,7 @@ fn a_change_by_another_node_takes_effect_when_it_is_applied() {
         hub.router.set_policy(policy).await.unwrap();
         let client = connect(&hub, policy_token("mine")).await;
         hub.system().change(&Command::DeletePolicy("mine".into())).await.unwrap();
-        assert_eq!(client.sink.closed().await, CloseReason::Rekeyed);
+        assert_eq!(client.sink.wait_for_close().await, CloseReason::Rekeyed);
         assert!(hub.router.policies().get("mine").is_none());
     });
 }

@@ -44,7 +44,7 @@ fn an_older_session_finishes_before_the_newer_one_starts() {
         older.want_c2d(5);
         let lock = older.c2d(1).await[0].lock;
         let finishing = async {
-            assert_eq!(older.sink.closed().await, CloseReason::TakenOver);
+            assert_eq!(older.sink.wait_for_close().await, CloseReason::TakenOver);
             hub.send_c2d(device(), "2").await;
             let patched = older.session.patch_reported(r#"{"n":1}"#.into(), None).unwrap();
             let settled = older.session.settle_c2d(lock, Settlement::Complete).unwrap();

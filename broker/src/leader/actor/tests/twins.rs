@@ -26,7 +26,7 @@ fn a_subscribed_session_receives_changes_in_order_without_gaps() {
             hub.set_desired(device(), &json!({ "n": n, "a": null }).to_string()).await;
         }
         for n in 0..10 {
-            let notice = client.desired().await;
+            let notice = client.next_desired().await;
             assert_eq!(notice.version, 3 + n);
             assert_eq!(json(&notice.body), json!({ "n": n, "a": null, "$version": 3 + n }));
         }
@@ -34,7 +34,7 @@ fn a_subscribed_session_receives_changes_in_order_without_gaps() {
         hub.set_desired(device(), r#"{"a":3}"#).await;
         assert!(client.sink.is_empty(), "the session has unsubscribed");
         client.want(DESIRED);
-        let missed = client.desired().await;
+        let missed = client.next_desired().await;
         assert_eq!(json(&missed.body), json!({ "n": 9, "a": 3, "$version": 13 }));
     });
 }
@@ -49,7 +49,10 @@ fn missed_changes_are_sent_once_as_a_complete_section() {
         hub.set_desired(device(), r#"{"b":2}"#).await;
         let client = hub.connect(device()).await;
         client.want(DESIRED);
-        assert_eq!(json(&client.desired().await.body), json!({ "a": 1, "b": 2, "$version": 3 }));
+        assert_eq!(
+            json(&client.next_desired().await.body),
+            json!({ "a": 1, "b": 2, "$version": 3 })
+        );
         // Subscribing again, in this session or a new one, does not repeat changes that were received.
         client.want(DESIRED);
         twin(&client).await;
@@ -72,7 +75,7 @@ fn missed_changes_are_sent_once_as_a_complete_section() {
         client.session.saw_desired(4);
         client.want(DESIRED);
         hub.set_desired(device(), r#"{"c":4}"#).await;
-        assert_eq!(client.desired().await.version, 5);
+        assert_eq!(client.next_desired().await.version, 5);
     });
 }
 
@@ -84,25 +87,28 @@ fn unconfirmed_changes_are_sent_again_in_the_next_session() {
         client.want(DESIRED);
         hub.set_desired(device(), r#"{"a":1}"#).await;
         hub.set_desired(device(), r#"{"b":2}"#).await;
-        client.session.saw_desired(client.desired().await.version);
-        assert_eq!(client.desired().await.version, 3);
+        client.session.saw_desired(client.next_desired().await.version);
+        assert_eq!(client.next_desired().await.version, 3);
         twin(&client).await;
         // The connection ends before the second change arrives. It is unknown whether the twin response arrived.
         drop(client);
         let client = hub.connect(device()).await;
         client.want(DESIRED);
-        assert_eq!(json(&client.desired().await.body), json!({ "a": 1, "b": 2, "$version": 3 }));
+        assert_eq!(
+            json(&client.next_desired().await.body),
+            json!({ "a": 1, "b": 2, "$version": 3 })
+        );
         // Confirmations of a closed session are ignored, and so are versions that do not exist yet.
         let newer = hub.connect(device()).await;
         client.session.saw_desired(3);
         newer.want(DESIRED);
-        assert_eq!(newer.desired().await.version, 3);
+        assert_eq!(newer.next_desired().await.version, 3);
         newer.session.saw_desired(99);
         drop(newer);
         let client = hub.connect(device()).await;
         client.want(DESIRED);
         hub.set_desired(device(), r#"{"c":3}"#).await;
-        assert_eq!(json(&client.desired().await.body), json!({ "c": 3, "$version": 4 }));
+        assert_eq!(json(&client.next_desired().await.body), json!({ "c": 3, "$version": 4 }));
     });
 }
 
@@ -115,7 +121,7 @@ fn the_operator_can_disable_notifications_about_missed_changes() {
         let client = hub.connect(device()).await;
         client.want(DESIRED);
         hub.set_desired(device(), r#"{"b":1}"#).await;
-        let notice = client.desired().await;
+        let notice = client.next_desired().await;
         assert_eq!(json(&notice.body), json!({ "b": 1, "$version": 3 }));
     });
 }
@@ -160,7 +166,7 @@ fn a_device_and_its_module_have_separate_twins() {
         of_device.want(DESIRED);
         of_module.want(DESIRED);
         hub.set_desired(module(), r#"{"of":"module"}"#).await;
-        assert_eq!(json(&of_module.desired().await.body)["of"], "module");
+        assert_eq!(json(&of_module.next_desired().await.body)["of"], "module");
         assert!(of_device.sink.is_empty());
         drop(of_module);
         let view = hub.router.twin(module()).await.unwrap();
@@ -176,12 +182,12 @@ fn a_slow_session_is_closed_and_receives_all_changes_when_it_reconnects() {
         let client = hub.connect(device()).await;
         client.want(DESIRED);
         hub.set_desired(device(), r#"{"a":1}"#).await;
-        client.desired().await;
+        client.next_desired().await;
         client.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
         hub.set_desired(device(), r#"{"b":1}"#).await;
-        assert_eq!(client.sink.closed().await, CloseReason::Slow);
+        assert_eq!(client.sink.wait_for_close().await, CloseReason::Slow);
         let next = hub.connect(device()).await;
         next.want(DESIRED);
-        assert_eq!(json(&next.desired().await.body), json!({ "a": 1, "b": 1, "$version": 3 }));
+        assert_eq!(json(&next.next_desired().await.body), json!({ "a": 1, "b": 1, "$version": 3 }));
     });
 }
