@@ -12,7 +12,7 @@ use ironhub_domain::registry::{
     PutMode, PutModule, RegenerateRequest, RegistryOperation, RotatedKeys, TwinImport,
 };
 
-use super::{Leader, fresh};
+use super::{Leader, random_values};
 use crate::clock;
 
 /// Maximum attempts to replace a key if the identity is changed concurrently.
@@ -66,7 +66,7 @@ impl Leader {
                     PutMode::Update(_) => self.existing_actor(&request.id)?,
                     PutMode::Create | PutMode::CreateOrUpdate(_) => self.writable(&request.id)?,
                 };
-                let put = PutDevice { mode, request, fresh: fresh::fresh(clock::now()) };
+                let put = PutDevice { mode, request, fresh: random_values::generate(clock::now()) };
                 match twin {
                     None => handle.put(put).await.map(drop),
                     Some(twin) => {
@@ -77,7 +77,7 @@ impl Leader {
             }
             RegistryOperation::PutModule { mode, request, twin } => {
                 let handle = self.existing_actor(&request.device)?;
-                let put = PutModule { mode, request, fresh: fresh::fresh(clock::now()) };
+                let put = PutModule { mode, request, fresh: random_values::generate(clock::now()) };
                 match twin {
                     None => handle
                         .ask(|actor, reply, ctx| {
@@ -159,7 +159,7 @@ impl Leader {
         identity: &IdentityId,
         request: &RegenerateRequest,
     ) -> Result<RotatedKeys, HubError> {
-        let new_keys = fresh::fresh(clock::now()).keys;
+        let new_keys = random_values::generate(clock::now()).keys;
         let keys = match &identity.module {
             None => {
                 let current = self.identity(&identity.device).await?.identity;

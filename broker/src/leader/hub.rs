@@ -10,7 +10,7 @@ use ironhub_domain::partition::{Command, ConsumerGroup, Outcome};
 use ironhub_domain::registry::{IfMatch, PolicyKey, PutMode};
 use tokio::sync::watch;
 
-use super::{Leader, fresh};
+use super::{Leader, random_values};
 use crate::clock;
 use crate::partition::{SystemChanges, reader::hub_error, records};
 
@@ -39,7 +39,7 @@ impl Leader {
         body: Bytes,
         mode: PutMode,
     ) -> Result<Document, HubError> {
-        let etag = fresh::fresh(clock::now()).etag;
+        let etag = random_values::generate(clock::now()).etag;
         let document = Document { id: id.to_owned(), etag, body };
         let put = Command::PutDocument { kind, document, mode };
         let outcome = self.state.system().change(&put).await;
@@ -74,7 +74,7 @@ impl Leader {
         let name = policy.name.clone();
         self.decide_policy(&name, |current| {
             let keys = current.map(|current| current.keys.clone());
-            let keys = keys.unwrap_or_else(|| fresh::fresh(clock::now()).keys);
+            let keys = keys.unwrap_or_else(|| random_values::generate(clock::now()).keys);
             let mut policy = policy.clone();
             for (key, hub) in [
                 (&mut policy.keys.primary, keys.primary),
@@ -98,7 +98,7 @@ impl Leader {
     ) -> Result<Policy, HubError> {
         let decided = self.decide_policy(name, |current| {
             let current = current.ok_or_else(|| HubError::PolicyNotFound(name.to_owned()))?;
-            let new_keys = fresh::fresh(clock::now()).keys;
+            let new_keys = random_values::generate(clock::now()).keys;
             let keys = key.rotate(&Authentication::Sas(current.keys.clone()), &new_keys)?;
             Ok(Policy { keys, ..current.clone() })
         });

@@ -13,9 +13,8 @@ pub mod delivery;
 mod device;
 mod documents;
 mod edge;
-mod entries;
 pub mod event_source;
-mod fresh;
+mod export;
 mod hub;
 mod hub_state;
 mod jobs;
@@ -23,6 +22,7 @@ mod notice_queue;
 mod notices;
 pub(crate) mod previous_format;
 pub mod query;
+mod random_values;
 mod refusal;
 mod routing;
 mod service;
@@ -52,9 +52,9 @@ use crate::leader::query::Queries;
 use crate::metrics::device as meters;
 
 pub use answers::Answer;
-pub(crate) use fresh::new_key;
 pub use hub_state::HubState;
 pub use notices::NoticeQueues;
+pub(crate) use random_values::new_key;
 pub use session::LocalSession;
 
 /// The partitions that this node leads. Cheap to clone.
@@ -184,7 +184,7 @@ impl Leader {
         let _hierarchy = self.lock_hierarchy(&request).await;
         self.check_parent(&request).await?;
         let handle = self.writable(&request.id)?;
-        handle.put(PutDevice { mode, request, fresh: fresh::fresh(clock::now()) }).await
+        handle.put(PutDevice { mode, request, fresh: random_values::generate(clock::now()) }).await
     }
 
     /// Deletes a device and closes its sessions.

@@ -11,7 +11,7 @@ use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::registry::{IfMatch, ModuleRequest, PutMode, PutModule};
 use ironhub_domain::twin::TwinUpdate;
 
-use super::{Leader, fresh};
+use super::{Leader, random_values};
 use crate::clock;
 use crate::partition::records;
 use ironhub_api::views::{ModuleView, TwinView};
@@ -108,7 +108,7 @@ impl Leader {
         request: ModuleRequest,
     ) -> Result<ModuleView, HubError> {
         let handle = self.existing_actor(&request.device)?;
-        let fresh = fresh::fresh(clock::now());
+        let fresh = random_values::generate(clock::now());
         let put = Box::new(PutModule { mode, request, fresh });
         handle.ask(|actor, reply, ctx| actor.put_module(put, reply, ctx)).await
     }
@@ -141,7 +141,7 @@ impl Leader {
         if_match: Option<IfMatch>,
     ) -> Result<Authority, HubError> {
         let now = clock::now();
-        let etag = fresh::fresh(now).etag;
+        let etag = random_values::generate(now).etag;
         let authority = Box::new(Authority { etag, created: now, updated: now, ..authority });
         let precondition = if_match.unwrap_or(IfMatch::Any);
         let put = Command::PutAuthority { authority, precondition };

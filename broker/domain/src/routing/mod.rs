@@ -5,6 +5,7 @@
 
 mod blob_name;
 mod body;
+mod condition;
 mod endpoint;
 mod json;
 mod part;

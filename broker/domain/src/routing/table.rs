@@ -1,5 +1,6 @@
 //! Compiled routing documents.
 
+use super::condition;
 use super::endpoint::Endpoint;
 use super::route::{BUILT_IN, Routing};
 use super::view::MessageView;
@@ -105,7 +106,7 @@ impl RoutingTable {
             let compiled = CompiledRoute {
                 index,
                 source: route.source,
-                condition: read_condition(&what, &route.condition)?,
+                condition: condition::parse(&what, &route.condition)?,
                 destinations: table.find_destinations(&what, &route.endpoints)?,
             };
             if route.enabled {
@@ -256,16 +257,6 @@ impl CompiledValue {
                 None => literal.clone(),
             },
         }
-    }
-}
-
-fn read_condition(what: &str, text: &str) -> Result<Option<Condition>, HubError> {
-    if text.trim().is_empty() {
-        return Ok(None);
-    }
-    match Condition::parse(text, Dialect::Routing) {
-        Ok(condition) => Ok(Some(condition)),
-        Err(error) => refuse(format!("{what}: condition: {error}")),
     }
 }
 

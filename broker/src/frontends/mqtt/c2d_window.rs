@@ -7,7 +7,7 @@ use ironhub_wire::mqtt::device_topic::C2dTopic;
 use ironhub_wire::mqtt::encode;
 use ironhub_wire::mqtt::packet::{Delivery, PacketId, QoS};
 
-use super::d2c::Identity;
+use super::d2c_message::Identity;
 use super::write_buffer::WriteBuffer;
 
 /// Maximum number of unacknowledged messages (device-protocols.md 2.3).

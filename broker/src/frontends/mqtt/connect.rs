@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
 use super::MqttContext;
-use super::d2c::{self, Identity};
+use super::d2c_message::{self, Identity};
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::{Cause, connack_code};
@@ -213,12 +213,13 @@ async fn log_in(
     context: &MqttContext,
 ) -> Result<SessionParts, Refusal> {
     let (name, identity, credentials) = read(connect, certificate, context)?;
-    let will = match connect.will.as_ref().map(|will| d2c::will(will, &identity)).transpose() {
-        Ok(will) => will.map(Box::new),
-        // Many devices have a will with a topic of another broker. The hub ignores it.
-        Err(Cause::UnknownTopic | Cause::OtherIdentity) => None,
-        Err(cause) => return Err(Refusal::not_authorized(format!("will: {cause}"))),
-    };
+    let will =
+        match connect.will.as_ref().map(|will| d2c_message::will(will, &identity)).transpose() {
+            Ok(will) => will.map(Box::new),
+            // Many devices have a will with a topic of another broker. The hub ignores it.
+            Err(Cause::UnknownTopic | Cause::OtherIdentity) => None,
+            Err(cause) => return Err(Refusal::not_authorized(format!("will: {cause}"))),
+        };
     let inbox: Arc<Inbox> = Arc::new(Inbox::default());
     let id = identity.id();
     let request = ConnectRequest {

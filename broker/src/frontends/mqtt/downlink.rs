@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::c2d_window::{C2dWindow, WINDOW, WriteOutcome};
-use super::d2c::Identity;
+use super::d2c_message::Identity;
 use super::requests::{Request, Requests, SubscriptionAck, publish_at_most_once};
 use super::subscriptions::Subscriptions;
 use super::write_buffer::WriteBuffer;

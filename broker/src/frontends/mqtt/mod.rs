@@ -10,7 +10,7 @@
 
 mod c2d_window;
 mod connect;
-mod d2c;
+mod d2c_message;
 mod deadlines;
 mod downlink;
 mod errors;

@@ -10,7 +10,7 @@ use ironhub_wire::mqtt::packet::{Delivery, Packet, Publish};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::d2c::{self, Identity};
+use super::d2c_message::{self, Identity};
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::Cause;
@@ -136,7 +136,7 @@ impl Packets<'_> {
             let reply = self.downlink.request(request, publish.payload, self.device);
             return Ok(reply.map_or(Published::Complete, Published::Pending));
         }
-        let message = d2c::message(publish, self.identity)?;
+        let message = d2c_message::message(publish, self.identity)?;
         if let Some(faults) = &mut self.faults
             && faults.inject_fault(&message, Instant::now())
         {

@@ -27,7 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::connect::SessionParts;
-use super::d2c::Identity;
+use super::d2c_message::Identity;
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::Cause;

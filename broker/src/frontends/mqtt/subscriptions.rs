@@ -5,7 +5,7 @@ use ironhub_wire::mqtt::filter::TopicSet;
 use ironhub_wire::mqtt::hub_topic::{Subscription, parse_filter};
 use ironhub_wire::mqtt::packet::QoS;
 
-use super::d2c::Identity;
+use super::d2c_message::Identity;
 use crate::router::request::Features;
 
 use ironhub_domain::limits::FILTER_BYTES_MAX;

@@ -6,7 +6,7 @@ use ironhub_domain::method::MethodAnswer;
 use ironhub_wire::amqp::message::MessageBuilder;
 use ironhub_wire::amqp::{DecodeError, Message, MessageId, Properties, Value};
 
-use super::d2c::BadMessage;
+use super::d2c_message::BadMessage;
 use crate::router::request::MethodRequest;
 
 /// Common prefix of the correlation ids of a session. Responses to calls of earlier sessions have another prefix.

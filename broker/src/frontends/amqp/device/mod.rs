@@ -3,13 +3,13 @@
 //! A connection can carry thousands of identities. [`Devices`] stores all of them and processes only those whose
 //! [`inbox`] was woken. [`session`] is the state of one identity, [`link`] defines the purposes of links,
 //! [`transfers`] handles their messages, and [`telemetry`] holds D2C messages until they are stored. [`handover`]
-//! passes on the remaining messages of disconnected clients. [`d2c`], [`c2d`], [`twin`] and [`methods`] encode and
+//! passes on the remaining messages of disconnected clients. [`d2c_message`], [`c2d`], [`twin`] and [`methods`] encode and
 //! decode messages.
 
 pub(super) mod address;
 mod c2d;
 mod credentials;
-mod d2c;
+mod d2c_message;
 mod faults;
 mod handover;
 pub(super) mod inbox;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::OUTPUT_BYTES_MAX;
 use super::c2d::settlement;
-use super::d2c;
+use super::d2c_message;
 use super::link::Purpose;
 use super::methods;
 use super::operation::{Done, Operation, Progress, RequestContext, Settle};
@@ -65,7 +65,7 @@ impl Device {
                 return 0;
             }
         };
-        let messages = match d2c::messages(format, &outer) {
+        let messages = match d2c_message::messages(format, &outer) {
             Ok(messages) => messages,
             Err(bad) => {
                 reject(incoming, bad.error(), connection);
@@ -88,7 +88,7 @@ impl Device {
         message: &Bytes,
         connection: &mut Connection,
     ) {
-        let answer = Message::split(message).map_err(d2c::BadMessage::from);
+        let answer = Message::split(message).map_err(d2c_message::BadMessage::from);
         match answer.and_then(|message| methods::answer(&message, &self.nonce)) {
             Ok(answer) => {
                 if let (Some((id, answer)), Some(session)) = (answer, self.session()) {

@@ -20,7 +20,7 @@ pub(crate) fn new_key() -> String {
 
 /// Random keys, a random ETag, and a generation id in the form of Azure IoT Hub: the time in units of 100 ns since the
 /// year 1. The digits below a millisecond are random, which makes it unique.
-pub(super) fn fresh(now: UnixMs) -> Fresh {
+pub(super) fn generate(now: UnixMs) -> Fresh {
     const UNIX_EPOCH_MS: u64 = 62_135_596_800_000;
     let mut random = [0u8; 8];
     rand::rng().fill_bytes(&mut random);
