@@ -38,12 +38,18 @@ pub(crate) async fn convert_documents(leader: Leader) {
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         let to_json = leader.facts().condition.has_old_nodes();
-        if is_all_json != Some(to_json) {
-            let found = convert::<Job>(&leader, to_json).await
-                | convert::<TransferJob>(&leader, to_json).await
-                | convert::<StoredConfiguration>(&leader, to_json).await;
-            is_all_json = (!found).then_some(to_json);
+        // A write that began before an old node returned can end after a pass, so the passes continue while there is one.
+        if !to_json && is_all_json == Some(false) {
+            continue;
         }
+        // Configurations come first, because an old node cannot start its hub without them.
+        let found = convert::<StoredConfiguration>(&leader, to_json).await
+            | convert::<Job>(&leader, to_json).await
+            | convert::<TransferJob>(&leader, to_json).await;
+        if !found && to_json && is_all_json != Some(true) {
+            tracing::info!("nodes of the previous version can read all jobs and configurations");
+        }
+        is_all_json = (!found).then_some(to_json);
     }
 }
 
