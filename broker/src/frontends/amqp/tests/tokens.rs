@@ -8,7 +8,7 @@ use ironhub_wire::amqp::{MessageId, Role, Symbol, Value};
 use super::client::{Client, status};
 use super::frontend::Frontend;
 use crate::client::sas::{KeyForm, token};
-use crate::hub::test_hub::{HOST, POLICY_KEY, run};
+use crate::hub::test_hub::{HOST, KEY, POLICY_KEY, run};
 
 const PARTITION: &str = "hub1/ConsumerGroups/$Default/Partitions/0";
 const FAR: u64 = 4_000_000_000;
@@ -250,7 +250,7 @@ fn plain_requires_a_policy_with_its_token_or_key() {
             ("service", "d3Jvbmc=", SaslCode::Auth),
             ("service", "", SaslCode::Auth),
             ("nobody", POLICY_KEY, SaslCode::Auth),
-            ("dev1@sas.hub1", POLICY_KEY, SaslCode::Auth),
+            ("dev1@sas.hub1", KEY, SaslCode::Auth),
             ("service@sas.root.hub1", POLICY_KEY, SaslCode::Auth),
         ] {
             let mut client = Client::new(amqp.stream(65536));

@@ -171,7 +171,7 @@ fn stores_pre_settled_messages_and_returns_their_credit() {
         // More messages than the initial credit: credit is returned without a disposition.
         for n in 0..2_500u32 {
             client.transfer_of(2, 0, true, &message(&n.to_be_bytes())).await;
-            if n % 400 == 399 {
+            if n % 100 == 99 {
                 amqp.hub.events(n as usize + 1).await;
             }
         }
