@@ -21,7 +21,7 @@ use crate::hub::hub_env::connection_host;
 use crate::leader::new_key;
 
 pub(super) const NODE_FILE: &str = "node.json";
-/// Format version of the data directory. Version 1 had no identity of the hub, and another log format.
+/// Format version of the data directory.
 const FORMAT: u32 = 2;
 
 /// Properties of a data directory. A copy is in the directory of the log, so that the loss of one file does no harm.
@@ -31,7 +31,7 @@ pub(super) struct NodeFile {
     pub(super) node_id: u64,
     /// Number of device partitions of the hub.
     pub(super) partitions: u32,
-    /// Id of the hub. Missing in version 1.
+    /// Id of the hub. Empty until the node has created a hub or joined one.
     #[serde(default)]
     hub: String,
     /// Serial number that the hub assigned to this data directory. 0 for the node that created the hub.
@@ -78,7 +78,6 @@ impl NodeFile {
         if node.hub.is_empty() {
             node.hub = hex::encode(rand::random::<[u8; 16]>());
         }
-        node.format = FORMAT;
         node.write(dir)?;
         Ok(node)
     }
@@ -186,8 +185,8 @@ impl NodeFile {
         let node: Self =
             serde_json::from_str(text).context("invalid node file in the data directory")?;
         anyhow::ensure!(
-            (1..=FORMAT).contains(&node.format),
-            "the data directory has format {}, but this version of ironhub supports only formats up to {FORMAT}",
+            node.format == FORMAT,
+            "the data directory has format {}, but this version of ironhub supports only format {FORMAT}",
             node.format
         );
         let asked = config.cluster.node_id;
