@@ -60,7 +60,8 @@ class Java:
         with open(self.log, "wb") as errors:
             self.process = subprocess.Popen(
                 # A small heap, because the hub and the tests need memory too.
-                ["java", "-Xmx256m", "-XX:+UseSerialGC", "-cp", f"{root}/classes:{root}/jars/*", "Driver", hub.ca],
+                ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp",
+                 f"{root}/classes:{root}/jars/*", "Driver", hub.ca],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, text=True, encoding="utf-8",
             )
         self.numbers = itertools.count(1)

@@ -2,6 +2,7 @@
 close, and other clients must be able to log in all the time."""
 
 import asyncio
+import itertools
 import json
 import ssl
 import threading
@@ -87,8 +88,9 @@ async def fill_all(count, fill):
     while closed() == before and time.monotonic() < deadline:
         await asyncio.sleep(0.1)
     assert closed() > before, "the hub closed nothing"
-    for task in tasks:
-        task.cancel()
+    # Before Python 3.12, `wait_for` can swallow a cancellation. The task would then wait minutes for a timeout of the hub.
+    while any([task.cancel() for task in tasks]):
+        await asyncio.wait(tasks, timeout=0.1)
     return [one for one in await asyncio.gather(*tasks, return_exceptions=True) if isinstance(one, Amqp)]
 
 
@@ -168,8 +170,12 @@ async def test_http2_responses(hub, device):
     created = hub.registry.request("POST", "/devices", items)
     assert created.status == 200, created
     token = sas.token("localhost", hub.registry.key, hub.registry.policy)
+    numbers = itertools.count()
 
     async def fill():
+        # A policy can have 32 queries at a time. If all started together, the hub would refuse most of them, and the rest
+        # would not fill its memory.
+        await asyncio.sleep(0.4 * next(numbers))
         client = await Http2.open(hub, window=0)
         for _ in range(8):
             stream = client.request("POST", "/devices/query?api-version=2021-04-12", ends=False, authorization=token,
