@@ -155,7 +155,7 @@ pub enum NodeError {
     },
 }
 
-/// An error, classified by what it stops.
+/// An error that stops either one replica or the whole node.
 #[derive(Debug)]
 pub(crate) enum Fault {
     /// Stops one replica.
