@@ -27,8 +27,8 @@ use crate::storage::{Area, Change, StateStore, StorageError};
 
 /// A pseudo-group for the messages that carry log positions.
 pub(super) const NODES: GroupId = GroupId(u32::MAX);
-/// A pseudo-group for the keys of this module's rows. No hub has so many partitions. It is not higher, because the
-/// salvage of a damaged database iterates over all groups up to the highest one.
+/// A pseudo-group for the keys of this module's rows, above all partitions. It must stay small, because the salvage of
+/// a damaged database iterates over all groups up to the highest one.
 const ROWS: u32 = 4095;
 
 /// How far a node has written its log.

@@ -15,7 +15,7 @@ use crate::net::admission::Held;
 /// Smaller parts of a response are not counted, because a connection can have only a few of them.
 const SMALL_BYTES: usize = 8 * 1024;
 
-/// The body of a request, which is collected in memory. What was received counts until the request has ended.
+/// The body of a request, which is collected in memory. Received bytes count until the request has ended.
 pub(super) struct Received<B> {
     body: B,
     received: usize,

@@ -158,7 +158,7 @@ fn checksum(segment: u32, offset: u64, header: &[u8], directory: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, directory)
 }
 
-/// Parses the frame at `offset` of a segment, or returns why there is none. The parts of the frame may be damaged.
+/// Parses the frame at `offset` of a segment, or returns why it is invalid. The parts of the frame may be damaged.
 pub(super) fn parse(bytes: &[u8], segment: u32, offset: usize) -> Result<Frame<'_>, &'static str> {
     let rest = bytes.get(offset..).unwrap_or_default();
     let Some((header, rest)) = rest.split_at_checked(HEADER_BYTES) else {

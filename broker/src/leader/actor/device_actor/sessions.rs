@@ -169,7 +169,7 @@ impl DeviceActor {
         }
     }
 
-    /// Asks the live session of the identity to finish. Returns `false` if there is none or it cannot finish.
+    /// Asks the live session of the identity to finish. Returns `false` if no session can finish.
     fn finish_session(
         &mut self,
         module: Option<&ModuleId>,
