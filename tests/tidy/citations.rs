@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// Documents in `docs/` that comments cite by section, as in "design.md 2".
+/// Documents below `docs/` that comments cite by file name and section, as in "design.md 2".
 pub const CITED: [&str; 5] =
     ["EDGE.md", "GATEWAY.md", "design.md", "device-protocols.md", "service-protocols.md"];
 

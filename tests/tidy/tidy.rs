@@ -111,7 +111,10 @@ fn the_repository_follows_its_conventions() {
     let read = |file: &Path| {
         fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
     };
-    let documents = CITED.map(|name| (name, sections(&read(&root.join("docs").join(name)))));
+    let documents = CITED.map(|name| {
+        let file = files.iter().find(|file| file.ends_with(name)).expect("a cited document");
+        (name, sections(&read(file)))
+    });
     let mut violations = Vec::new();
     for file in &files {
         let path = file.strip_prefix(root).expect("below the root").to_string_lossy().into_owned();
