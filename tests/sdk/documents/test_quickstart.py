@@ -1,101 +1,175 @@
-"""The programs of docs/QUICKSTART.md work as they are written. Those in C and C# are not run here."""
+"""A new user follows the README, the quick start and the READMEs of the examples, one after the other.
 
+The tests replace only the commands that install SDKs: they use those of tests/sdk, and compare the versions. The examples
+in C and .NET are not run.
+"""
+
+import json
 import os
+import platform
+import re
+import shutil
 import subprocess
+import tarfile
 import tomllib
-from pathlib import Path
 
-import eventhub
 import pytest
 from compiled_client import directory
 from java_client import NEEDS_JAVA
-from quickstart import code
-from test_readme import type_in
-from waiting import LIMIT, until
+from pages import PREPARE, ROOT, SDK, Terminals, block, blocks
+from waiting import until
 
-SDK = os.environ["IRONHUB_SDK"]
+QUICKSTART = "docs/QUICKSTART.md"
+# Results of installations in a checkout.
+INSTALLED = [".venv", "node_modules", "target", "build", "azure-iot-sdk-c", "quickstart", "hub.p12"]
+
+
+def wait_for_free_ports():
+    """A hub can end later than the shell that has started it."""
+    until(lambda: not subprocess.check_output(["ss", "-Htl", "sport = 9600"]), "the end of the hub")
 
 
 @pytest.fixture(scope="module")
-def environment(hub):
-    """The environment variables that the page tells its readers to set."""
-    created = type_in(hub, "ironhub device create dev1")
-    assert created.returncode == 0, created
-    return {**os.environ, **hub.settings, "DEVICE_CONNECTION_STRING": created.stdout.strip(), "HUB_CA": hub.ca}
+def first_hub(tmp_path_factory):
+    """Follows the first section of the README with an archive of the tested program. Yields the folder and the hub's terminal."""
+    downloads = tmp_path_factory.mktemp("downloads")
+    name = f"ironhub-0.1.0-{platform.machine()}-linux"
+    program = tarfile.TarInfo(f"{name}/ironhub")
+    program.type = tarfile.SYMTYPE
+    program.linkname = os.environ["IRONHUB_BIN"]
+    with tarfile.open(downloads / f"{name}.tar.gz", "w:gz") as archive:
+        archive.addfile(program)
+    serve, first_steps, *_ = blocks("README.md")
+    with Terminals(downloads) as terminals:
+        hub = terminals.start(serve)
+        hub.expect("hub is ready")
+        assert "DeviceId=dev1" in terminals.run(f"cd {name}\n{first_steps}")
+        shutil.copytree(ROOT / "examples", downloads / name / "examples", ignore=shutil.ignore_patterns(*INSTALLED))
+        yield downloads / name, hub
+    wait_for_free_ports()
 
 
-def check(command, environment, folder, greeting):
-    """Runs the three commands of a program. `events` must show the message of `device`, and `device` the one of
-    `service`."""
-    def start(name):
-        with open(folder / name, "wb") as out:
-            return subprocess.Popen([*command, name], cwd=folder, env=environment, stdout=out, stderr=subprocess.STDOUT)
-
-    def output(name):
-        return (folder / name).read_text(errors="replace")
-
-    running = [start("events"), start("device")]
-    try:
-        until(lambda: f"dev1 sent: {greeting}" in output("events"),
-              lambda: f"the event:\n{output('events')}\n{output('device')}")
-        service = start("service")
-        running.append(service)
-        assert service.wait(LIMIT) == 0, output("service")
-        assert running[1].wait(LIMIT) == 0, output("device")
-        assert "device received: hello device" in output("device")
-    finally:
-        for process in running:
-            process.kill()
-            process.wait(LIMIT)
+@pytest.fixture
+def terminals(first_hub):
+    with Terminals(first_hub[0]) as terminals:
+        yield terminals
 
 
-def test_python(environment, tmp_path):
-    (tmp_path / "quickstart.py").write_text(code("Python", "python"))
-    # Readers of the page append the hub's CA to the file of certifi, but all tests share that file.
-    (tmp_path / "sitecustomize.py").write_text("import os, certifi\ncertifi.where = lambda: os.environ['HUB_CA']\n")
-    variables = {**environment, "PYTHONPATH": str(tmp_path)}
-    check([f"{SDK}/venv/bin/python", "quickstart.py"], variables, tmp_path, "hello from Python")
+def install(terminals, language, path, source):
+    """Replaces the installation of an example with a link."""
+    link = terminals.folder / "examples" / language / path
+    if not link.exists():
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.symlink_to(source)
 
 
-def test_node(environment, tmp_path):
-    (tmp_path / "quickstart.js").write_text(code("Node", "js"))
-    variables = {"NODE_EXTRA_CA_CERTS": environment["HUB_CA"], "NODE_PATH": f"{SDK}/node/node_modules"}
-    check([f"{SDK}/node/node", "quickstart.js"], {**environment, **variables}, tmp_path, "hello from Node")
+def command(language, name):
+    """Returns the command of an example's README, with `name` in place of `events`."""
+    line = blocks(f"examples/{language}/README.md")[-1].removesuffix(" events\n")
+    return f"cd examples/{language}\n{line} {name}"
+
+
+def exchange_messages(terminals, language, greeting):
+    """Runs the three commands of an example."""
+    events = terminals.start(PREPARE + command(language, "events"))
+    device = terminals.start(PREPARE + command(language, "device"))
+    events.expect(f"dev1 sent: {greeting}")
+    # The simulator in the README has sent JSON.
+    events.expect('dev1 sent: {"', 3)
+    terminals.run(PREPARE + command(language, "service"))
+    assert "device received: hello device" in device.finish()
+
+
+def test_python(terminals):
+    install(terminals, "python", ".venv", SDK / "venv")
+    exchange_messages(terminals, "python", "hello from Python")
+
+
+def test_node(terminals):
+    install(terminals, "node", "node_modules", SDK / "node/node_modules")
+    exchange_messages(terminals, "node", "hello from Node")
 
 
 @NEEDS_JAVA
-def test_java(environment, tmp_path):
-    (tmp_path / "QuickStart.java").write_text(code("Java", "java"))
-    subprocess.run(
-        ["keytool", "-importcert", "-noprompt", "-alias", "hub", "-file", environment["HUB_CA"], "-keystore", "hub.p12",
-         "-storepass", "changeit"], cwd=tmp_path, check=True, capture_output=True, timeout=LIMIT)
-    command = ["java", "-Djavax.net.ssl.trustStore=hub.p12", "-Djavax.net.ssl.trustStorePassword=changeit",
-               "-cp", f"{os.environ['IRONHUB_SDK_JAVA']}/jars/*", "QuickStart.java"]
-    check(command, environment, tmp_path, "hello from Java")
+def test_java(terminals):
+    install(terminals, "java", "target/dependency", f"{os.environ['IRONHUB_SDK_JAVA']}/jars")
+    _maven, keytool = blocks("examples/java/README.md")[0].splitlines()
+    terminals.run(f"{PREPARE}cd examples/java\n{keytool}")
+    exchange_messages(terminals, "java", "hello from Java")
 
 
-def test_go(environment, tmp_path):
-    check([f"{directory('go')}/quickstart"], environment, tmp_path, "hello from Go")
+def test_go(terminals):
+    install(terminals, "go", "quickstart", f"{directory('go')}/quickstart")
+    exchange_messages(terminals, "go", "hello from Go")
 
 
-def test_rust(environment, tmp_path):
-    variables = {**environment, "SSL_CERT_FILE": environment["HUB_CA"]}
-    check([f"{directory('rust')}/quickstart"], variables, tmp_path, "hello from Rust")
+def test_rust(terminals):
+    install(terminals, "rust", "target/debug/quickstart", f"{directory('rust')}/quickstart")
+    exchange_messages(terminals, "rust", "hello from Rust")
 
 
-def test_rust_dependencies_match_the_page():
-    named = tomllib.loads(code("Rust", "toml"))
-    compiled = tomllib.loads((Path(__file__).parent.parent / "rust/Cargo.toml").read_text(encoding="utf-8"))
-    for table in ("dependencies", "build-dependencies"):
-        assert {name: compiled[table].get(name) for name in named[table]} == named[table]
+def read_requirements(text):
+    return [line for line in text.splitlines() if not line.startswith("#")]
 
 
-def test_mosquitto(hub, environment):
-    (hub.data.parent / "dev1.txt").write_text(environment["DEVICE_CONNECTION_STRING"])
-    sent = type_in(hub, f"export HUB_CA={hub.ca}\n{code('mosquitto', 'sh')}")
-    assert sent.returncode == 0, sent
-    event = until(
-        lambda: next((one for one in eventhub.wait_for(hub, "dev1", 1) if one["app"] == {"room": "kitchen"}), None),
-        "the event")
-    assert event["system"]["content-type"] == "application/json"
-    assert eventhub.body(event) == b'{"temperature":21.5}'
+def read_packages(text):
+    return json.loads(text)["dependencies"].items()
+
+
+def read_artifacts(text):
+    return re.findall(r"<dependency>(.*?)</dependency>", re.sub(r"\s", "", text))
+
+
+def read_crates(text):
+    manifest = tomllib.loads(text)
+    return [*manifest["dependencies"].items(), *manifest["build-dependencies"].items()]
+
+
+@pytest.mark.parametrize(("example", "tested", "read"), [
+    ("python/requirements.txt", "requirements.txt", read_requirements),
+    ("node/package.json", "node/package.json", read_packages),
+    ("java/pom.xml", "java/pom.xml", read_artifacts),
+    ("rust/Cargo.toml", "rust/Cargo.toml", read_crates),
+])
+def test_examples_name_the_tested_versions(example, tested, read):
+    named = read((ROOT / "examples" / example).read_text())
+    installed = read((ROOT / "tests/sdk" / tested).read_text())
+    assert named and [one for one in named if one not in installed] == []
+
+
+def test_mosquitto(terminals):
+    events = terminals.start("ironhub events --from earliest --json")
+    terminals.run(PREPARE + block(QUICKSTART, "mosquitto_pub"))
+    events.expect("kitchen")
+    (event,) = (line for line in events.output.splitlines() if "kitchen" in line)
+    assert "application/json" in event and "21.5" in event
+
+
+def add_machine(terminals):
+    """Creates a network namespace in which the hub has the address of the quick start. Returns a prefix for its commands."""
+    machine = terminals.start("echo started; sleep infinity", prefix=["unshare", "--net"])
+    machine.expect("started")
+    enter = ["nsenter", f"--net=/proc/{machine.process.pid}/ns/net"]
+    terminals.run(f"ip link add hub type veth peer name device netns {machine.process.pid}\n"
+                  "ip address add 192.0.2.10/24 dev hub; ip link set hub up")
+    terminals.start("ip address add 192.0.2.20/24 dev device; ip link set device up; ip link set lo up", enter).finish()
+    return enter
+
+
+# This test is the last one, because it ends the hub of the README.
+@pytest.mark.skipif(not os.environ.get("IRONHUB_SDK_NAMESPACE"), reason="needs network namespaces")
+def test_device_on_another_machine(first_hub, terminals):
+    install(terminals, "python", ".venv", SDK / "venv")
+    machine = add_machine(terminals)
+    first_hub[1].close()
+    wait_for_free_ports()
+    hub = terminals.start(block(QUICKSTART, "--hostname"))
+    hub.expect("hub is ready")
+    assert "--hostname" not in hub.output
+    terminals.run(PREPARE + block(QUICKSTART, "for-device"))
+    events = terminals.start("ironhub events --from time:$(date -u +%FT%T.%3NZ)")
+    variables = block(QUICKSTART, "cat dev1.txt")
+    device = terminals.start(f"cd for-device\n{variables}cd ..\n{command('python', 'device')}", machine)
+    events.expect("hello from Python")
+    terminals.run(PREPARE + command("python", "service"))
+    assert "device received: hello device" in device.finish()
