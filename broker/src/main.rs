@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use ironhub::config::ServeArgs;
 use ironhub_cli::{EXIT_REFUSED, STYLES, complain};
 
@@ -52,6 +52,8 @@ enum Command {
     Serve(Box<ServeArgs>),
     #[command(flatten)]
     Client(Box<ironhub_cli::Command>),
+    #[command(flatten)]
+    Manual(ironhub_cli::manual::ManualCommand),
 }
 
 fn main() -> ExitCode {
@@ -67,6 +69,7 @@ fn main() -> ExitCode {
                 ExitCode::from(EXIT_REFUSED)
             }
         },
+        Command::Manual(command) => ironhub_cli::manual::run(&command, Cli::command()),
         Command::Client(command) => ironhub_cli::run(*command, |args| {
             Box::pin(async move {
                 let recovered = ironhub::node::recover(&args.data_dir, &args.partitions, args.yes);

@@ -1,6 +1,7 @@
 //! `ironhub cluster|node|partition`: shows and manages the nodes of a hub.
 
 pub mod recover;
+mod source;
 mod stopping;
 mod verify;
 
@@ -10,14 +11,13 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use ironhub_client::ClientError;
-use ironhub_client::cluster::admin_status;
 use serde_json::Value;
 
-use super::connection::ConnectionArgs;
-use super::hub_files::admin_address;
 use super::output::{print_json, text};
 use super::{CommandError, table};
 use recover::RecoverNode;
+pub use source::SourceArgs;
+use source::status;
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 const MOVE_TIME: Duration = Duration::from_secs(30);
@@ -62,7 +62,7 @@ pub struct NodeArgs {
 /// Subcommands of `node`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Check that the hub continues if a node stops now; exit with 1 if not
+    /// Check that a node can stop now; exit with 1 if the other nodes need it. The only node of a hub can always stop
     CanStop(NodeIdArgs),
     /// Let other nodes lead instead of this one, until it has restarted
     Drain(DrainArgs),
@@ -82,16 +82,6 @@ pub struct PartitionArgs {
 pub enum PartitionCommand {
     /// Make a node the leader of a partition. In this version one node leads all partitions, so all of them move
     Transfer(TransferArgs),
-}
-
-/// Where the status comes from.
-#[derive(Clone, Debug, Args)]
-pub struct SourceArgs {
-    /// Admin listener of any node [default: the one in DIR/listeners.json]
-    #[arg(long, env = "IRONHUB_ADMIN", value_name = "HOST:PORT")]
-    pub admin: Option<String>,
-    #[command(flatten)]
-    pub connection: ConnectionArgs,
 }
 
 /// Options of commands that report.
@@ -154,13 +144,19 @@ pub async fn run_cluster(args: &ClusterArgs, recover: RecoverNode) -> Result<(),
             }
             refuse(problems(&status))
         }
-        ClusterCommand::Verify(args) => refuse(verify::run(args).await?),
+        ClusterCommand::Verify(args) => {
+            args.source.check_same_hub().await?;
+            refuse(verify::run(args).await?)
+        }
         ClusterCommand::Recover(args) => recover::run(args, recover).await,
     }
 }
 
 /// Runs `node`.
 pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
+    if let NodeCommand::Drain(DrainArgs { node, .. }) | NodeCommand::Undrain(node) = &args.command {
+        node.source.check_same_hub().await?;
+    }
     match &args.command {
         NodeCommand::CanStop(args) => {
             let status = status(&args.source).await?;
@@ -187,6 +183,7 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
 /// Runs `partition`.
 pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
     let PartitionCommand::Transfer(args) = &args.command;
+    args.source.check_same_hub().await?;
     args.source.connection.rest()?.transfer_partition(args.partition, args.to).await?;
     // A partition that has lost its majority has no leader.
     wait_until(&args.source, |status| {
@@ -197,14 +194,6 @@ pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
 
 fn refuse(reasons: Vec<String>) -> Result<(), CommandError> {
     if reasons.is_empty() { Ok(()) } else { Err(CommandError::Refused(reasons.join("\n"))) }
-}
-
-/// Asks the admin listener, if its address is known, and otherwise the hub.
-async fn status(source: &SourceArgs) -> Result<Value, CommandError> {
-    match source.admin.clone().or_else(|| admin_address(source.connection.data_dir.as_deref())) {
-        Some(address) => Ok(admin_status(&address).await?),
-        None => Ok(source.connection.rest()?.cluster().await?),
-    }
 }
 
 /// Waits for a change of the leaders. While they move, the hub may not answer.

@@ -1,40 +1,60 @@
-//! Selects the hub and the credentials of a command.
-//!
-//! The sources are, in this order: `--connection-string`, its environment variable, and the files of a hub in
-//! `--data-dir` (default `./data`).
+//! The connection options of commands, and the addresses and credentials that result from them. [`Selection`] decides
+//! between flags, variables and profiles, so no option of a connection may use the attribute `env` of clap.
+
+mod device;
+mod profiles;
+mod selection;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use ironhub_client::{
     Address, ClientError, EventHubConnectionString, RestClient, ServiceConnectionString, Trust,
 };
-use ironhub_domain::auth::is_same_host;
 
 pub use device::{DeviceAddresses, DeviceConnection};
+pub use profiles::Profiles;
+pub use selection::{HubOptions, Origin, Selection};
 
-use super::hub_files::{EVENT_HUB_VARIABLE, HubFiles, SERVICE_VARIABLE};
+use super::hub_files::SERVICE_VARIABLE;
+use selection::PROFILE_VARIABLE;
 
 const HTTPS_PORT: u16 = 443;
 const AMQPS_PORT: u16 = 5671;
 const MQTTS_PORT: u16 = 8883;
-const DATA_DIR: &str = "data";
 
-/// Connection options of all commands.
+/// Connection options of all commands. The fields contain only flags, not variables.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Connection")]
 pub struct ConnectionArgs {
-    /// Connection string of a shared access policy [default: the one in DIR/hub.env]
-    #[arg(long, env = SERVICE_VARIABLE, hide_env_values = true, value_name = "STRING")]
+    /// Connection string of a shared access policy [env: IRONHUB_SERVICE_CONNECTION_STRING] [default: the one in DIR/hub.env]
+    #[arg(long, value_name = "STRING", value_parser = NonEmptyStringValueParser::new())]
     pub connection_string: Option<String>,
-    /// Data directory of a hub on this machine [default: ./data]
-    #[arg(long, env = "IRONHUB_DATA_DIR", value_name = "DIR")]
+    /// Data directory of a hub on this machine [env: IRONHUB_DATA_DIR] [default: ./data]
+    #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// PEM file with the certificate authority of the hub [default: DIR/ca.pem]
-    #[arg(long, env = "IRONHUB_CA_FILE", value_name = "FILE")]
+    /// PEM file with the certificate authority of the hub [env: IRONHUB_CA_FILE] [default: DIR/ca.pem]
+    #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
+    /// Saved hub of `ironhub profile` [env: IRONHUB_PROFILE]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["connection_string", "data_dir"])]
+    pub profile: Option<String>,
+}
+
+/// Options of commands that read the files of a hub instead of connecting to it.
+#[derive(Clone, Debug, Default, Args)]
+pub struct LocalArgs {
+    /// Data directory of a hub on this machine [env: IRONHUB_DATA_DIR] [default: ./data]
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Saved hub of `ironhub profile` [env: IRONHUB_PROFILE]
+    #[arg(long, value_name = "NAME", conflicts_with = "data_dir")]
+    pub profile: Option<String>,
 }
 
 /// Errors in connection options.
@@ -43,8 +63,8 @@ pub enum ConnectionError {
     /// There is no option, variable or file with a connection string.
     #[error(
         "no hub found: {} does not exist. Run `ironhub serve` in this directory, or select a hub with \
-         --data-dir DIR (on this machine), --connection-string STRING or the variable \
-         {SERVICE_VARIABLE}", path.display()
+         --data-dir DIR (on this machine), --connection-string STRING, the variable \
+         {SERVICE_VARIABLE} or --profile NAME", path.display()
     )]
     NotFound {
         /// The missing file.
@@ -61,6 +81,14 @@ pub enum ConnectionError {
         /// Error of the operating system.
         source: io::Error,
     },
+    /// Two variables select different hubs.
+    #[error(
+        "both {PROFILE_VARIABLE} and {SERVICE_VARIABLE} are set: unset one of them, or select the hub with a flag"
+    )]
+    Ambiguous,
+    /// A profile is missing, or the file of the profiles cannot be read or written.
+    #[error("{0}")]
+    Profiles(String),
     /// The connection string is invalid.
     #[error("{0}")]
     Invalid(#[from] ClientError),
@@ -92,10 +120,33 @@ pub struct HubConnection {
 }
 
 impl HubConnection {
-    /// Selects the hub by options, environment and files.
+    /// Selects the hub by flags, variables, profiles and files.
     pub fn find(args: &ConnectionArgs) -> Result<Self, ConnectionError> {
-        let event_hub = std::env::var(EVENT_HUB_VARIABLE).ok();
-        Self::find_with(args, event_hub, Path::new(DATA_DIR))
+        Self::of(&args.select()?)
+    }
+
+    /// Returns the addresses and credentials of a selected hub.
+    pub fn of(selection: &Selection) -> Result<Self, ConnectionError> {
+        let files = selection.files()?;
+        let trust = Trust { ca_file: selection.ca_file(files.as_ref()) };
+        let files = files.unwrap_or_default();
+        let options = &selection.options;
+        let service = options.connection_string.as_ref().or(files.service.as_ref());
+        let service = service.ok_or_else(|| ConnectionError::no_hub_in(selection.dir()))?;
+        let service = ServiceConnectionString::parse(service)?;
+        let event_hub = options.eventhub_connection_string.as_ref().or(files.event_hub.as_ref());
+        let event_hub = event_hub.map(|text| EventHubConnectionString::parse(text)).transpose()?;
+        let https = address(&service.host, service.port, files.https, HTTPS_PORT);
+        let amqps = match &event_hub {
+            Some(events) => address(&events.host, events.port, files.amqps, AMQPS_PORT),
+            None => address(&service.host, None, files.amqps, AMQPS_PORT),
+        };
+        let devices = DeviceAddresses {
+            https: https.clone(),
+            ..DeviceAddresses::of(&service.host, None, Some(&files))
+        };
+        let storage = options.storage_connection_string.clone().or(files.storage);
+        Ok(Self { service, event_hub, storage, https, amqps, devices, trust })
     }
 
     /// Returns a client for the HTTPS endpoint.
@@ -106,49 +157,6 @@ impl HubConnection {
             trust: self.trust.clone(),
         }
     }
-
-    fn find_with(
-        args: &ConnectionArgs,
-        event_hub: Option<String>,
-        default_dir: &Path,
-    ) -> Result<Self, ConnectionError> {
-        let explicit = args.explicit_string();
-        let (dir, files) = files(args, default_dir)?;
-        let Some(explicit) = explicit else {
-            let files = files.ok_or_else(|| ConnectionError::no_hub_in(dir))?;
-            let text = files.service.clone().ok_or_else(|| ConnectionError::no_hub_in(dir))?;
-            let service = ServiceConnectionString::parse(&text)?;
-            return Self::assemble(args, service, files.event_hub.clone(), Some(&files));
-        };
-        let service = ServiceConnectionString::parse(explicit)?;
-        let files = files.as_ref().filter(|files| belong_to(files, &service.host));
-        let event_hub = event_hub.or_else(|| files.and_then(|files| files.event_hub.clone()));
-        Self::assemble(args, service, event_hub, files)
-    }
-
-    fn assemble(
-        args: &ConnectionArgs,
-        service: ServiceConnectionString,
-        event_hub: Option<String>,
-        files: Option<&HubFiles>,
-    ) -> Result<Self, ConnectionError> {
-        let event_hub = event_hub.map(|text| EventHubConnectionString::parse(&text)).transpose()?;
-        let hub_ca = files.and_then(|files| files.ca_file.clone());
-        let https =
-            address(&service.host, service.port, files.and_then(|files| files.https), HTTPS_PORT);
-        let amqps = match &event_hub {
-            Some(events) => (events.host.as_str(), events.port),
-            None => (service.host.as_str(), None),
-        };
-        let amqps = address(amqps.0, amqps.1, files.and_then(|files| files.amqps), AMQPS_PORT);
-        let devices = DeviceAddresses {
-            https: https.clone(),
-            ..DeviceAddresses::of(&service.host, None, files)
-        };
-        let trust = Trust { ca_file: args.ca_file.clone().or(hub_ca) };
-        let storage = files.and_then(|files| files.storage.clone());
-        Ok(Self { service, event_hub, storage, https, amqps, devices, trust })
-    }
 }
 
 impl ConnectionArgs {
@@ -157,31 +165,51 @@ impl ConnectionArgs {
         Ok(HubConnection::find(self)?.rest())
     }
 
-    /// Returns the connection string, unless it is empty.
-    fn explicit_string(&self) -> Option<&str> {
-        self.connection_string.as_deref().filter(|text| !text.trim().is_empty())
+    /// Selects the hub by flags, variables and profiles.
+    pub fn select(&self) -> Result<Selection, ConnectionError> {
+        Selection::find(self.options())
+    }
+
+    /// Returns the address of an admin listener of the selected hub, if it is known. `flag` is the value of `--admin`.
+    pub fn admin(&self, flag: Option<&str>) -> Result<Option<String>, ConnectionError> {
+        match flag {
+            Some(address) => Ok(Some(address.to_owned())),
+            None => Ok(self.select()?.admin()),
+        }
+    }
+
+    pub fn options(&self) -> HubOptions {
+        HubOptions {
+            profile: self.profile.clone(),
+            connection_string: self.connection_string.clone(),
+            data_dir: self.data_dir.clone(),
+            ca_file: self.ca_file.clone(),
+            ..HubOptions::default()
+        }
     }
 }
 
-/// Returns the data directory, and the files of the hub in it.
-fn files<'a>(
-    args: &'a ConnectionArgs,
-    default_dir: &'a Path,
-) -> Result<(&'a Path, Option<HubFiles>), ConnectionError> {
-    let named = args.data_dir.as_deref().filter(|dir| !dir.as_os_str().is_empty());
-    let dir = named.unwrap_or(default_dir);
-    let files = match HubFiles::read(dir) {
-        // If there is a connection string, problems with the default directory do not matter.
-        Err(_) if args.explicit_string().is_some() && named.is_none() => None,
-        outcome => outcome?,
-    };
-    Ok((dir, files))
-}
+impl LocalArgs {
+    /// Selects the hub. The variable with a connection string is ignored, because it does not say where the files are.
+    pub fn select(&self) -> Result<Selection, ConnectionError> {
+        let Self { data_dir, profile } = self.clone();
+        let variables = HubOptions { connection_string: None, ..HubOptions::from_environment() };
+        Selection::find_with(HubOptions { data_dir, profile, ..HubOptions::default() }, variables)
+    }
 
-/// Whether the files belong to the hub of a connection string. Otherwise they cannot be used with it.
-fn belong_to(files: &HubFiles, host: &str) -> bool {
-    let own = files.service.as_deref().map(ServiceConnectionString::parse);
-    matches!(own, Some(Ok(own)) if is_same_host(&own.host, host))
+    /// Returns the data directory of the selected hub.
+    pub fn dir(&self) -> Result<PathBuf, ConnectionError> {
+        let selection = self.select()?;
+        match &selection.origin {
+            Origin::Profile(name) if selection.options.data_dir.is_none() => {
+                Err(ConnectionError::Profiles(format!(
+                    "profile {name:?} has no data directory, which this command needs: run it on the hub's \
+                     machine with --data-dir DIR"
+                )))
+            }
+            _ => Ok(selection.dir().to_owned()),
+        }
+    }
 }
 
 /// Selects the address: the port in the connection string, or the listener of a hub on this machine, or the default port.
@@ -193,7 +221,3 @@ fn address(host: &str, port: Option<u16>, local: Option<SocketAddr>, default: u1
     };
     Address { host: host.to_owned(), connect_to }
 }
-
-mod device;
-#[cfg(test)]
-mod tests;

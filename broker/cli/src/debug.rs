@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::{Args, Subcommand};
 use ironhub_client::admin;
 use serde_json::Value;
 
 use super::CommandError;
-use super::hub_files::admin_address;
+use super::connection::LocalArgs;
 use super::output::println;
 
 /// Port of the admin listener on other nodes, unless this node uses another one.
@@ -73,17 +73,16 @@ pub enum DebugCommand {
 
 #[derive(Clone, Debug, Args)]
 pub struct BundleArgs {
-    /// Data directory of a node on this machine [default: ./data]
-    #[arg(long, env = "IRONHUB_DATA_DIR", value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
-    /// Admin listener of a node [default: the one in DIR/listeners.json]
-    #[arg(long, env = "IRONHUB_ADMIN", value_name = "HOST:PORT")]
+    #[command(flatten)]
+    pub local: LocalArgs,
+    /// Admin listener of a node [env: IRONHUB_ADMIN] [default: the one in DIR/listeners.json]
+    #[arg(long, value_name = "HOST:PORT")]
     pub admin: Option<String>,
 }
 
 pub async fn run(args: &DebugArgs) -> Result<(), CommandError> {
     let DebugCommand::Bundle(args) = &args.command;
-    let dir = args.data_dir.as_deref().filter(|dir| !dir.as_os_str().is_empty());
+    let selection = args.local.select()?;
     let mut bundle = Bundle::default();
     bundle.add("version", env!("CARGO_PKG_VERSION"));
     for file in MACHINE_FILES {
@@ -92,14 +91,14 @@ pub async fn run(args: &DebugArgs) -> Result<(), CommandError> {
         }
     }
     bundle.add("environment", &environment(std::env::vars()));
-    let dir = dir.unwrap_or(Path::new("data"));
+    let dir = selection.dir();
     for file in PUBLIC_FILES {
         if let Ok(text) = fs::read_to_string(dir.join(file)) {
             bundle.add(file, &text);
         }
     }
     bundle.add("files in the data directory", &sizes(dir));
-    let own = args.admin.clone().or_else(|| admin_address(Some(dir)));
+    let own = args.admin.clone().or_else(|| selection.admin());
     let Some(own) = own else {
         bundle.add("nodes", "no admin listener found; set --admin HOST:PORT");
         return println(&bundle.0);

@@ -1,15 +1,11 @@
 //! `ironhub env`: prints the connection strings of `hub.env` as shell variables.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-
-use clap::Args;
 
 use super::CommandError;
+use super::connection::LocalArgs;
+use super::hub_files::{EVENT_HUB_VARIABLE, SERVICE_VARIABLE, STORAGE_VARIABLE};
 use super::output::println;
-
-/// Default data directory of `ironhub serve`.
-const DATA_DIR: &str = "data";
 
 /// Examples for the help text.
 pub const EXAMPLES: &str = "\
@@ -19,17 +15,23 @@ Set the variables in this shell:
 Set the variables in a container:
   docker run --env-file data/hub.env IMAGE";
 
-#[derive(Clone, Debug, Args)]
-pub struct EnvArgs {
-    /// Data directory of a hub on this machine [default: ./data]
-    #[arg(long, env = "IRONHUB_DATA_DIR", value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
-}
-
-pub fn run(args: &EnvArgs) -> Result<(), CommandError> {
-    // Ignore an empty variable.
-    let named = args.data_dir.as_deref().filter(|dir| !dir.as_os_str().is_empty());
-    let path = named.unwrap_or(Path::new(DATA_DIR)).join("hub.env");
+pub fn run(args: &LocalArgs) -> Result<(), CommandError> {
+    let selection = args.select()?;
+    let options = &selection.options;
+    if options.connection_string.is_some() {
+        for (name, value) in [
+            (SERVICE_VARIABLE, &options.connection_string),
+            (EVENT_HUB_VARIABLE, &options.eventhub_connection_string),
+            (STORAGE_VARIABLE, &options.storage_connection_string),
+        ] {
+            // An empty value replaces that of another hub.
+            println(
+                exports(&format!("{name}={}", value.as_deref().unwrap_or_default())).trim_end(),
+            )?;
+        }
+        return Ok(());
+    }
+    let path = selection.dir().join("hub.env");
     let text = fs::read_to_string(&path).map_err(|error| {
         let path = path.display();
         CommandError::Usage(format!(

@@ -33,6 +33,8 @@ pub struct HubFiles {
     pub amqps: Option<SocketAddr>,
     /// Address of the MQTT listener with TLS.
     pub mqtts: Option<SocketAddr>,
+    /// Address of the admin listener.
+    pub admin: Option<SocketAddr>,
 }
 
 impl HubFiles {
@@ -56,13 +58,13 @@ impl HubFiles {
             https: listener(&listeners, "https"),
             amqps: listener(&listeners, "amqps"),
             mqtts: listener(&listeners, "mqtts"),
+            admin: listener(&listeners, "admin"),
         }))
     }
 }
 
 /// Address of the admin listener of a node on this machine.
-pub fn admin_address(dir: Option<&Path>) -> Option<String> {
-    let dir = dir.filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("data"));
+pub fn admin_address(dir: &Path) -> Option<String> {
     let listeners = std::fs::read(dir.join("listeners.json")).ok()?;
     let listeners: Value = serde_json::from_slice(&listeners).ok()?;
     Some(listener(&listeners, "admin")?.to_string())

@@ -25,9 +25,11 @@ pub mod job;
 mod json_argument;
 pub mod key;
 mod lifetime;
+pub mod manual;
 pub mod method;
 mod output;
 pub mod policy;
+pub mod profile;
 pub mod query;
 pub mod resource;
 pub mod route;
@@ -108,7 +110,9 @@ pub enum Command {
     Gateway(gateway::GatewayArgs),
     /// Print the hub's connection strings as variables for a shell
     #[command(after_help = env::EXAMPLES)]
-    Env(env::EnvArgs),
+    Env(connection::LocalArgs),
+    /// Save several hubs under names, and switch between them
+    Profile(profile::ProfileArgs),
 }
 
 /// Errors of client commands.
@@ -171,6 +175,7 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
         Command::Gateway(args) => finish(run_client(gateway::run(&args))),
         Command::Storage(args) => finish(run_client(storage::run(&args))),
         Command::Env(args) => finish(env::run(&args)),
+        Command::Profile(args) => finish(profile::run(&args)),
     }
 }
 

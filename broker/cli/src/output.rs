@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde_json::Value;
 
-use super::CommandError;
+use super::{CommandError, colored_stdout};
 
 /// Prints one line.
 pub(super) fn println(line: &str) -> Result<(), CommandError> {
@@ -14,6 +14,14 @@ pub(super) fn println(line: &str) -> Result<(), CommandError> {
 /// Prints indented JSON.
 pub(super) fn print_json(value: &Value) -> Result<(), CommandError> {
     println(&format!("{value:#}"))
+}
+
+/// Prints a line with a name and a value for each field that is not empty.
+pub(super) fn print_fields(fields: &[(&str, String)]) -> Result<(), CommandError> {
+    for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
+        println(&format!("{}{value}", paint(colored_stdout(), "1", &format!("{name:18}"))))?;
+    }
+    Ok(())
 }
 
 /// Returns a JSON string, or an empty string for other values.

@@ -1,6 +1,6 @@
 //! `ironhub storage`: creates SAS URLs for containers in the hub's own storage, and renews its account key.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
@@ -9,13 +9,11 @@ use ironhub_client::storage_key::{ALL, KEY_FILE, Resource, StorageKey};
 use ironhub_domain::time::UnixMs;
 use serde_json::json;
 
-use super::connection::{ConnectionArgs, ConnectionError};
+use super::connection::{ConnectionArgs, ConnectionError, LocalArgs};
 use super::hub_files::HubFiles;
 use super::output::{print_json, println};
 use super::{CommandError, hint};
 
-/// Default data directory of `ironhub serve`.
-const DATA_DIR: &str = "data";
 /// Maximum validity of a SAS. For permanent access, use the connection string.
 const DAYS_MAX: u64 = 365;
 
@@ -70,9 +68,8 @@ pub struct SasArgs {
     /// Print the URL, token and expiry time as JSON
     #[arg(long)]
     pub json: bool,
-    /// Data directory of the hub on this machine [default: ./data]
-    #[arg(long, env = "IRONHUB_DATA_DIR", value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub local: LocalArgs,
 }
 
 pub async fn run(args: &StorageArgs) -> Result<(), CommandError> {
@@ -87,11 +84,6 @@ fn now() -> UnixMs {
     UnixMs(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
 }
 
-fn data_dir(named: Option<&Path>) -> &Path {
-    // Ignore an empty variable.
-    named.filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new(DATA_DIR))
-}
-
 async fn renew_key(args: &ConnectionArgs) -> Result<(), CommandError> {
     args.rest()?.regenerate_storage_key().await?;
     hint("The hub writes the new storage connection string to hub.env on all nodes.");
@@ -99,9 +91,9 @@ async fn renew_key(args: &ConnectionArgs) -> Result<(), CommandError> {
 }
 
 fn sas(args: &SasArgs, now: UnixMs) -> Result<(), CommandError> {
-    let dir = data_dir(args.data_dir.as_deref());
+    let dir = args.local.dir()?;
     let until = UnixMs(now.0.saturating_add(args.expires));
-    let (url, token) = sign_url(dir, &args.container, &args.permissions, until)?;
+    let (url, token) = sign_url(&dir, &args.container, &args.permissions, until)?;
     if args.json {
         return print_json(&json!({
             "url": url,

@@ -79,7 +79,7 @@ pub async fn handshake(
         .map_err(|error| ClientError::Tls {
             host: host.to_owned(),
             address,
-            reason: explain(&error),
+            reason: explain(&error, trust),
         })
 }
 
@@ -125,13 +125,23 @@ fn add_pem(roots: &mut RootCertStore, path: &Path) -> Result<usize, String> {
 }
 
 /// Returns an error text for a failed handshake, with the solution.
-fn explain(error: &std::io::Error) -> String {
+fn explain(error: &std::io::Error, trust: &Trust) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match inner {
-        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "its certificate is not signed by a trusted authority; set the certificate authority of the hub with \
-             --ca-file DIR/ca.pem (DIR is the hub's data directory)"
-                .to_owned()
+        // The authorities of two hubs can have the same name. Then the signature is wrong.
+        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
+            match &trust.ca_file {
+                Some(file) => format!(
+                    "its certificate is not signed by the authority in {}, so this is probably another hub. \
+                     `ironhub profile show` shows which hub commands use, and why. If the hub is right, set its \
+                     certificate authority with --ca-file",
+                    file.display()
+                ),
+                None => "its certificate is not signed by a trusted authority. `ironhub profile show` shows which hub \
+                         commands use, and why. If the hub is right, select it with --data-dir DIR, or set its \
+                         certificate authority with --ca-file DIR/ca.pem"
+                    .to_owned(),
+            }
         }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },

@@ -1,12 +1,9 @@
 //! Addresses and connection strings for devices.
 
-use std::path::Path;
-
 use ironhub_client::{Address, DeviceConnectionString, Trust};
 
 use super::{
-    AMQPS_PORT, ConnectionArgs, ConnectionError, DATA_DIR, HTTPS_PORT, MQTTS_PORT, address,
-    belong_to, files,
+    AMQPS_PORT, ConnectionArgs, ConnectionError, HTTPS_PORT, MQTTS_PORT, Selection, address,
 };
 use crate::hub_files::HubFiles;
 
@@ -45,25 +42,19 @@ pub struct DeviceConnection {
 impl DeviceConnection {
     /// Selects the hub by options. Returns `None` unless the connection string is that of a device.
     pub fn find(args: &ConnectionArgs) -> Result<Option<Self>, ConnectionError> {
-        Self::find_with(args, Path::new(DATA_DIR))
+        Self::of(&args.select()?)
     }
 
-    pub(super) fn find_with(
-        args: &ConnectionArgs,
-        default_dir: &Path,
-    ) -> Result<Option<Self>, ConnectionError> {
-        let Some(text) =
-            args.explicit_string().filter(|text| DeviceConnectionString::is_device_string(text))
-        else {
+    pub(super) fn of(selection: &Selection) -> Result<Option<Self>, ConnectionError> {
+        let text = selection.options.connection_string.as_deref();
+        let Some(text) = text.filter(|text| DeviceConnectionString::is_device_string(text)) else {
             return Ok(None);
         };
         let account = DeviceConnectionString::parse(text)?;
-        let (_, files) = files(args, default_dir)?;
-        let files = files.as_ref().filter(|files| belong_to(files, &account.host));
-        let hub_ca = files.and_then(|files| files.ca_file.clone());
+        let files = selection.files()?;
         Ok(Some(Self {
-            addresses: DeviceAddresses::of(&account.host, account.port, files),
-            trust: Trust { ca_file: args.ca_file.clone().or(hub_ca) },
+            addresses: DeviceAddresses::of(&account.host, account.port, files.as_ref()),
+            trust: Trust { ca_file: selection.ca_file(files.as_ref()) },
             account,
         }))
     }

@@ -1,6 +1,9 @@
+mod precedence;
+
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;
+use crate::hub_files::EVENT_HUB_VARIABLE;
 
 const FILE_STRING: &str = "HostName=localhost;SharedAccessKeyName=iothubowner;SharedAccessKey=a2s=";
 const EVENT_STRING: &str =
@@ -11,13 +14,18 @@ struct DataDir(PathBuf);
 
 impl DataDir {
     fn new(listeners: &str) -> Self {
+        Self::with(
+            listeners,
+            &format!("{SERVICE_VARIABLE}={FILE_STRING}\n{EVENT_HUB_VARIABLE}={EVENT_STRING}\n"),
+        )
+    }
+
+    fn with(listeners: &str, env: &str) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let dir = std::env::temp_dir()
             .join(format!("ironhub-cli-connection-{}-{number}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
-        let env =
-            format!("{SERVICE_VARIABLE}={FILE_STRING}\n{EVENT_HUB_VARIABLE}={EVENT_STRING}\n");
         std::fs::write(dir.join("hub.env"), env).unwrap();
         std::fs::write(dir.join("ca.pem"), "").unwrap();
         std::fs::write(dir.join("listeners.json"), listeners).unwrap();
@@ -31,8 +39,18 @@ impl Drop for DataDir {
     }
 }
 
+fn select(args: &ConnectionArgs, default_dir: &Path) -> Selection {
+    Selection::decide(
+        args.options(),
+        HubOptions::default(),
+        || Ok(Profiles::default()),
+        default_dir,
+    )
+    .unwrap()
+}
+
 fn find(args: &ConnectionArgs, default_dir: &Path) -> Result<String, String> {
-    let found = HubConnection::find_with(args, None, default_dir);
+    let found = HubConnection::of(&select(args, default_dir));
     found.map_err(|error| error.to_string()).map(|hub| {
         let ca = hub.trust.ca_file.map_or("system", |_| "ca.pem");
         let entity = hub.event_hub.map(|events| events.entity_path).unwrap_or_default();
@@ -86,7 +104,7 @@ fn the_error_without_a_hub_lists_the_options() {
 #[test]
 fn devices_use_the_listeners_of_a_local_hub() {
     let data = DataDir::new(r#"{"mqtts":"0.0.0.0:18883","amqps":"127.0.0.1:15671"}"#);
-    let hub = HubConnection::find_with(&ConnectionArgs::default(), None, &data.0).unwrap();
+    let hub = HubConnection::of(&select(&ConnectionArgs::default(), &data.0)).unwrap();
     let DeviceAddresses { mqtts, amqps, https } = hub.devices;
     assert_eq!(mqtts.connect_to, "127.0.0.1:18883");
     assert_eq!(amqps.connect_to, "127.0.0.1:15671");
@@ -101,7 +119,7 @@ fn connection_strings_of_devices_and_policies_are_distinguished() {
             connection_string: Some(text.to_owned()),
             ..ConnectionArgs::default()
         };
-        DeviceConnection::find_with(&args, &data.0).unwrap()
+        DeviceConnection::of(&select(&args, &data.0)).unwrap()
     };
     assert!(find(FILE_STRING).is_none());
     let local = find("HostName=localhost;DeviceId=d;SharedAccessKey=a2s=").unwrap();

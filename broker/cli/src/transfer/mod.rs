@@ -29,8 +29,8 @@ pub struct TransferArgs {
     /// Name of the blob in that container
     #[arg(long, value_name = "NAME", default_value = "devices.txt", requires = "container_uri")]
     pub blob: String,
-    /// Connection string of the hub's own storage, for a file [default: the one in DIR/hub.env]
-    #[arg(long, env = STORAGE_VARIABLE, hide_env_values = true, value_name = "STRING")]
+    /// Connection string of the hub's own storage, for a file [env: IRONHUB_STORAGE_CONNECTION_STRING] [default: the one in DIR/hub.env]
+    #[arg(long, value_name = "STRING")]
     pub storage_connection_string: Option<String>,
     /// Print the job as JSON
     #[arg(long)]
@@ -42,7 +42,7 @@ pub struct TransferArgs {
 impl TransferArgs {
     /// Creates a temporary container in the hub's own storage.
     async fn temporary(&self, hub: &HubConnection) -> Result<BlobContainer, CommandError> {
-        let given = self.storage_connection_string.as_deref().filter(|text| !text.is_empty());
+        let given = self.storage_connection_string.as_deref();
         let text = given.or(hub.storage.as_deref()).ok_or_else(|| {
             CommandError::Usage(format!(
                 "connection string of the hub's storage not found, which is needed to transfer a file: \

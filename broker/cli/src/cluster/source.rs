@@ -1,0 +1,77 @@
+//! The source of the status of a cluster: an admin listener, or the hub.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use ironhub_client::cluster::admin_status;
+use serde_json::Value;
+
+use super::list;
+use crate::CommandError;
+use crate::connection::ConnectionArgs;
+
+/// Where the status comes from.
+#[derive(Clone, Debug, Args)]
+pub struct SourceArgs {
+    /// Admin listener of any node [env: IRONHUB_ADMIN] [default: the one in DIR/listeners.json]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub admin: Option<String>,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+impl SourceArgs {
+    /// The admin listener only reports. Changes go to the hub of the credentials, which a variable may have selected, so this
+    /// function refuses an `--admin` of another hub.
+    pub(super) async fn check_same_hub(&self) -> Result<(), CommandError> {
+        let Some(admin) = &self.admin else { return Ok(()) };
+        let rest = self.connection.rest()?;
+        // The command itself reports a hub that does not answer, or waits for it.
+        let Ok(of_hub) = rest.cluster().await else { return Ok(()) };
+        if is_other_hub(&admin_status(admin).await?, &of_hub) {
+            return Err(CommandError::Usage(format!(
+                "--admin {admin} is not a node of {}, whose credentials this command would use. Select the hub of \
+                 this node with --data-dir, --connection-string or --profile",
+                rest.account.host
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Asks the admin listener, if its address is known, and otherwise the hub.
+pub(super) async fn status(source: &SourceArgs) -> Result<Value, CommandError> {
+    match source.connection.admin(source.admin.as_deref())? {
+        Some(address) => Ok(admin_status(&address).await?),
+        None => Ok(source.connection.rest()?.cluster().await?),
+    }
+}
+
+/// One common node is enough, because a node can have an old list. A node that is joining has none.
+fn is_other_hub(of_node: &Value, of_hub: &Value) -> bool {
+    let known = addresses(of_node);
+    !known.is_empty() && known.is_disjoint(&addresses(of_hub))
+}
+
+fn addresses(status: &Value) -> BTreeSet<&str> {
+    list(&status["nodes"]).filter_map(|node| node["address"].as_str()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_node_is_of_another_hub_if_it_knows_only_other_nodes() {
+        let hub = json!({"nodes": [{"address": "a1"}, {"address": "a2"}]});
+        for (nodes, expected) in [
+            (json!([{"address": "b1"}]), true),
+            (json!([{"address": "a1"}, {"address": "a3"}]), false),
+            (json!([]), false),
+        ] {
+            assert_eq!(is_other_hub(&json!({ "nodes": nodes }), &hub), expected, "{nodes}");
+        }
+    }
+}
