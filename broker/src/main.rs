@@ -80,13 +80,4 @@ fn main() -> ExitCode {
 }
 
 #[cfg(test)]
-mod tests {
-    use clap::CommandFactory;
-
-    use super::Cli;
-
-    #[test]
-    fn command_definitions_are_valid() {
-        Cli::command().debug_assert();
-    }
-}
+mod command_tests;

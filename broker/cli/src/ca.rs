@@ -1,4 +1,4 @@
-//! `ironhub ca add|list|remove`: manages certificate authorities for devices. `ironhub ca download` returns those of the hub.
+//! `ironhub ca create|list|delete`: manages certificate authorities for devices. `ironhub ca download` returns those of the hub.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -17,10 +17,10 @@ const FILE_BYTES_MAX: u64 = 256 * 1024;
 
 const EXAMPLES: &str = "\
 Accept device certificates that your certificate authority has signed:
-  ironhub ca add factory factory-ca.pem
+  ironhub ca create factory factory-ca.pem
 
-Register such devices with the authentication type certificateAuthority. The common name of the
-certificate must be the device id.";
+Create such a device. The common name of its certificate must be the device id:
+  ironhub device create dev1 --auth ca";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, arg_required_else_help = true)]
@@ -31,23 +31,23 @@ pub struct CaArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum CaCommand {
-    /// Add or replace a certificate authority
-    #[command(after_help = ADD_EXAMPLES)]
-    Add(AddArgs),
+    /// Create or replace a certificate authority from its certificate
+    #[command(alias = "add", after_help = CREATE_EXAMPLES)]
+    Create(CreateArgs),
     /// List certificate authorities
     #[command(after_help = LIST_EXAMPLES)]
     List(ListArgs),
     /// Print the hub's own certificate authority, which clients must trust
     #[command(after_help = DOWNLOAD_EXAMPLES)]
     Download(DownloadArgs),
-    /// Remove a certificate authority without confirmation
-    #[command(after_help = REMOVE_EXAMPLES)]
-    Remove(RemoveArgs),
+    /// Delete a certificate authority without confirmation
+    #[command(alias = "remove", after_help = DELETE_EXAMPLES)]
+    Delete(DeleteArgs),
 }
 
-const ADD_EXAMPLES: &str = "\
+const CREATE_EXAMPLES: &str = "\
 The file must contain one certificate in PEM format. The private key is not needed:
-  ironhub ca add factory factory-ca.pem
+  ironhub ca create factory factory-ca.pem
 
 Anyone with a certificate from this authority can connect as the device that the certificate
 names. The command needs a policy with all permissions, such as iothubowner.";
@@ -57,9 +57,9 @@ Print a table, or all details as JSON:
   ironhub ca list
   ironhub ca list --json | jq -r '.[].properties.expiry'";
 
-const REMOVE_EXAMPLES: &str = "\
+const DELETE_EXAMPLES: &str = "\
 Devices with certificates from this authority are disconnected and cannot reconnect:
-  ironhub ca remove factory
+  ironhub ca delete factory
 
 The command succeeds if the certificate authority does not exist, so scripts can repeat it.";
 
@@ -78,7 +78,7 @@ pub struct DownloadArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub struct AddArgs {
+pub struct CreateArgs {
     /// Name of the certificate authority
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
@@ -93,7 +93,7 @@ pub struct AddArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub struct RemoveArgs {
+pub struct DeleteArgs {
     /// Name of the certificate authority
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
@@ -104,17 +104,17 @@ pub struct RemoveArgs {
 const LISTING: Listing = Listing {
     heading: &["NAME", "SUBJECT", "EXPIRES", "VERIFIED", "THUMBPRINT"],
     row,
-    empty_hint: Some("No certificate authorities. Add one: ironhub ca add NAME FILE"),
+    empty_hint: Some("No certificate authorities. Create one: ironhub ca create NAME FILE"),
 };
 
 pub async fn run(args: &CaArgs) -> Result<(), CommandError> {
     match &args.command {
-        CaCommand::Add(args) => add(args).await,
+        CaCommand::Create(args) => create(args).await,
         CaCommand::List(args) => {
             LISTING.print(&args.connection.rest()?.certificates().await?, args.json)
         }
         CaCommand::Download(args) => download(args).await,
-        CaCommand::Remove(args) => remove(args).await,
+        CaCommand::Delete(args) => delete(args).await,
     }
 }
 
@@ -123,7 +123,7 @@ async fn download(args: &DownloadArgs) -> Result<(), CommandError> {
     Ok(std::io::stdout().lock().write_all(&pem)?)
 }
 
-async fn add(args: &AddArgs) -> Result<(), CommandError> {
+async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     let pem = read_certificate(&args.file).map_err(|error| {
         let file = args.file.display();
@@ -145,14 +145,14 @@ async fn add(args: &AddArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn read_certificate(file: &Path) -> std::io::Result<Vec<u8>> {
+pub(crate) fn read_certificate(file: &Path) -> std::io::Result<Vec<u8>> {
     if std::fs::metadata(file)?.len() > FILE_BYTES_MAX {
         return Err(std::io::Error::other("the file is too large for a certificate"));
     }
     std::fs::read(file)
 }
 
-async fn remove(args: &RemoveArgs) -> Result<(), CommandError> {
+async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
     if allow_missing(args.connection.rest()?.delete_certificate(&args.name).await)? {
         eprintln!("removed {}", args.name);
     } else {

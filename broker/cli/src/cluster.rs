@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use ironhub_client::ClientError;
 use serde_json::Value;
 
+use super::duration::parse_seconds;
 use super::output::{print_json, text};
 use super::{CommandError, table};
 use recover::RecoverNode;
@@ -32,7 +33,7 @@ Check that all replicas have the same data:
 
 const NODE_EXAMPLES: &str = "\
 Restart node 2 without a visible pause:
-  ironhub node drain 2 --before-stop 600 && systemctl restart ironhub";
+  ironhub node drain 2 --before-stop 10m && systemctl restart ironhub";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = CLUSTER_EXAMPLES, arg_required_else_help = true)]
@@ -112,7 +113,7 @@ pub struct DrainArgs {
     #[arg(long)]
     pub wait: bool,
     /// Wait up to this time until the hub can do without the node. If several nodes wait, they take turns
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub before_stop: Option<u64>,
     /// The node.
     #[command(flatten)]

@@ -6,6 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
+use super::condition_argument::parse_condition;
 use super::connection::ConnectionArgs;
 use super::json_argument::parse_json_object;
 use super::output::{print_json, println, text};
@@ -102,7 +103,7 @@ pub struct ShowArgs {
 #[derive(Clone, Debug, Args)]
 pub struct ConfigurationOptions {
     /// Target condition: the WHERE clause of a query on devices, or * for all
-    #[arg(long = "where", value_name = "CONDITION")]
+    #[arg(long = "where", value_name = "CONDITION", value_parser = parse_condition)]
     pub condition: Option<String>,
     /// Desired properties of the devices, as a JSON object
     #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
@@ -294,6 +295,9 @@ fn print_put(configuration: &Value, json: bool) -> Result<(), CommandError> {
         return print_json(configuration);
     }
     println(&text(&configuration["id"]))?;
+    if text(&configuration["targetCondition"]).trim().is_empty() {
+        eprintln!("warning: the configuration matches no twin until you set --where");
+    }
     hint(
         "\nTwins are updated in the background. Show the progress: ironhub configuration metrics ID",
     );

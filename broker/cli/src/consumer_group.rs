@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use super::CommandError;
 use super::connection::ConnectionArgs;
 use super::output::text;
-use super::resource::{ListArgs, Listing, allow_missing, report_deletion};
+use super::resource::{ListArgs, Listing, allow_missing, report_creation, report_deletion};
 
 const EXAMPLES: &str = "\
 Let another program read all events independently:
@@ -52,8 +52,11 @@ pub async fn run(args: &ConsumerGroupArgs) -> Result<(), CommandError> {
             LISTING.print(&args.connection.rest()?.consumer_groups().await?, args.json)
         }
         ConsumerGroupCommand::Create(args) => {
-            args.connection.rest()?.put_consumer_group(&args.name).await?;
-            eprintln!("{} exists", args.name);
+            let rest = args.connection.rest()?;
+            let before = rest.consumer_groups().await?;
+            rest.put_consumer_group(&args.name).await?;
+            let mut names = before.iter().map(|group| text(&group["name"]));
+            report_creation(&args.name, names.any(|name| name.eq_ignore_ascii_case(&args.name)));
             Ok(())
         }
         ConsumerGroupCommand::Delete(args) => {

@@ -8,7 +8,8 @@ use ironhub_client::RoutingList;
 use serde_json::{Value, json};
 
 use super::connection::ConnectionArgs;
-use super::output::{print_json, println, text};
+use super::duration::parse_seconds;
+use super::output::{escape, print_json, println, text};
 use super::resource::{ListArgs, Listing, report_deletion};
 use super::{CommandError, hint};
 
@@ -78,7 +79,7 @@ Use a container in the hub's own storage, or an external container with a SAS UR
   ironhub endpoint create storage cloud --container-uri 'https://account.blob.example/c?sv=…&sig=…'
 
 Write an Avro file every minute:
-  ironhub endpoint create storage archive --container archive --batch-seconds 60 --encoding avro";
+  ironhub endpoint create storage archive --container archive --batch-interval 1m --encoding avro";
 
 #[derive(Clone, Debug, Args)]
 pub struct NamedArgs {
@@ -134,17 +135,17 @@ pub struct WebhookArgs {
     /// Secret that signs the requests, 16 to 256 bytes [default: generated and printed]
     #[arg(long, value_name = "TEXT")]
     pub secret: Option<String>,
-    /// Timeout of a request in seconds [default: 30]
-    #[arg(long, value_name = "SECONDS")]
+    /// Timeout of a request [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub timeout: Option<u64>,
     /// Maximum number of delivery attempts [default: 20]
     #[arg(long, value_name = "N")]
     pub attempts: Option<u64>,
-    /// Delay before the first retry, in seconds; doubled for each further retry [default: 1]
-    #[arg(long, value_name = "SECONDS")]
+    /// Delay before the first retry; doubled for each further retry [default: 1s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub pause: Option<u64>,
-    /// Maximum delay between retries, in seconds [default: 180]
-    #[arg(long, value_name = "SECONDS")]
+    /// Maximum delay between retries [default: 3m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub pause_max: Option<u64>,
     /// Endpoint for undeliverable messages [default: drop them]
     #[arg(long, value_name = "NAME")]
@@ -165,9 +166,9 @@ pub struct StorageArgs {
     /// File format of the blobs
     #[arg(long, value_enum, default_value = "json")]
     pub encoding: Encoding,
-    /// Time for which messages are collected for a blob, in seconds [default: 300]
-    #[arg(long, value_name = "SECONDS")]
-    pub batch_seconds: Option<u64>,
+    /// Time for which messages are collected for a blob [default: 5m]
+    #[arg(long, alias = "batch-seconds", value_name = "DURATION", value_parser = parse_seconds)]
+    pub batch_interval: Option<u64>,
     /// Maximum size of a blob, in bytes [default: 10485760]
     #[arg(long, value_name = "BYTES")]
     pub batch_bytes: Option<u64>,
@@ -186,7 +187,16 @@ pub enum Encoding {
 }
 
 const LISTING: Listing = Listing {
-    heading: &["NAME", "TYPE", "HEALTH", "WAITING", "DEAD LETTERS", "DROPPED", "DESTINATION"],
+    heading: &[
+        "NAME",
+        "TYPE",
+        "HEALTH",
+        "WAITING",
+        "DEAD LETTERS",
+        "DROPPED",
+        "DESTINATION",
+        "LAST ERROR",
+    ],
     row,
     empty_hint: Some(
         "There is only the built-in endpoint, events. Add one: ironhub endpoint create --help",
@@ -228,7 +238,7 @@ fn row(endpoint: &Value) -> Vec<String> {
     let health = &endpoint["health"];
     let destination =
         ["url", "containerName", "containerUri"].map(|member| text(&endpoint[member]));
-    vec![
+    let mut row = vec![
         text(&endpoint["name"]),
         text(&endpoint["type"]),
         text(&health["healthStatus"]),
@@ -236,7 +246,11 @@ fn row(endpoint: &Value) -> Vec<String> {
         health["deadLettered"].to_string(),
         health["dropped"].to_string(),
         destination.concat(),
-    ]
+    ];
+    if health["healthStatus"] != "healthy" {
+        row.extend(health["lastKnownError"].as_str().map(escape));
+    }
+    row
 }
 
 async fn show(args: &NamedArgs) -> Result<(), CommandError> {
@@ -299,7 +313,7 @@ fn storage(args: &StorageArgs) -> Value {
             Encoding::Json => "JSON",
             Encoding::Avro => "Avro",
         },
-        "batchFrequencyInSeconds": args.batch_seconds,
+        "batchFrequencyInSeconds": args.batch_interval,
         "maxChunkSizeInBytes": args.batch_bytes,
         "fileNameFormat": args.name_format,
     })

@@ -12,7 +12,7 @@ use super::{CommandError, hint, table};
 
 const EXAMPLES: &str = "\
 Keep events for three days:
-  ironhub hub set events.retention_hours=72
+  ironhub hub set events.retention_hours=3d
 
 Restore the default value:
   ironhub hub set events.retention_hours=default";

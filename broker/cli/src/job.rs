@@ -1,20 +1,22 @@
 //! `ironhub job list|show|create|cancel|wait`.
 
 mod create;
+mod failures;
 mod progress;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use ironhub_client::RestClient;
 use serde_json::Value;
 
 use super::connection::{ConnectionArgs, HubConnection};
-use super::output::{escape, print_json, println, text};
+use super::output::{escape, paint, print_json, println, text};
 use super::resource::Listing;
 use super::{CommandError, colored_stdout, hint};
 
 const EXAMPLES: &str = "\
 Update the twins of all devices on a floor, and show the progress:
-  ironhub job create twin lights --where 'tags.floor = 1' --desired '{\"light\":\"on\"}' --wait
+  ironhub job create twin --id lights --where 'tags.floor = 1' --desired '{\"light\":\"on\"}' --wait
 
 Call a direct method on all devices at a given time:
   ironhub job create method reboot --where '*' --start 2026-12-01T02:00:00Z
@@ -35,7 +37,7 @@ pub enum JobCommand {
     /// List jobs, the newest first
     #[command(after_help = LIST_EXAMPLES)]
     List(ListArgs),
-    /// Show one job and its progress
+    /// Show one job, its progress, and why it failed for devices
     #[command(after_help = SHOW_EXAMPLES)]
     Show(JobIdArgs),
     /// Create a job
@@ -113,7 +115,10 @@ const LISTING: Listing = Listing {
 pub async fn run(args: &JobArgs) -> Result<(), CommandError> {
     match &args.command {
         JobCommand::List(args) => list(args).await,
-        JobCommand::Show(args) => print(&args.connection.rest()?.job(&args.id).await?, args.json),
+        JobCommand::Show(args) => {
+            let rest = args.connection.rest()?;
+            print_with_failures(&rest, &rest.job(&args.id).await?, args.json).await
+        }
         JobCommand::Create(command) => create::run(command).await,
         JobCommand::Cancel(args) => {
             print(&args.connection.rest()?.cancel_job(&args.id).await?, args.json)
@@ -142,7 +147,7 @@ async fn list(args: &ListArgs) -> Result<(), CommandError> {
 /// Waits for the job and prints it. Returns an error if it failed completely or for some targets.
 async fn wait(hub: &HubConnection, id: &str, json: bool) -> Result<(), CommandError> {
     let job = progress::until_ended(&hub.rest(), id).await?;
-    print(&job, json)?;
+    print_with_failures(&hub.rest(), &job, json).await?;
     let failed = count(&job, "failedCount");
     match job["status"].as_str() {
         Some("completed") if failed == 0 => Ok(()),
@@ -180,6 +185,20 @@ fn row(job: &Value) -> Vec<String> {
 
 fn print(job: &Value, json: bool) -> Result<(), CommandError> {
     if json { print_json(job) } else { println(render(job, colored_stdout()).trim_end()) }
+}
+
+async fn print_with_failures(
+    rest: &RestClient,
+    job: &Value,
+    json: bool,
+) -> Result<(), CommandError> {
+    print(job, json)?;
+    if json || count(job, "failedCount") == 0 {
+        return Ok(());
+    }
+    let lines = failures::describe(rest, &text(&job["jobId"])).await;
+    let lines = lines.unwrap_or_else(|error| vec![format!("cannot be read: {error}")]);
+    println(&format!("{} {}", paint(colored_stdout(), "1", "Failures"), lines.join("\n         ")))
 }
 
 /// Formats a job as text. Empty fields are omitted.

@@ -19,7 +19,7 @@ Renew the certificate authority that devices trust:
   ironhub key devices           # devices that have not returned since then
   ironhub key end hub-ca
 
-`ironhub policy regenerate` renews the keys of shared access policies. docs/KEYS.md explains each
+`ironhub policy renew-key` renews the keys of shared access policies. docs/KEYS.md explains each
 step.";
 
 /// Options of `key`. All commands need a policy with all permissions, such as iothubowner.

@@ -7,26 +7,30 @@
 
 #![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
 
+mod blob_file;
 pub mod c2d;
 pub mod ca;
 pub mod cluster;
+mod condition_argument;
 pub mod configuration;
 pub mod connection;
 pub mod consumer_group;
 pub mod debug;
 pub mod device;
+pub mod duration;
 pub mod endpoint;
 pub mod env;
 pub mod events;
 pub mod gateway;
 pub mod hub;
 mod hub_files;
+pub mod identity;
 pub mod job;
 mod json_argument;
 pub mod key;
-mod lifetime;
 pub mod manual;
 pub mod method;
+pub mod module;
 mod output;
 pub mod policy;
 pub mod profile;
@@ -62,8 +66,10 @@ pub const STYLES: Styles = Styles::styled()
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create, show, list, delete and simulate devices
-    Device(device::DeviceArgs),
+    /// Manage and simulate devices
+    Device(Box<device::DeviceArgs>),
+    /// Manage the modules of devices
+    Module(Box<module::ModuleArgs>),
     /// Show the messages of devices as they arrive
     Events(events::EventsArgs),
     /// Show and update the twins of devices and modules
@@ -104,7 +110,7 @@ pub enum Command {
     Partition(cluster::PartitionArgs),
     /// Collect information for problem reports
     Debug(debug::DebugArgs),
-    /// Create SAS URLs for the hub's own storage, and renew its key
+    /// Manage containers, blobs and SAS URLs of the hub's own storage
     Storage(storage::StorageArgs),
     /// Check adapters that connect devices of other protocols
     Gateway(gateway::GatewayArgs),
@@ -152,6 +158,7 @@ impl CommandError {
 pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode {
     match command {
         Command::Device(args) => finish(run_client(device::run(&args))),
+        Command::Module(args) => finish(run_client(module::run(&args))),
         Command::Events(args) => finish(run_client(events::run(&args))),
         Command::Twin(args) => finish(run_client(twin::run(&args))),
         Command::Query(args) => finish(run_client(query::run(&args))),

@@ -10,6 +10,7 @@ use ironhub_client::{ClientError, MethodRequest, Target};
 use serde_json::{Value, json};
 
 use super::connection::ConnectionArgs;
+use super::duration::seconds;
 use super::json_argument::parse_json_value;
 use super::output::{escape, print_json};
 use super::{CommandError, table};
@@ -40,8 +41,8 @@ pub enum MethodCommand {
 }
 
 const INVOKE_EXAMPLES: &str = "\
-Wait up to 60 s for the device to connect, and then 10 s for the response:
-  ironhub method invoke reboot dev1 --payload '{\"delay\":5}' --connect-timeout 60 --timeout 10
+Wait up to a minute for the device to connect, and then 10 s for the response:
+  ironhub method invoke reboot dev1 --payload '{\"delay\":5}' --connect-timeout 1m --timeout 10s
 
 Call a direct method on all devices, 32 at a time:
   ironhub method invoke reboot $(ironhub device list | cut -f1)
@@ -65,11 +66,11 @@ pub struct InvokeArgs {
     /// Payload in JSON [default: none]
     #[arg(long, value_name = "JSON", value_parser = parse_json_value)]
     pub payload: Option<Value>,
-    /// Response timeout in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(5..=300))]
+    /// Response timeout, 5s to 5m
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = seconds(5..=300))]
     pub timeout: u64,
-    /// Connect timeout in seconds, for devices that are offline
-    #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=300))]
+    /// Connect timeout, for devices that are offline
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = seconds(0..=300))]
     pub connect_timeout: u64,
     /// Print the responses as a JSON array
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! `ironhub policy list|show|create|regenerate|delete|sas`: manages shared access policies.
+//! `ironhub policy list|show|create|renew-key|delete|sas`: manages shared access policies.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use ironhub_client::sas::{KeyForm, token};
 use serde_json::Value;
 
 use super::connection::{ConnectionArgs, HubConnection};
-use super::lifetime::{expiry, parse_lifetime};
+use super::duration::{expiry, parse_lifetime};
 use super::output::{print_json, println, text};
 use super::resource::{Listing, allow_missing, report_deletion};
 use super::{CommandError, hint};
@@ -40,20 +40,20 @@ pub enum PolicyCommand {
     Show(ShowArgs),
     /// Create a policy, or change its permissions
     Create(CreateArgs),
-    /// Regenerate a key of a policy
-    #[command(after_help = REGENERATE_EXAMPLES)]
-    Regenerate(RegenerateArgs),
+    /// Generate a new key for a policy
+    #[command(alias = "regenerate", after_help = RENEW_KEY_EXAMPLES)]
+    RenewKey(RenewKeyArgs),
     /// Delete a policy without confirmation
     Delete(DeleteArgs),
     /// Create a SAS token with the key of a policy
     Sas(SasArgs),
 }
 
-const REGENERATE_EXAMPLES: &str = "\
+const RENEW_KEY_EXAMPLES: &str = "\
 Replace both keys without downtime. Switch all clients to the secondary key, then run:
-  ironhub policy regenerate backend --key primary
+  ironhub policy renew-key backend --key primary
 Switch all clients to the new primary key, then run:
-  ironhub policy regenerate backend --key secondary";
+  ironhub policy renew-key backend --key secondary";
 
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
@@ -104,11 +104,11 @@ pub enum Key {
 }
 
 #[derive(Clone, Debug, Args)]
-pub struct RegenerateArgs {
+pub struct RenewKeyArgs {
     /// Policy name
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
-    /// Key to regenerate
+    /// Key to renew
     #[arg(long, value_name = "KEY", value_enum)]
     pub key: Key,
     /// Print the policy as JSON, with its keys
@@ -132,8 +132,8 @@ pub struct SasArgs {
     /// Policy name
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
-    /// Validity in seconds, or with a unit, such as 15m, 12h or 30d
-    #[arg(long, alias = "seconds", value_name = "TIME", default_value = "1h", value_parser = parse_lifetime)]
+    /// Validity, such as 15m, 12h or 30d
+    #[arg(long, alias = "seconds", value_name = "DURATION", default_value = "1h", value_parser = parse_lifetime)]
     pub ttl: Duration,
     /// Restrict the token to this path, such as devices/dev1 [default: the whole hub]
     #[arg(long, value_name = "PATH")]
@@ -166,7 +166,7 @@ pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
             let policy = hub.rest().put_policy(&args.name, &args.rights).await?;
             show(&hub, &policy, args.json)
         }
-        PolicyCommand::Regenerate(args) => {
+        PolicyCommand::RenewKey(args) => {
             let hub = HubConnection::find(&args.connection)?;
             let key = match args.key {
                 Key::Primary => "primary",

@@ -1,13 +1,13 @@
 //! The parts that the commands `list` and `delete` of all resources share.
 
-use std::io::IsTerminal;
+use std::io::{self, BufWriter, IsTerminal, Write};
 
 use clap::Args;
 use ironhub_client::ClientError;
 use serde_json::Value;
 
 use super::connection::ConnectionArgs;
-use super::output::print_json;
+use super::output::println;
 use super::{CommandError, hint, table};
 
 #[derive(Clone, Debug, Args)]
@@ -30,12 +30,49 @@ pub(crate) struct Listing {
 impl Listing {
     /// Prints the items as a table or as a JSON array.
     pub(crate) fn print(&self, items: &[Value], json: bool) -> Result<(), CommandError> {
-        if json {
-            return print_json(&items.into());
+        let mut pages = self.pages(json);
+        pages.add(items)?;
+        pages.finish()
+    }
+
+    /// Starts a list whose items arrive in pages.
+    pub(crate) fn pages(&self, json: bool) -> ListOutput<'_> {
+        ListOutput { listing: self, json, is_empty: true, rows: Vec::new() }
+    }
+}
+
+/// Prints each page at once, so that a list of any length needs little memory in a pipe.
+pub(crate) struct ListOutput<'a> {
+    listing: &'a Listing,
+    json: bool,
+    is_empty: bool,
+    /// Rows for a terminal. The widths of its columns are known only at the end.
+    rows: Vec<Vec<String>>,
+}
+
+impl ListOutput<'_> {
+    pub(crate) fn add(&mut self, items: &[Value]) -> Result<(), CommandError> {
+        let mut out = BufWriter::new(io::stdout().lock());
+        let is_terminal = io::stdout().is_terminal();
+        for item in items {
+            if self.json {
+                let start = if self.is_empty { "[" } else { "," };
+                write!(out, "{start}\n  {}", format!("{item:#}").replace('\n', "\n  "))?;
+            } else if is_terminal {
+                self.rows.push((self.listing.row)(item));
+            } else {
+                table::write(&mut out, &[], &[(self.listing.row)(item)], false, false)?;
+            }
+            self.is_empty = false;
         }
-        match self.empty_hint {
-            Some(text) if items.is_empty() && std::io::stdout().is_terminal() => hint(text),
-            _ => table::print(self.heading, items.iter().map(self.row))?,
+        Ok(out.flush()?)
+    }
+
+    pub(crate) fn finish(self) -> Result<(), CommandError> {
+        match self.listing.empty_hint {
+            _ if self.json => println(if self.is_empty { "[]" } else { "\n]" })?,
+            Some(text) if self.is_empty && io::stdout().is_terminal() => hint(text),
+            _ => table::print(self.listing.heading, self.rows)?,
         }
         Ok(())
     }
@@ -48,6 +85,14 @@ pub(crate) fn allow_missing(result: Result<(), ClientError>) -> Result<bool, Cli
         Ok(()) => Ok(true),
         Err(error) if error.is_not_found() || error.is_device_not_found() => Ok(false),
         Err(error) => Err(error),
+    }
+}
+
+pub(crate) fn report_creation(name: &str, existed: bool) {
+    if existed {
+        eprintln!("{name} already exists");
+    } else {
+        eprintln!("created {name}");
     }
 }
 

@@ -1,15 +1,20 @@
-//! `ironhub storage`: creates SAS URLs for containers in the hub's own storage, and renews its account key.
+//! `ironhub storage`: manages containers and blobs in the hub's own storage, creates SAS URLs, and renews the account key.
+
+mod containers;
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_client::container_name::ContainerName;
+use ironhub_client::percent::encode;
 use ironhub_client::storage_key::{ALL, KEY_FILE, Resource, StorageKey};
 use ironhub_domain::time::UnixMs;
 use serde_json::json;
 
 use super::connection::{ConnectionArgs, ConnectionError, LocalArgs};
+use super::duration::parse_lifetime;
 use super::hub_files::HubFiles;
 use super::output::{print_json, println};
 use super::{CommandError, hint};
@@ -18,8 +23,12 @@ use super::{CommandError, hint};
 const DAYS_MAX: u64 = 365;
 
 const EXAMPLES: &str = "\
+Create a container, and upload a file:
+  ironhub storage container create firmware
+  ironhub storage blob upload firmware image-2.1.bin
+
 Create a URL that permits reading from a container for one day:
-  ironhub storage sas --container exports --permissions rl --expires 24h
+  ironhub storage sas --container exports --permissions rl --ttl 24h
 
 For everything else, use a client for Azure Blob Storage with the connection string in
 DIR/hub.env.";
@@ -33,7 +42,13 @@ pub struct StorageArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum StorageCommand {
-    /// Create a SAS URL for a container
+    /// Create, list and delete containers
+    #[command(subcommand, after_help = containers::CONTAINER_EXAMPLES)]
+    Container(containers::ContainerCommand),
+    /// Upload, list, download and delete blobs
+    #[command(subcommand, after_help = containers::BLOB_EXAMPLES)]
+    Blob(containers::BlobCommand),
+    /// Create a SAS URL for a container or blob
     #[command(after_help = SAS_EXAMPLES)]
     Sas(SasArgs),
     /// Renew the account key of the hub's own storage
@@ -49,6 +64,9 @@ const SAS_EXAMPLES: &str = "\
 Create a URL for exporting and importing devices:
   ironhub storage sas --container exports
 
+Create a URL with which devices can download one file for a week:
+  ironhub storage sas --container firmware --blob image-2.1.bin --permissions r --ttl 7d
+
 This command uses the key in DIR/blob.key. Run it on the hub's machine, as the user that runs the
 hub. The hub does not have to be running.
 
@@ -59,12 +77,15 @@ pub struct SasArgs {
     /// Container name
     #[arg(long, value_name = "NAME", value_parser = parse_container)]
     pub container: ContainerName,
+    /// Restrict the URL to this blob [default: the whole container]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub blob: Option<String>,
     /// Permissions: r(ead), c(reate), w(rite), d(elete), l(ist)
     #[arg(long, value_name = "LETTERS", default_value = ALL, value_parser = parse_permissions)]
     pub permissions: String,
-    /// Validity, such as 30m, 24h or 7d
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_validity)]
-    pub expires: u64,
+    /// Validity, such as 30m, 24h or 7d; at most 365d
+    #[arg(long, alias = "expires", value_name = "DURATION", default_value = "1h", value_parser = parse_validity)]
+    pub ttl: u64,
     /// Print the URL, token and expiry time as JSON
     #[arg(long)]
     pub json: bool,
@@ -74,6 +95,8 @@ pub struct SasArgs {
 
 pub async fn run(args: &StorageArgs) -> Result<(), CommandError> {
     match &args.command {
+        StorageCommand::Container(command) => containers::run_container(command).await,
+        StorageCommand::Blob(command) => containers::run_blob(command).await,
         StorageCommand::Sas(args) => sas(args, now()),
         StorageCommand::RenewKey(args) => renew_key(args).await,
     }
@@ -92,8 +115,9 @@ async fn renew_key(args: &ConnectionArgs) -> Result<(), CommandError> {
 
 fn sas(args: &SasArgs, now: UnixMs) -> Result<(), CommandError> {
     let dir = args.local.dir()?;
-    let until = UnixMs(now.0.saturating_add(args.expires));
-    let (url, token) = sign_url(&dir, &args.container, &args.permissions, until)?;
+    let until = UnixMs(now.0.saturating_add(args.ttl));
+    let (url, token) =
+        sign_url(&dir, &args.container, args.blob.as_deref(), &args.permissions, until)?;
     if args.json {
         return print_json(&json!({
             "url": url,
@@ -104,7 +128,7 @@ fn sas(args: &SasArgs, now: UnixMs) -> Result<(), CommandError> {
         }));
     }
     println(&url)?;
-    hint("Anyone with this URL can access the container. Keep it secret.");
+    hint("Anyone with this URL has these permissions. Keep it secret.");
     Ok(())
 }
 
@@ -112,6 +136,7 @@ fn sas(args: &SasArgs, now: UnixMs) -> Result<(), CommandError> {
 fn sign_url(
     dir: &Path,
     container: &ContainerName,
+    blob: Option<&str>,
     permissions: &str,
     until: UnixMs,
 ) -> Result<(String, String), CommandError> {
@@ -126,8 +151,11 @@ fn sign_url(
     let string = HubFiles::read(dir)?.and_then(|files| files.storage).unwrap_or_default();
     let endpoint = string.split(';').find_map(|part| part.strip_prefix("BlobEndpoint="));
     let endpoint = endpoint.ok_or_else(|| ConnectionError::no_hub_in(dir))?.trim_end_matches('/');
-    let token = key.token(Resource::Container(container), permissions, until);
-    Ok((format!("{endpoint}/{container}{token}"), token))
+    let resource = blob.map_or(Resource::Container(container), |it| Resource::Blob(container, it));
+    let token = key.token(resource, permissions, until);
+    let path =
+        blob.map(|name| format!("/{}", encode(name).replace("%2F", "/"))).unwrap_or_default();
+    Ok((format!("{endpoint}/{container}{path}{token}"), token))
 }
 
 fn parse_container(text: &str) -> Result<ContainerName, String> {
@@ -142,35 +170,17 @@ fn parse_permissions(text: &str) -> Result<String, String> {
     Ok(ALL.chars().filter(|letter| text.contains(*letter)).collect())
 }
 
-/// Parses a validity such as `90m`, `1h` or `30d` to milliseconds.
+/// Returns milliseconds.
 fn parse_validity(text: &str) -> Result<u64, String> {
-    const MINUTE: u64 = 60_000;
-    [('m', MINUTE), ('h', 60 * MINUTE), ('d', 24 * 60 * MINUTE)]
-        .into_iter()
-        .find_map(|(unit, factor)| {
-            text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(factor)
-        })
-        .filter(|ms| (MINUTE..=DAYS_MAX * 24 * 60 * MINUTE).contains(ms))
-        .ok_or_else(|| format!("must be a time such as 90m, 1h or 30d, at most {DAYS_MAX}d"))
+    match parse_lifetime(text)?.as_secs() {
+        seconds if seconds <= DAYS_MAX * 24 * 3600 => Ok(seconds * 1000),
+        _ => Err(format!("must be at most {DAYS_MAX}d")),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_validity_is_a_number_with_a_unit() {
-        for (text, ms) in
-            [("1m", 60_000), ("90m", 5_400_000), ("1h", 3_600_000), ("365d", 31_536_000_000)]
-        {
-            assert_eq!(parse_validity(text), Ok(ms), "{text}");
-        }
-        for text in
-            ["", "1", "h", "0m", "-1h", "1.5h", "366d", "1hh", "1 h", "99999999999999999999d"]
-        {
-            assert!(parse_validity(text).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn permissions_are_sorted_letters() {
@@ -185,7 +195,7 @@ mod tests {
     fn the_error_without_a_key_explains_where_to_run_the_command() {
         let nowhere = Path::new("no such directory");
         let name = ContainerName::new("abc").unwrap();
-        let error = sign_url(nowhere, &name, "r", UnixMs(0)).unwrap_err().to_string();
+        let error = sign_url(nowhere, &name, None, "r", UnixMs(0)).unwrap_err().to_string();
         assert!(error.contains("blob.key") && error.contains("--data-dir"), "{error}");
     }
 }

@@ -1,6 +1,8 @@
 //! Client for a container in the hub's own storage, with the storage connection string (Azure Blob Storage REST API:
-//! Create and Delete Container, Put Block, Put Block List, Get Blob). It uses one connection and sends one request at a
+//! Create and Delete Container, Put Block, Put Block List, Get and Delete Blob). It uses one connection and sends one request at a
 //! time.
+
+mod listing;
 
 use std::fmt::Write as _;
 use std::io::{self, Read};
@@ -15,6 +17,8 @@ use hyper::header::HOST;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
+
+pub use listing::StorageEntry;
 
 use super::ClientError;
 use super::percent::encode;
@@ -71,13 +75,13 @@ impl StorageAccount {
     }
 
     /// Returns the address to connect to. If the storage belongs to `hub`, this is the address of the hub.
-    fn address(&self, hub: &Address) -> Address {
+    pub fn address(&self, hub: Option<&Address>) -> Address {
         let (authority, _) = self.parts();
         let (host, port) = match authority.rsplit_once(':') {
             Some((host, port)) => (host, port),
             None => (authority, "443"),
         };
-        if host.eq_ignore_ascii_case(&hub.host) {
+        if let Some(hub) = hub.filter(|hub| host.eq_ignore_ascii_case(&hub.host)) {
             return hub.clone();
         }
         Address { host: host.to_owned(), connect_to: format!("{host}:{port}") }
@@ -102,7 +106,7 @@ impl BlobContainer {
         hub: &Address,
         trust: &Trust,
     ) -> Result<Self, ClientError> {
-        let address = account.address(hub);
+        let address = account.address(Some(hub));
         let sender = open(&address, trust).await?;
         Ok(Self { account, name: name.to_owned(), address, trust: trust.clone(), sender })
     }
@@ -120,6 +124,11 @@ impl BlobContainer {
     /// Deletes the container with all its blobs.
     pub async fn delete(&mut self) -> Result<(), ClientError> {
         self.call(Method::DELETE, "", "restype=container", Bytes::new()).await.map(drop)
+    }
+
+    /// Deletes a blob.
+    pub async fn delete_blob(&mut self, blob: &str) -> Result<(), ClientError> {
+        self.call(Method::DELETE, blob, "", Bytes::new()).await.map(drop)
     }
 
     /// Uploads a blob. `progress` is called with the number of bytes sent so far.
@@ -270,8 +279,8 @@ mod tests {
         assert_eq!(account.parts(), ("h.test:8443", "/ironhub-storage"));
         assert_eq!(account.token, "sv=1&sig=a%3D");
         let at = |host: &str| Address { host: host.into(), connect_to: "127.0.0.9:1".into() };
-        assert_eq!(account.address(&at("H.test")).connect_to, "127.0.0.9:1");
-        assert_eq!(account.address(&at("other")).connect_to, "h.test:8443");
+        assert_eq!(account.address(Some(&at("H.test"))).connect_to, "127.0.0.9:1");
+        assert_eq!(account.address(Some(&at("other"))).connect_to, "h.test:8443");
         for bad in
             ["", "BlobEndpoint=https://h/a", "BlobEndpoint=http://h/a;SharedAccessSignature=x"]
         {

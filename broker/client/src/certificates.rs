@@ -3,6 +3,9 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::Method;
+use ring::digest::{SHA256, digest};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
 
 use super::percent::encode;
@@ -34,6 +37,11 @@ impl RestClient {
         let call = Call::new(Method::DELETE, path(name)).if_match(Some("*"));
         self.call(call).await.map(drop)
     }
+}
+
+/// Returns the SHA-256 thumbprint of the first certificate in a PEM file. In a chain, this is the device's own.
+pub fn thumbprint(pem: &[u8]) -> Option<String> {
+    Some(hex::encode_upper(digest(&SHA256, &CertificateDer::from_pem_slice(pem).ok()?)))
 }
 
 fn path(name: &str) -> String {

@@ -94,7 +94,7 @@ impl ClientError {
 
     /// Whether the hub returned that an entity other than a device does not exist.
     pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Refused { name, .. } if name == "GenericNotFound")
+        matches!(self, Self::Refused { name, .. } if ["GenericNotFound", "ModuleNotFound", "ContainerNotFound", "BlobNotFound"].contains(&name.as_str()))
     }
 
     /// Whether the hub returned that the device does not exist.

@@ -4,11 +4,11 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::percent::encode;
-use super::rest::Call;
+use super::rest::{Call, header_text};
 use super::{ClientError, RestClient};
 
-/// Maximum number of listed jobs.
-const JOBS_MAX: usize = 1000;
+/// Number of jobs in a page.
+const PAGE_JOBS: usize = 1000;
 
 impl RestClient {
     /// Creates a job and returns it.
@@ -21,7 +21,7 @@ impl RestClient {
         Ok(self.call(Call::new(Method::GET, job_path(id))).await?.json)
     }
 
-    /// Lists the newest jobs, optionally only those of a type or status.
+    /// Lists all jobs, the newest first, optionally only those of a type or status.
     pub async fn jobs(
         &self,
         job_type: Option<&str>,
@@ -34,10 +34,21 @@ impl RestClient {
             }
         }
         let path = path.trim_end_matches(['?', '&']);
-        let call = Call::new(Method::GET, path).header("x-ms-max-item-count", JOBS_MAX.to_string());
-        match self.call(call).await?.json {
-            Value::Array(jobs) => Ok(jobs),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
+        let mut jobs = Vec::new();
+        let mut continuation = String::new();
+        loop {
+            let call = Call::new(Method::GET, path)
+                .header("x-ms-max-item-count", PAGE_JOBS.to_string())
+                .header("x-ms-continuation", continuation);
+            let response = self.call(call).await?;
+            match response.json {
+                Value::Array(page) => jobs.extend(page),
+                other => return Err(self.bad_reply(format!("expected a list, found {other}"))),
+            }
+            match header_text(&response.headers, "x-ms-continuation") {
+                Some(next) if !next.is_empty() => continuation = next,
+                Some(_) | None => return Ok(jobs),
+            }
         }
     }
 

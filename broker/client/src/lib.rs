@@ -2,7 +2,7 @@
 //! any other program with the same connection string can send the same requests.
 //!
 //! [`connection_string`] contains the address of a hub and the credentials, [`tls`] connects, [`sas`] signs tokens, and
-//! [`rest`] sends requests. [`twins`], [`queries`], [`messages`], [`jobs`], [`transfers`], [`certificates`],
+//! [`rest`] sends requests. [`identities`], [`twins`], [`queries`], [`messages`], [`jobs`], [`transfers`], [`certificates`],
 //! [`configurations`], [`routing`] and [`hub`] are the operations of back ends, and [`cluster`] those of administrators. [`blobs`] reads and writes the hub's own
 //! storage. [`device_http`] is the HTTPS endpoint for devices, and [`websocket`] carries MQTT and AMQP over the HTTPS port.
 //! [`amqp`] is the AMQP client, and [`admin`] reads from the admin listener of a node.
@@ -22,6 +22,7 @@ pub mod container_name;
 pub mod device_http;
 pub mod error;
 pub mod hub;
+pub mod identities;
 pub mod jobs;
 pub mod messages;
 pub mod percent;

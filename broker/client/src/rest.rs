@@ -90,36 +90,6 @@ pub struct RestClient {
 }
 
 impl RestClient {
-    /// Creates a device from its JSON document (service-protocols.md 2.4), and returns it.
-    pub async fn create_device(&self, id: &str, device: &Value) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::PUT, device_path(id)).json(device)).await?.json)
-    }
-
-    /// Returns a device.
-    pub async fn device(&self, id: &str) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, device_path(id))).await?.json)
-    }
-
-    /// Returns a module.
-    pub async fn module(&self, device: &str, module: &str) -> Result<Value, ClientError> {
-        let path = format!("{}/modules/{}", device_path(device), encode(module));
-        Ok(self.call(Call::new(Method::GET, path)).await?.json)
-    }
-
-    /// Lists up to `top` devices.
-    pub async fn devices(&self, top: usize) -> Result<Vec<Value>, ClientError> {
-        match self.call(Call::new(Method::GET, format!("/devices?top={top}"))).await?.json {
-            Value::Array(devices) => Ok(devices),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
-        }
-    }
-
-    /// Deletes a device, with any ETag.
-    pub async fn delete_device(&self, id: &str) -> Result<(), ClientError> {
-        let call = Call::new(Method::DELETE, device_path(id)).if_match(Some("*"));
-        self.call(call).await.map(drop)
-    }
-
     pub(super) async fn call(&self, call: Call) -> Result<ApiResponse, ClientError> {
         let waited = RESPONSE_TIMEOUT + call.wait_time;
         let request = self.request(call)?;

@@ -1,5 +1,6 @@
 //! Twins and direct methods over HTTPS (service-protocols.md 2.6, 2.8).
 
+use std::fmt;
 use std::time::Duration;
 
 use hyper::Method;
@@ -16,6 +17,22 @@ pub struct Target<'a> {
     pub device: &'a str,
     /// Module id.
     pub module: Option<&'a str>,
+}
+
+impl<'a> Target<'a> {
+    /// The device itself.
+    pub fn device(id: &'a str) -> Self {
+        Self { device: id, module: None }
+    }
+}
+
+impl fmt::Display for Target<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.module {
+            Some(module) => write!(f, "{}/{module}", self.device),
+            None => f.write_str(self.device),
+        }
+    }
 }
 
 /// A call of a direct method.

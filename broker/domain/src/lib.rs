@@ -10,6 +10,7 @@ pub mod clock_history;
 pub mod configuration;
 pub mod device;
 pub mod document;
+pub mod duration;
 pub mod edge;
 pub mod error;
 pub mod event;

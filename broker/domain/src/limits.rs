@@ -224,9 +224,6 @@ pub const IMPORT_LINE_BYTES_MAX: usize = 1024 * 1024;
 
 const _: () = assert!(IMPORT_LINE_BYTES_MAX >= 4 * TWIN_JSON_BYTES_MAX);
 
-/// Maximum number of characters of an invalid line that the error log of an import contains.
-pub const IMPORT_ERROR_CHARS_MAX: usize = 2048;
-
 /// Maximum number of configurations of a hub (Microsoft's page on automatic device management: 100).
 pub const CONFIGURATIONS_MAX: usize = 100;
 

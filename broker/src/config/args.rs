@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use ironhub_cli::duration::parse_seconds;
+
 use super::cluster::ClusterArgs;
 use super::connections::ConnectionArgs;
 use super::hub_flags::HubArgs;
@@ -41,11 +43,11 @@ pub struct ServeArgs {
     pub tls_names: Option<Vec<String>>,
 
     /// Time limit for the login of a client, in seconds [default: 30]
-    #[arg(long, env = "IRONHUB_LIMITS_HANDSHAKE_SECONDS", value_name = "SECONDS")]
+    #[arg(long, env = "IRONHUB_LIMITS_HANDSHAKE_SECONDS", value_name = "DURATION", value_parser = parse_seconds)]
     pub limits_handshake_seconds: Option<u64>,
 
     /// Time after which an idle, disconnected device is removed from memory, in seconds [default: 60]
-    #[arg(long, env = "IRONHUB_LIMITS_PASSIVATE_SECONDS", value_name = "SECONDS")]
+    #[arg(long, env = "IRONHUB_LIMITS_PASSIVATE_SECONDS", value_name = "DURATION", value_parser = parse_seconds)]
     pub limits_passivate_seconds: Option<u64>,
 
     /// Connection limits.

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
+use ironhub_domain::duration::Unit;
+use ironhub_domain::hub_settings::value_text;
+use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::{Value, json};
 
 use super::ConfigError;
@@ -56,7 +58,7 @@ pub(super) struct Tls {
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Events {
-    pub retention_hours: Option<u64>,
+    pub retention_hours: Option<Value>,
     pub retention_bytes: Option<u64>,
     #[serde(skip_serializing)]
     pub consumer_groups: Option<Vec<String>>,
@@ -71,13 +73,13 @@ pub(super) struct Query {
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SasGrace {
-    pub sas_grace_seconds: Option<u64>,
+    pub sas_grace_seconds: Option<Value>,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct C2d {
-    pub default_ttl_seconds: Option<u64>,
+    pub default_ttl_seconds: Option<Value>,
     pub max_delivery_count: Option<u32>,
 }
 
@@ -90,8 +92,8 @@ pub(super) struct Twin {
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Notices {
-    pub ttl_seconds: Option<u64>,
-    pub lock_seconds: Option<u64>,
+    pub ttl_seconds: Option<Value>,
+    pub lock_seconds: Option<Value>,
     pub max_delivery_count: Option<u64>,
 }
 
@@ -99,7 +101,9 @@ pub(super) struct Notices {
 #[serde(deny_unknown_fields)]
 pub(super) struct Limits {
     pub profile: Option<String>,
+    #[serde(default, deserialize_with = "seconds")]
     pub handshake_seconds: Option<u64>,
+    #[serde(default, deserialize_with = "seconds")]
     pub passivate_seconds: Option<u64>,
     pub connections: Option<usize>,
     pub pending_per_address: Option<usize>,
@@ -114,6 +118,13 @@ pub(super) struct Limits {
 pub(super) struct Outbound {
     pub allow: Option<Vec<String>>,
     pub ca_file: Option<PathBuf>,
+}
+
+/// Reads a number of seconds, or a text with a unit. The durations among the settings of the hub are JSON values instead,
+/// because `HubSettings` checks them.
+fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    let text = value_text(&Value::deserialize(deserializer)?);
+    Unit::Seconds.parse(&text).map(Some).map_err(de::Error::custom)
 }
 
 impl FileConfig {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use ironhub_domain::duration::Unit;
 use ironhub_domain::hub_settings::{HubSettings, Rule, SETTINGS, Setting, value_text};
 use serde_json::{Map, Value};
 
@@ -75,11 +76,15 @@ fn list(flag: Arg) -> Arg {
 fn setting_flag(setting: &Setting) -> Arg {
     let flag = flag(setting.key, setting.key).help(help(setting));
     match setting.rule {
-        Rule::Number(_) => {
-            let mut units = ["SECONDS", "HOURS", "BYTES"].into_iter();
-            let unit = units.find(|unit| setting.key.to_uppercase().ends_with(unit));
-            flag.value_name(unit.unwrap_or("N")).value_parser(value_parser!(u64))
-        }
+        Rule::Number(_) => match Unit::of_key(setting.key) {
+            Some(unit) => {
+                flag.value_name("DURATION").value_parser(move |text: &str| unit.parse(text))
+            }
+            None => {
+                let name = if setting.key.ends_with("bytes") { "BYTES" } else { "N" };
+                flag.value_name(name).value_parser(value_parser!(u64))
+            }
+        },
         Rule::Flag if setting.key == "fault_injection" => flag
             .value_name("BOOL")
             .value_parser(value_parser!(bool))

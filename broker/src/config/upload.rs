@@ -1,6 +1,7 @@
 //! The storage for uploaded files (device-protocols.md 5). The limits of uploads are settings of the hub.
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::ConfigError;
 use crate::blob::{Secret, UploadStorage};
@@ -32,11 +33,11 @@ pub struct UploadFile {
     /// See [`UploadArgs::upload_key`].
     pub key: Option<String>,
     /// Validity of an upload URL.
-    pub sas_seconds: Option<u64>,
+    pub sas_seconds: Option<Value>,
     /// Quota of each device, in bytes.
     pub device_quota_bytes: Option<u64>,
     /// Age at which files are deleted.
-    pub retention_hours: Option<u64>,
+    pub retention_hours: Option<Value>,
     /// Whether services receive notifications.
     pub notifications: Option<bool>,
 }

@@ -67,7 +67,7 @@ answers! { leader:
     GetDevice { device } => leader.identity(&device).await;
     PutDevice { mode, request } => leader.put(mode, request).await;
     DeleteDevice { device, if_match } => leader.delete_identity(&device, if_match).await;
-    ListDevices { top } => leader.list_identities(top).await;
+    ListDevices { top, after } => leader.list_identities(top, after).await;
     GetModule { device, module } => leader.module(&device, &module).await;
     ListModules { device } => leader.modules(&device).await;
     PutModule { mode, request } => leader.put_module(mode, request).await;

@@ -210,16 +210,34 @@ impl HubState {
             [partition_of(device.as_str().as_bytes(), self.directories.len() as u32) as usize]
     }
 
-    /// The first `top` devices by id, from all partitions. All are shown as disconnected. Reads the disk, so it must
-    /// not run on a worker thread.
-    pub(super) fn list(&self, top: usize) -> Result<Vec<DeviceView>, HubError> {
+    /// The first `top` devices behind `after` by id, from all partitions. All are shown as disconnected. Reads the disk, so
+    /// it must not run on a worker thread.
+    pub(super) fn list(
+        &self,
+        top: usize,
+        mut after: Option<DeviceId>,
+    ) -> Result<Vec<DeviceView>, HubError> {
+        // Ids are spread evenly, so twice its share from each partition usually fills the list in one round.
+        let share = top.min(2 * top / self.directories.len() + 16);
         let mut all = Vec::new();
-        for directory in &self.directories {
-            let context = directory.context();
-            let group = context.partition().group();
-            all.extend(
-                records::list_devices(context.store(), group, None, top).map_err(hub_error)?,
-            );
+        while all.len() < top {
+            let mut found = Vec::new();
+            // The lowest id behind which a partition has not been read.
+            let mut end: Option<DeviceId> = None;
+            for directory in &self.directories {
+                let context = directory.context();
+                let group = context.partition().group();
+                let page = records::list_devices(context.store(), group, after.as_ref(), share)
+                    .map_err(hub_error)?;
+                let last = page.get(share - 1).map(|device| device.id.clone());
+                end = end.into_iter().chain(last).min();
+                found.extend(page);
+            }
+            all.extend(found.into_iter().filter(|it| end.as_ref().is_none_or(|end| it.id <= *end)));
+            if end.is_none() {
+                break;
+            }
+            after = end;
         }
         all.sort_by(|a, b| a.id.cmp(&b.id));
         all.truncate(top);

@@ -197,17 +197,26 @@ impl Leader {
         self.writable(device)?.ask(|actor, reply, ctx| actor.delete(if_match, reply, ctx)).await
     }
 
-    /// The first `top` devices in the order of their ids, at most [`DEVICE_LIST_MAX`].
-    pub async fn list_identities(&self, top: usize) -> Result<Vec<DeviceView>, HubError> {
+    /// The first `top` devices behind `after` in the order of their ids, at most [`DEVICE_LIST_MAX`].
+    pub async fn list_identities(
+        &self,
+        top: usize,
+        after: Option<DeviceId>,
+    ) -> Result<Vec<DeviceView>, HubError> {
         let top = top.min(DEVICE_LIST_MAX);
         let state = self.state.clone();
-        let listed = self.queries().read(move || state.list(top)).await??;
+        let listed = self.queries().read(move || state.list(top, after)).await??;
         let mut views = Vec::with_capacity(listed.len());
         for view in listed {
             let device = &view.identity.id;
             match self.state.directory(device).active(device) {
-                // Devices that were deleted in the meantime are omitted.
-                Some(handle) => views.extend(handle.view().await.ok()),
+                Some(handle) => match handle.view().await {
+                    Ok(current) => views.push(current),
+                    // The device was deleted in the meantime.
+                    Err(HubError::DeviceNotFound(_)) => {}
+                    // A busy actor must not make the list incomplete.
+                    Err(_) => views.push(view),
+                },
                 None => views.push(view),
             }
         }

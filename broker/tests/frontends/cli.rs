@@ -68,7 +68,7 @@ fn invalid_arguments_exit_with_2_and_a_hint() {
     for (command, part) in [
         ("device", "Usage"),
         ("device create", "Usage"),
-        ("device list --top 0", "1..=1000"),
+        ("device list --top 0", "not in 1.."),
         ("device list --data-dir /nowhere", "ironhub serve"),
         ("device list --connection-string nonsense", "Name=value"),
         (

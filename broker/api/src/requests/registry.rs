@@ -25,6 +25,8 @@ request! {
     4 ListDevices {
         /// At most [`DEVICE_LIST_MAX`](ironhub_domain::limits::DEVICE_LIST_MAX).
         1 top: usize,
+        /// Only devices with a greater id. Leaders of earlier versions ignore it.
+        2 after: Option<DeviceId>,
     } -> Vec<DeviceView>, at |_| Place::Hub;
 
     /// Reads a module.

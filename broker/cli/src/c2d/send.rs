@@ -10,6 +10,7 @@ use ironhub_client::OutgoingMessage;
 use ironhub_domain::time::UnixMs;
 
 use crate::connection::ConnectionArgs;
+use crate::duration::seconds;
 use crate::output::println;
 use crate::{CommandError, hint};
 
@@ -22,7 +23,7 @@ Send a text and print the message id:
 
 Send JSON with properties and a time to live of ten minutes:
   ironhub c2d send dev1 '{\"led\":\"on\"}' --content-type application/json \\
-      --property room=kitchen --property level=2 --expiry 600
+      --property room=kitchen --property level=2 --ttl 10m
 
 Send a file and show the feedback:
   ironhub c2d send dev1 - --ack full < message.bin
@@ -53,9 +54,9 @@ pub struct SendArgs {
     /// Content type, such as application/json
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,
-    /// Time to live in seconds [default: setting c2d.default_ttl_seconds of the hub]
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=172_800))]
-    pub expiry: Option<u64>,
+    /// Time to live, such as 10m; at most 2d [default: setting c2d.default_ttl_seconds of the hub]
+    #[arg(long, alias = "expiry", value_name = "DURATION", value_parser = seconds(1..=172_800))]
+    pub ttl: Option<u64>,
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -102,7 +103,7 @@ fn message(args: &SendArgs, id: &str, body: Bytes, now: SystemTime) -> OutgoingM
         ("iothub-ack", ack.map(str::to_owned)),
         ("iothub-correlationid", args.correlation_id.clone()),
         ("iothub-contenttype", args.content_type.clone()),
-        ("iothub-expiry", args.expiry.map(|seconds| moment(now + Duration::from_secs(seconds)))),
+        ("iothub-expiry", args.ttl.map(|seconds| moment(now + Duration::from_secs(seconds)))),
     ] {
         system.extend(value.map(|value| (name, value)));
     }
@@ -169,11 +170,11 @@ mod tests {
     fn options_become_headers() {
         check("send d hello", "iothub-messageid: m1");
         check("send d --ack full", "iothub-messageid: m1, iothub-ack: full");
-        check("send d --expiry 60", "iothub-expiry: 2023-11-14T22:14:20");
+        check("send d --ttl 1m", "iothub-expiry: 2023-11-14T22:14:20");
         check("send d --property a=b=c --property d=", "app a: b=c, app d: ");
         check("send d --property a", "NAME=VALUE");
         check("send d --ack maybe", "possible values");
-        check("send d --expiry 0", "1..=172800");
+        check("send d --ttl 0", "between 1s and 2days");
     }
 
     #[test]

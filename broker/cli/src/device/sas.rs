@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use ironhub_client::Target;
 use ironhub_client::sas::{KeyForm, token};
 use serde_json::Value;
 
 use crate::CommandError;
 use crate::connection::{ConnectionArgs, HubConnection};
-use crate::lifetime::{expiry, parse_lifetime};
+use crate::duration::{expiry, parse_lifetime};
 use crate::output::{println, text};
 
 pub(super) const EXAMPLES: &str = "\
@@ -29,8 +30,8 @@ pub struct SasArgs {
     /// Module id
     #[arg(long, value_name = "NAME")]
     pub module: Option<String>,
-    /// Validity in seconds, or with a unit, such as 15m, 12h or 30d
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_lifetime)]
+    /// Validity, such as 15m, 12h or 30d
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_lifetime)]
     pub ttl: Duration,
     /// Sign with the key of this shared access policy instead of the device key
     #[arg(long, value_name = "NAME")]
@@ -45,10 +46,8 @@ pub struct SasArgs {
 pub(super) async fn sas(args: &SasArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
     let rest = hub.rest();
-    let identity = match &args.module {
-        Some(module) => rest.module(&args.id, module).await?,
-        None => rest.device(&args.id).await?,
-    };
+    let identity =
+        rest.identity(Target { device: &args.id, module: args.module.as_deref() }).await?;
     let name = if args.secondary { "secondaryKey" } else { "primaryKey" };
     let key = match &args.policy {
         Some(policy) => text(&rest.policy(policy).await?[name]),

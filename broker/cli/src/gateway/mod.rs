@@ -5,6 +5,7 @@ mod operations;
 mod program;
 
 use clap::{Args, Subcommand};
+use ironhub_client::Target;
 use serde_json::json;
 
 use super::connection::{ConnectionArgs, HubConnection};
@@ -65,7 +66,7 @@ pub async fn run(args: &GatewayArgs) -> Result<(), CommandError> {
     hint(&format!("Checking the adapter with device {id}. This takes up to a minute."));
     let results = Check::run(&hub, &id, key, &args.program).await;
     if args.device.is_none() {
-        rest.delete_device(&id).await?;
+        rest.delete_identity(Target::device(&id)).await?;
     }
     let results = results?;
     let rows: Vec<Vec<String>> = results

@@ -1,17 +1,21 @@
 //! `ironhub job create twin|method`.
 
-use clap::builder::NonEmptyStringValueParser;
+use std::time::Duration;
+
+use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::{print, wait};
+use crate::condition_argument::parse_condition;
 use crate::connection::{ConnectionArgs, HubConnection};
+use crate::duration::{parse_lifetime, seconds};
 use crate::json_argument::{parse_json_object, parse_json_value};
 use crate::{CommandError, hint};
 
 pub(super) const EXAMPLES: &str = "\
 Update the twins of selected devices:
-  ironhub job create twin lights --where 'tags.floor = 1' --desired '{\"light\":\"on\"}'
+  ironhub job create twin --id lights --where 'tags.floor = 1' --desired '{\"light\":\"on\"}'
 
 Call a direct method on two devices:
   ironhub job create method reboot --where \"deviceId IN ['dev1', 'dev2']\"";
@@ -29,14 +33,14 @@ pub enum CreateCommand {
 
 const TWIN_EXAMPLES: &str = "\
 Merge tags, as in `ironhub twin update`; null removes a tag:
-  ironhub job create twin move --where \"tags.room = 'old'\" --tags '{\"room\":\"new\",\"desk\":null}'
+  ironhub job create twin --id move --where \"tags.room = 'old'\" --tags '{\"room\":\"new\",\"desk\":null}'
 
 Update the twins of modules:
-  ironhub job create twin zoom --where \"FROM devices.modules WHERE moduleId = 'camera'\" \\
+  ironhub job create twin --id zoom --where \"FROM devices.modules WHERE moduleId = 'camera'\" \\
     --desired '{\"zoom\":2}'
 
 Update all devices and wait until the job has ended:
-  ironhub job create twin all --where '*' --desired '{\"interval\":10}' --wait";
+  ironhub job create twin --where '*' --desired '{\"interval\":10}' --wait";
 
 const METHOD_EXAMPLES: &str = "\
 Call reboot on all connected devices, and wait for the responses:
@@ -44,20 +48,23 @@ Call reboot on all connected devices, and wait for the responses:
 
 Set a payload, a start time and a maximum execution time of ten minutes:
   ironhub job create method update --payload '{\"to\":\"1.2\"}' --where 'tags.floor = 1' \\
-    --start 2026-12-01T02:00:00Z --max-seconds 600";
+    --start 2026-12-01T02:00:00Z --max-duration 10m";
 
 /// Options of all jobs.
 #[derive(Clone, Debug, Args)]
 pub struct JobOptions {
     /// Target devices: the WHERE clause of a query on devices, or * for all
-    #[arg(long = "where", value_name = "CONDITION", required = true, value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long = "where", value_name = "CONDITION", required = true, value_parser = NonEmptyStringValueParser::new().try_map(|text| parse_condition(&text)))]
     pub condition: String,
+    /// Job id [default: `twin` or the method name, and the current time]
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    pub id: Option<String>,
     /// Start time in ISO 8601 format [default: now]
     #[arg(long, value_name = "TIME")]
     pub start: Option<String>,
-    /// Maximum execution time in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 3600, value_parser = clap::value_parser!(u64).range(1..))]
-    pub max_seconds: u64,
+    /// Maximum execution time, such as 10m
+    #[arg(long, alias = "max-seconds", value_name = "DURATION", default_value = "1h", value_parser = parse_lifetime)]
+    pub max_duration: Duration,
     /// Wait until the job has ended
     #[arg(long)]
     pub wait: bool,
@@ -71,9 +78,9 @@ pub struct JobOptions {
 #[derive(Clone, Debug, Args)]
 #[group(id = "job_sections", required = true, multiple = true, args = ["desired", "tags"])]
 pub struct TwinArgs {
-    /// Job id
-    #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
-    pub id: String,
+    /// The earlier spelling of --id
+    #[arg(hide = true, conflicts_with = "id", value_parser = NonEmptyStringValueParser::new())]
+    pub job: Option<String>,
     /// Desired properties, as a JSON object
     #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     pub desired: Option<Value>,
@@ -88,19 +95,16 @@ pub struct TwinArgs {
 #[derive(Clone, Debug, Args)]
 pub struct MethodArgs {
     /// Method name
-    #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(value_name = "METHOD", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
-    /// Job id [default: method name and current time]
-    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
-    pub id: Option<String>,
     /// Payload in JSON [default: none]
     #[arg(long, value_name = "JSON", value_parser = parse_json_value)]
     pub payload: Option<Value>,
-    /// Response timeout in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(5..=300))]
+    /// Response timeout, 5s to 5m
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = seconds(5..=300))]
     pub timeout: u64,
-    /// Connect timeout in seconds, for devices that are offline
-    #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=300))]
+    /// Connect timeout, for devices that are offline
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = seconds(0..=300))]
     pub connect_timeout: u64,
     /// Options of all jobs.
     #[command(flatten)]
@@ -109,12 +113,12 @@ pub struct MethodArgs {
 
 pub(super) async fn run(command: &CreateCommand) -> Result<(), CommandError> {
     let (id, job, options) = match command {
-        CreateCommand::Twin(args) => (args.id.clone(), twin(args), &args.options),
-        CreateCommand::Method(args) => {
-            let id = args.id.clone().unwrap_or_else(|| id_of(&args.name));
-            (id, method(args), &args.options)
+        CreateCommand::Twin(args) => {
+            (args.job.clone().unwrap_or_else(|| id_of("twin")), twin(args), &args.options)
         }
+        CreateCommand::Method(args) => (id_of(&args.name), method(args), &args.options),
     };
+    let id = options.id.clone().unwrap_or(id);
     let hub = HubConnection::find(&options.connection)?;
     let job = hub.rest().create_job(&id, &job).await?;
     if options.wait {
@@ -160,7 +164,7 @@ fn job(kind: &str, name: &str, action: Value, options: &JobOptions) -> Value {
     let mut job = json!({
         "type": kind,
         "queryCondition": options.condition,
-        "maxExecutionTimeInSeconds": options.max_seconds,
+        "maxExecutionTimeInSeconds": options.max_duration.as_secs(),
     });
     job[name] = action;
     if let Some(start) = &options.start {
@@ -214,7 +218,7 @@ mod tests {
         check("create twin j --where *", Err("--desired"));
         check("create twin j --tags {}", Err("--where"));
         check("create twin j --where * --tags [1]", Err("must be a JSON object"));
-        check("create method m --where * --timeout 4", Err("4 is not in 5..=300"));
+        check("create method m --where * --timeout 4", Err("between 5s and 5m"));
     }
 
     #[test]

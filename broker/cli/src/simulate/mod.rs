@@ -22,6 +22,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 
 use super::connection::ConnectionArgs;
+use super::duration::parse_duration;
 pub use run::run;
 
 /// Maximum number of simulated devices. Each needs a socket, and the usual limit of open files is 1024.
@@ -102,13 +103,13 @@ pub struct SimulateArgs {
     #[arg(long, value_name = "PROTOCOL", default_value = "mqtt")]
     pub protocol: Protocol,
     /// Interval between two messages of a device, such as 500ms, 10s or 2m
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_interval)]
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_interval)]
     pub interval: Duration,
     /// Number of messages per device; 0 only receives [default: until Ctrl-C]
     #[arg(long, value_name = "N")]
     pub messages: Option<u64>,
     /// Duration, such as 30s, 10m or 2h; devices that have sent all their messages continue to receive
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub duration: Option<Duration>,
     /// Message body; {device}, {number}, {time} and {random} are replaced [default: sample JSON]
     #[arg(long, alias = "template", value_name = "TEXT")]
@@ -130,28 +131,9 @@ pub struct SimulateArgs {
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
-    parse_time(text).and_then(|interval| {
+    parse_duration(text).and_then(|interval| {
         if interval < INTERVAL_MIN { Err("must be at least 1ms".into()) } else { Ok(interval) }
     })
-}
-
-/// Parses an integer with a unit.
-fn parse_time(text: &str) -> Result<Duration, String> {
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
-    const INVALID: &str = "must be an integer with the unit ms, s, m or h, such as 500ms";
-    let number: u64 = number.parse().map_err(|_| INVALID)?;
-    let milliseconds = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err(INVALID.into()),
-    };
-    // The limit keeps additions to the current time from overflowing.
-    const YEAR: Duration = Duration::from_secs(366 * 24 * 3600);
-    let time = number.checked_mul(milliseconds).map(Duration::from_millis);
-    time.filter(|time| *time <= YEAR).ok_or_else(|| "must not be longer than a year".to_owned())
 }
 
 #[cfg(test)]
@@ -186,36 +168,12 @@ mod tests {
         check("s d1 d2", r#"["d1", "d2"] None mqtt 1s None"#);
         check("s --count 3 --prefix x --protocol amqp-ws", "[] Some(3) amqp-ws 1s None");
         check("s d --interval 250ms --messages 0", "250ms Some(0)");
+        check("s d --interval 0s", "at least 1ms");
         check("s d --protocol coap", "possible values: mqtt, mqtt-ws, amqp, amqp-ws, https");
         check("s d --count 3", "cannot be used with");
         check("s --count 501", "1..=500");
         check("s d --size 1 --body x", "cannot be used with");
         check("s d --size 261121", "0..=261120");
         check("s d --property a", "NAME=VALUE");
-    }
-
-    #[test]
-    fn times_have_a_unit() {
-        for (text, expected) in [
-            ("500ms", Ok(Duration::from_millis(500))),
-            ("10s", Ok(Duration::from_secs(10))),
-            ("2m", Ok(Duration::from_secs(120))),
-            ("1h", Ok(Duration::from_secs(3600))),
-            ("10", Err("such as 500ms")),
-            ("s", Err("such as 500ms")),
-            ("-1s", Err("such as 500ms")),
-            ("1.5s", Err("such as 500ms")),
-            ("9000h", Err("longer than a year")),
-            ("99999999999999999h", Err("longer than a year")),
-        ] {
-            let found = parse_time(text);
-            match expected {
-                Ok(expected) => assert_eq!(found, Ok(expected), "{text}"),
-                Err(part) => {
-                    assert!(found.as_ref().is_err_and(|e| e.contains(part)), "{text}: {found:?}");
-                }
-            }
-        }
-        assert!(parse_interval("0s").is_err() && parse_interval("1ms").is_ok());
     }
 }

@@ -1,17 +1,14 @@
 //! `ironhub export`.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ironhub_client::blobs::BlobContainer;
-use ironhub_domain::job::transfer::DEVICES_BLOB;
+use ironhub_domain::job::transfer::{CONFIGURATIONS_BLOB, DEVICES_BLOB};
 use serde_json::{Value, json};
 
+use super::TransferArgs;
 use super::watch::run_job;
-use super::{DASH, TransferArgs};
+use crate::blob_file::{self, DASH};
 use crate::connection::HubConnection;
 use crate::output::print_json;
 use crate::{CommandError, hint};
@@ -19,6 +16,9 @@ use crate::{CommandError, hint};
 const EXAMPLES: &str = "\
 Export all devices with their keys to a file that only you can read:
   ironhub export devices.txt
+
+Add the automatic device configurations:
+  ironhub export --include-configurations registry.txt
 
 List all devices without keys:
   ironhub export --exclude-keys | jq -r .id
@@ -35,8 +35,8 @@ pub struct ExportArgs {
     /// Omit the keys of devices and modules
     #[arg(long)]
     pub exclude_keys: bool,
-    /// Export configurations, too, to the blob configurations.txt; only with --container-uri
-    #[arg(long, requires = "container_uri")]
+    /// Export configurations, too: at the end of the file, or in the blob configurations.txt of a container
+    #[arg(long)]
     pub include_configurations: bool,
     /// Destination and connection.
     #[command(flatten)]
@@ -54,7 +54,12 @@ pub async fn export(args: &ExportArgs) -> Result<(), CommandError> {
     let outcome = async {
         let request = request(args, &container.url(), DEVICES_BLOB);
         let job = run_job(&hub.rest(), &request, "Exporting").await?;
-        fetch(&mut container, &args.file).await?;
+        let blobs: &[&str] = if args.include_configurations {
+            &[DEVICES_BLOB, CONFIGURATIONS_BLOB]
+        } else {
+            &[DEVICES_BLOB]
+        };
+        blob_file::download(&mut container, blobs, &args.file).await?;
         Ok::<_, CommandError>(job)
     }
     .await;
@@ -80,31 +85,11 @@ fn conclude(args: &ExportArgs, job: &Value) -> Result<(), CommandError> {
     if args.transfer.json && !to_stdout {
         return print_json(job);
     }
-    hint(&format!("{} devices and modules exported.", job["processedCount"]));
+    let kinds = if args.include_configurations {
+        "devices, modules and configurations"
+    } else {
+        "devices and modules"
+    };
+    hint(&format!("{} {kinds} exported.", job["processedCount"]));
     Ok(())
-}
-
-/// Downloads the exported file. Unless the download succeeds, `file` is not changed.
-async fn fetch(container: &mut BlobContainer, file: &Path) -> Result<(), CommandError> {
-    if file == Path::new(DASH) {
-        let mut out = io::stdout().lock();
-        container.download(DEVICES_BLOB, &mut |piece| out.write_all(piece)).await?;
-        return Ok(out.flush()?);
-    }
-    let mut temporary = file.as_os_str().to_owned();
-    temporary.push(".part");
-    let mut part = private(Path::new(&temporary)).map_err(|error| unwritable(file, &error))?;
-    container.download(DEVICES_BLOB, &mut |piece| part.write_all(piece)).await?;
-    part.sync_all().map_err(|error| unwritable(file, &error))?;
-    std::fs::rename(&temporary, file).map_err(|error| unwritable(file, &error))
-}
-
-/// Creates a file that only its owner can read, because it will contain keys.
-fn private(path: &Path) -> io::Result<File> {
-    let _ = std::fs::remove_file(path);
-    OpenOptions::new().create_new(true).write(true).mode(0o600).open(path)
-}
-
-fn unwritable(file: &Path, error: &io::Error) -> CommandError {
-    CommandError::Usage(format!("cannot write {}: {error}", file.display()))
 }

@@ -1,19 +1,20 @@
 //! `ironhub import`.
 
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use ironhub_client::blobs::{BlobContainer, BlobTransferError};
-use ironhub_domain::job::transfer::{CONFIGURATION_ERRORS_BLOB, DEVICES_BLOB, ERRORS_BLOB};
+use ironhub_client::blobs::BlobContainer;
+use ironhub_domain::job::transfer::{
+    CONFIGURATION_ERRORS_BLOB, CONFIGURATIONS_BLOB, DEVICES_BLOB, ERRORS_BLOB,
+};
 use serde_json::{Value, json};
 
-use super::watch::{bar, run_job};
-use super::{DASH, TransferArgs};
+use super::TransferArgs;
+use super::split::DeviceLines;
+use super::watch::run_job;
 use crate::connection::HubConnection;
 use crate::output::{escape, print_json, text};
-use crate::{CommandError, hint};
+use crate::{CommandError, blob_file, hint};
 
 const EXAMPLES: &str = "\
 Import a file that another hub or Azure IoT Hub has exported:
@@ -32,8 +33,8 @@ pub struct ImportArgs {
     /// Input file with one JSON object per line; - reads standard input
     #[arg(value_name = "FILE", required_unless_present = "container_uri")]
     pub file: Option<PathBuf>,
-    /// Import configurations, too, from the blob configurations.txt; only with --container-uri
-    #[arg(long, requires = "container_uri")]
+    /// Import configurations, too: those in the file, or in the blob configurations.txt of a container
+    #[arg(long)]
     pub include_configurations: bool,
     /// Source and connection.
     #[command(flatten)]
@@ -57,18 +58,21 @@ pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
         return conclude(&job, &format!(", see {logs} in the container"));
     };
     // Open the file first, so that an error leaves nothing to clean up.
-    let (mut source, length) = open(file)?;
+    let (source, length) = blob_file::open(file)?;
     let mut container = args.transfer.temporary(&hub).await?;
     let outcome = async {
-        let bar = bar(length, "Uploading");
-        let uploaded =
-            container.upload(DEVICES_BLOB, &mut *source, &mut |sent| bar.set_position(sent)).await;
-        uploaded.map_err(|error| match error {
-            BlobTransferError::Client(error) => CommandError::Client(error),
-            BlobTransferError::File(error) => unreadable(file, &error),
-        })?;
-        bar.finish_and_clear();
-        let request = request(&container.url(), DEVICES_BLOB, false);
+        let mut lines = DeviceLines::new(source);
+        blob_file::upload(&mut container, DEVICES_BLOB, &mut lines, length, file).await?;
+        let mut configurations = lines.configurations.as_slice();
+        match (args.include_configurations, configurations.is_empty()) {
+            (true, true) => eprintln!("warning: the file contains no configurations"),
+            (false, false) => eprintln!("warning: skipped the configurations in the file; --include-configurations imports them"),
+            _ => {}
+        }
+        if args.include_configurations {
+            blob_file::upload(&mut container, CONFIGURATIONS_BLOB, &mut configurations, 0, file).await?;
+        }
+        let request = request(&container.url(), DEVICES_BLOB, args.include_configurations);
         let job = run_job(&hub.rest(), &request, "Importing").await?;
         report(args, &mut container, job).await
     }
@@ -90,19 +94,6 @@ fn request(uri: &str, blob: &str, include_configurations: bool) -> Value {
     })
 }
 
-fn open(file: &Path) -> Result<(Box<dyn Read + Send>, u64), CommandError> {
-    if file == Path::new(DASH) {
-        return Ok((Box::new(io::stdin()), 0));
-    }
-    let opened = File::open(file).map_err(|error| unreadable(file, &error))?;
-    let length = opened.metadata().map_err(|error| unreadable(file, &error))?.len();
-    Ok((Box::new(opened), length))
-}
-
-fn unreadable(file: &Path, error: &io::Error) -> CommandError {
-    CommandError::Usage(format!("cannot read {}: {error}", file.display()))
-}
-
 /// Prints the errors, or adds them to the job with `--json`.
 async fn report(
     args: &ImportArgs,
@@ -111,9 +102,14 @@ async fn report(
 ) -> Result<Value, CommandError> {
     let mut lines = LogLines::default();
     let mut errors = Vec::new();
-    if job["failedCount"].as_u64() != Some(0) {
+    let has_failed = job["failedCount"].as_u64() != Some(0);
+    let logs = [
+        (ERRORS_BLOB, has_failed),
+        (CONFIGURATION_ERRORS_BLOB, has_failed && args.include_configurations),
+    ];
+    for (log, _) in logs.into_iter().filter(|(_, is_needed)| *is_needed) {
         container
-            .download(ERRORS_BLOB, &mut |piece| {
+            .download(log, &mut |piece| {
                 lines.read(piece, &mut |error| {
                     if args.transfer.json {
                         errors.push(error);
@@ -156,8 +152,11 @@ fn format_error(error: &Value) -> String {
         (Some(device), None) => format!(" {device}:"),
         (None, _) => String::new(),
     };
-    let details = format!("{identity} {} ({})", text(&error["errorStatus"]), error["errorCode"]);
-    format!("line {}:{}", error["line"], escape(&details))
+    let place = match error["configurationId"].as_str() {
+        Some(id) => format!("configuration {id}"),
+        None => format!("line {}", error["line"]),
+    };
+    escape(&format!("{place}:{identity} {} ({})", text(&error["errorStatus"]), error["errorCode"]))
 }
 
 fn conclude(job: &Value, where_to_look: &str) -> Result<(), CommandError> {

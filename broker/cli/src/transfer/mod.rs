@@ -4,7 +4,8 @@
 
 mod export;
 mod import;
-mod watch;
+mod split;
+pub(crate) mod watch;
 
 use clap::Args;
 use ironhub_client::blobs::{BlobContainer, BlobTransferError, StorageAccount};
@@ -16,9 +17,6 @@ use super::hub_files::STORAGE_VARIABLE;
 
 pub use export::{ExportArgs, export};
 pub use import::{ImportArgs, import};
-
-/// File name that stands for standard input or output.
-const DASH: &str = "-";
 
 /// Common options of both commands.
 #[derive(Clone, Debug, Args)]

@@ -49,7 +49,7 @@ pub(super) async fn run_job(
 }
 
 /// Creates a progress bar, which is visible only if standard error is a terminal.
-pub(super) fn bar(length: u64, doing: &'static str) -> ProgressBar {
+pub(crate) fn bar(length: u64, doing: &'static str) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} [{bar:30}] {percent} % {elapsed}");
     // The template is constant and valid, so this default is never used.
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());

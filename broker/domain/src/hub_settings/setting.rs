@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::rule::{DEFAULT, Rule};
 use super::{HubSettings, SETTINGS, value_text};
+use crate::duration::Unit;
 
 /// Maximum length of a key or value in an error text, in characters.
 const ECHO_CHARS_MAX: usize = 100;
@@ -122,7 +123,16 @@ impl Setting {
         let value = if value.is_null() || value == DEFAULT {
             self.read(&HubSettings::default())
         } else {
-            self.rule.normalize(value).ok_or_else(invalid)?
+            let in_unit = match (Unit::of_key(self.key), value.as_str()) {
+                (Some(unit), Some(text)) => {
+                    unit.parse(text).map(Value::from).map_err(|reason| {
+                        let expected = reason.trim_start_matches("must be ").to_owned();
+                        SettingError::Invalid { key: self.key, expected, found: echo(text) }
+                    })?
+                }
+                _ => value.clone(),
+            };
+            self.rule.normalize(&in_unit).ok_or_else(invalid)?
         };
         (self.set)(settings, value).map_err(|_| invalid())
     }

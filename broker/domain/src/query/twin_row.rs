@@ -58,6 +58,13 @@ pub struct TwinRow<'a> {
     pub twin: &'a Twin,
 }
 
+impl TwinRow<'_> {
+    /// Whether rows have a member with this canonical name.
+    pub fn has_member(name: &str) -> bool {
+        NAMES.contains(&name)
+    }
+}
+
 impl Row for TwinRow<'_> {
     fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
         let (Step::Name(name), rest) = path.split_first()? else { return None };

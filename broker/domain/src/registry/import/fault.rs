@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{ImportItem, ImportMode};
 use crate::error::{HubError, truncate};
-use crate::limits::{DEVICE_ID_CHARS_MAX, IMPORT_ERROR_CHARS_MAX};
+use crate::limits::DEVICE_ID_CHARS_MAX;
 use crate::twin::Object;
 
 /// An item that failed.
@@ -31,13 +31,10 @@ impl ItemFault {
         }
     }
 
-    /// An error for an item that is not a JSON object. It has no id, so the error contains the first
-    /// [`IMPORT_ERROR_CHARS_MAX`] characters of the text.
-    pub(super) fn of_invalid_json(json: &[u8], error: &HubError) -> Self {
-        let start = &json[..json.len().min(IMPORT_ERROR_CHARS_MAX * 4)];
-        let start = truncate(&String::from_utf8_lossy(start), IMPORT_ERROR_CHARS_MAX);
-        let why = format!("{error}, in: {start}");
-        Self { device: String::new(), module: None, mode: None, error: HubError::Malformed(why) }
+    /// An error for an item that is not a JSON object. It does not quote the text, which can contain keys.
+    pub(super) fn of_invalid_json(error: &HubError) -> Self {
+        let error = HubError::Malformed(error.to_string());
+        Self { device: String::new(), module: None, mode: None, error }
     }
 
     /// An element of `errors` in the response to a bulk request (service-protocols.md 2.5).

@@ -29,7 +29,7 @@ impl ImportItem {
     /// item if possible.
     pub fn parse(json: &[u8]) -> Result<Self, ItemFault> {
         let mut object = read(json, IMPORT_LINE_BYTES_MAX)
-            .map_err(|error| ItemFault::of_invalid_json(json, &error))?;
+            .map_err(|error| ItemFault::of_invalid_json(&error))?;
         let mut fault = ItemFault {
             device: text(&object, "id").ok().flatten().unwrap_or_default(),
             module: text(&object, "moduleId").ok().flatten(),

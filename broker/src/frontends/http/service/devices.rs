@@ -6,6 +6,7 @@
 use http::request::Parts;
 use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::registry::{DeleteDevice, GetDevice, ListDevices, PutDevice};
+use ironhub_client::percent;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
@@ -29,7 +30,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Box::pin(list(it.head, it.context))
     })
     .doc("List devices, sorted by id", &[(200, List("Device"))])
-    .query(&[("top", "Top")]),
+    .query(&[("top", "Top"), ("after", "Id")]),
     Operation::new("GET", &["devices/{}"], "get_device", Policy(READ, Device("")), |it| {
         Box::pin(get(it.id(), it.context))
     })
@@ -50,10 +51,15 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .changes(Subject::Device),
 ];
 
-/// `GET /devices?top=N`: returns up to N devices; the default and maximum is 1000.
+/// `GET /devices?top=N&after=ID`: returns up to N devices; the default and maximum is 1000. Azure IoT Hub does not have
+/// `after`, which continues the list behind an id.
 async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let top = top(head.uri.query().unwrap_or_default())?;
-    let devices = context.router.call(ListDevices { top }).await?;
+    let query = head.uri.query().unwrap_or_default();
+    let top = top(query)?;
+    let after =
+        query_string::find(query, "after").map(|id| percent::decode(id).unwrap_or_default());
+    let after = after.as_deref().map(device_id).transpose()?;
+    let devices = context.router.call(ListDevices { top, after }).await?;
     let list = devices.iter().map(device_json::write).collect();
     Ok(json_reply(&Value::Array(list)))
 }

@@ -61,7 +61,7 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
         // A result without these devices would be wrong.
         let all = hub.router.queries().page("service", "SELECT * FROM devices", 10, None).await;
         assert!(is_refused(all));
-        assert!(is_refused(hub.router.list_identities(10).await));
+        assert!(is_refused(hub.router.list_identities(10, None).await));
         assert!(is_refused(hub.router.queries().counts()));
         let new = DeviceRequest::new(DeviceId::new("new1").unwrap());
         let is_lost = partition_of(b"new1", 2) + 1 == LOST.0;

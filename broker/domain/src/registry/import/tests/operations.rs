@@ -4,7 +4,6 @@ use super::*;
 use crate::auth::SymmetricKeys;
 use crate::device::{DeviceStatus, Thumbprints};
 use crate::ids::{DeviceId, ModuleId};
-use crate::limits::{IMPORT_ERROR_CHARS_MAX, IMPORT_LINE_BYTES_MAX};
 use crate::registry::{AuthenticationRequest, DeviceRequest, IfMatch, PutMode};
 use crate::twin::SectionChange;
 
@@ -162,7 +161,7 @@ fn twin_replaces_sections_or_is_a_patch() {
 fn errors_contain_the_id_and_the_reason() {
     for (json, device, code, why) in [
         ("", "", 400_012, "must be valid JSON"),
-        ("[]", "", 400_012, "must be a JSON object, in: []"),
+        ("[]", "", 400_012, "must be a JSON object"),
         ("{}", "", 400_012, "id is required"),
         (r#"{"id":7}"#, "", 400_012, "id must be a string"),
         (r#"{"id":"a b"}"#, "a b", 400_004, "character"),
@@ -185,6 +184,7 @@ fn errors_contain_the_id_and_the_reason() {
         assert_eq!((fault.device.as_str(), fault.error.code().number), (device, code), "{json}");
         assert!(fault.error.to_string().contains(why), "{json}: {}", fault.error);
     }
-    let long = fault(&"\u{e4}".repeat(IMPORT_LINE_BYTES_MAX));
-    assert!(long.error.to_string().chars().count() < IMPORT_ERROR_CHARS_MAX + 100);
+    for line in ["HostName=h;SharedAccessKey=secret", r#""secret""#, r#"{"primaryKey":"secret""#] {
+        assert!(!fault(line).error.to_string().contains("secret"), "{line}");
+    }
 }

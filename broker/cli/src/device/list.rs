@@ -1,0 +1,97 @@
+//! `ironhub device list`.
+
+use clap::Args;
+use ironhub_domain::limits::DEVICE_LIST_MAX;
+use serde_json::Value;
+
+use super::change::gateway;
+use super::{is_edge, parent};
+use crate::CommandError;
+use crate::connection::ConnectionArgs;
+use crate::identity::moment;
+use crate::output::text;
+use crate::resource::Listing;
+
+pub(super) const EXAMPLES: &str = "\
+Print a table or JSON. In a pipe, columns are separated by tabs and there is no heading:
+  ironhub device list
+  ironhub device list --limit 10 --json
+  ironhub device list | cut -f1
+
+List the IoT Edge gateways, and the children of one:
+  ironhub device list --edge
+  ironhub device list --parent gw1
+
+For other conditions, use `ironhub query`.";
+
+#[derive(Clone, Debug, Args)]
+pub struct ListArgs {
+    /// Maximum number of devices [default: all]
+    #[arg(long, alias = "top", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub limit: Option<u32>,
+    /// Only IoT Edge devices
+    #[arg(long)]
+    pub edge: bool,
+    /// Only the children of this IoT Edge device
+    #[arg(long, value_name = "ID")]
+    pub parent: Option<String>,
+    /// Print a JSON array, with all keys
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+const LISTING: Listing = Listing {
+    heading: &["ID", "STATUS", "CONNECTION", "LAST ACTIVITY", "IOT EDGE", "PARENT"],
+    row,
+    empty_hint: Some("No devices. Create one: ironhub device create dev1"),
+};
+
+pub(super) async fn list(args: &ListArgs) -> Result<(), CommandError> {
+    let rest = args.connection.rest()?;
+    let scope = match &args.parent {
+        Some(id) => Some(gateway(&rest, id).await?["deviceScope"].take()),
+        None => None,
+    };
+    let is_filtered = args.edge || scope.is_some();
+    let mut output = LISTING.pages(args.json);
+    let mut left = args.limit.map_or(usize::MAX, |limit| limit as usize);
+    let mut after: Option<String> = None;
+    while left > 0 {
+        let top = if is_filtered { DEVICE_LIST_MAX } else { left.min(DEVICE_LIST_MAX) };
+        let mut page = rest.devices(top, after.as_deref()).await?;
+        // A short page is not always the last one, because the hub omits devices that are deleted meanwhile.
+        let Some(last) = page.last().map(|device| text(&device["deviceId"])) else { break };
+        if after.as_deref() >= page[0]["deviceId"].as_str() {
+            if page.len() < top {
+                break;
+            }
+            return Err(CommandError::Refused(format!(
+                "the list is incomplete, because this version of the hub lists only {DEVICE_LIST_MAX} devices. Upgrade \
+                 it, or run: ironhub query \"SELECT * FROM devices\""
+            )));
+        }
+        after = Some(last);
+        page.retain(|device| !args.edge || !is_edge(device).is_empty());
+        page.retain(|device| scope.as_ref().is_none_or(|it| device["parentScopes"][0] == *it));
+        page.truncate(left);
+        left -= page.len();
+        output.add(&page)?;
+    }
+    output.finish()
+}
+
+/// Empty cells at the end are omitted.
+fn row(device: &Value) -> Vec<String> {
+    let mut row = vec![
+        text(&device["deviceId"]),
+        text(&device["status"]),
+        text(&device["connectionState"]),
+        moment(&device["lastActivityTime"]),
+        is_edge(device).to_owned(),
+        parent(device),
+    ];
+    while row.pop_if(|last| last.is_empty()).is_some() {}
+    row
+}

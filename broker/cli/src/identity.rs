@@ -1,0 +1,236 @@
+//! The parts that the commands for devices and modules share.
+
+mod authentication;
+
+use clap::{Args, ValueEnum};
+use ironhub_client::{ClientError, RestClient, Target};
+use serde_json::Value;
+
+pub use authentication::AuthenticationArgs;
+use authentication::new_key;
+
+use super::connection::{ConnectionArgs, HubConnection};
+use super::output::{print_json, println, text};
+use super::{CommandError, hint};
+
+/// Number of attempts to change an identity that others change at the same time.
+const ATTEMPTS_MAX: usize = 10;
+
+/// Options of all commands that change one identity.
+#[derive(Clone, Debug, Args)]
+pub struct ChangeArgs {
+    /// Change the identity only if it still has this ETag
+    #[arg(long, value_name = "ETAG")]
+    pub if_match: Option<String>,
+    /// Print the identity as JSON, with its keys
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct ShowArgs {
+    /// Print only the connection string for its program
+    #[arg(long, conflicts_with = "json")]
+    pub print_connection_string: bool,
+    /// Print JSON, with the keys
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+/// Operation on the keys of an identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum KeyChoice {
+    /// Generate two new keys
+    Both,
+    /// Generate a new primary key
+    Primary,
+    /// Generate a new secondary key
+    Secondary,
+    /// Swap the primary and secondary key
+    Swap,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct RenewKeyArgs {
+    /// Key to renew
+    #[arg(long, value_name = "KEY", value_enum, default_value = "both")]
+    pub key: KeyChoice,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// Creates an identity and prints its connection string.
+pub(crate) async fn create(
+    hub: &HubConnection,
+    target: Target<'_>,
+    wanted: &Value,
+    json: bool,
+) -> Result<(), CommandError> {
+    let identity = match hub.rest().put_identity(target, wanted, None).await {
+        Err(error @ ClientError::Refused { status: 409, .. }) => {
+            let command = match target.module {
+                Some(module) => format!("module show {} {module}", target.device),
+                None => format!("device show {}", target.device),
+            };
+            return Err(CommandError::Refused(format!(
+                "{error}. Print its connection string: ironhub {command} --print-connection-string"
+            )));
+        }
+        outcome => outcome?,
+    };
+    if json {
+        return print_json(&identity);
+    }
+    println(&connection_string(&hub.service.host, &identity))?;
+    hint(&format!(
+        "\nCreated {target}{}. Its program needs the connection string above and must trust {}.\n\
+         Show its messages: ironhub events",
+        if identity["status"] == "disabled" { " (disabled)" } else { "" },
+        hub.trust.ca_file.as_ref().map_or("the hub's CA".into(), |path| path.display().to_string()),
+    ));
+    Ok(())
+}
+
+/// Reads an identity, changes it and writes it back with its ETag, so that no change of another client is overwritten. After
+/// a conflict it starts again, unless the user has named the ETag.
+pub(crate) async fn modify(
+    rest: &RestClient,
+    target: Target<'_>,
+    if_match: Option<&str>,
+    change: impl Fn(&mut Value) -> Result<(), CommandError>,
+) -> Result<Value, CommandError> {
+    let mut attempts = 1;
+    loop {
+        let mut identity = rest.identity(target).await?;
+        let etag = text(&identity["etag"]);
+        change(&mut identity)?;
+        match rest.put_identity(target, &identity, if_match.or(Some(&etag))).await {
+            Err(ClientError::Refused { status: 412, .. })
+                if if_match.is_none() && attempts < ATTEMPTS_MAX =>
+            {
+                attempts += 1;
+            }
+            outcome => return Ok(outcome?),
+        }
+    }
+}
+
+/// Changes an identity. Prints its connection string if that has changed with its authentication.
+pub(crate) async fn update(
+    target: Target<'_>,
+    args: &ChangeArgs,
+    authentication: &AuthenticationArgs,
+    change: impl Fn(&mut Value),
+) -> Result<(), CommandError> {
+    let hub = HubConnection::find(&args.connection)?;
+    let identity = modify(&hub.rest(), target, args.if_match.as_deref(), |identity| {
+        change(identity);
+        authentication.apply(&mut identity["authentication"])
+    })
+    .await?;
+    if args.json {
+        return print_json(&identity);
+    }
+    eprintln!("updated {target}");
+    if authentication.is_given() {
+        println(&connection_string(&hub.service.host, &identity))?;
+    }
+    Ok(())
+}
+
+/// Renews or swaps keys, and prints the connection string with the new key.
+pub(crate) async fn renew_key(target: Target<'_>, args: &RenewKeyArgs) -> Result<(), CommandError> {
+    let hub = HubConnection::find(&args.change.connection)?;
+    let mut identity = modify(&hub.rest(), target, args.change.if_match.as_deref(), |identity| {
+        let kind = text(&identity["authentication"]["type"]);
+        if kind != "sas" {
+            return Err(CommandError::Refused(format!(
+                "{target} has no keys (authentication type {kind}); to give it keys, update it with --auth key"
+            )));
+        }
+        change_keys(&mut identity["authentication"]["symmetricKey"], args.key);
+        Ok(())
+    })
+    .await?;
+    if args.change.json {
+        return print_json(&identity);
+    }
+    if args.key == KeyChoice::Secondary {
+        change_keys(&mut identity["authentication"]["symmetricKey"], KeyChoice::Swap);
+    }
+    println(&connection_string(&hub.service.host, &identity))?;
+    if args.key != KeyChoice::Swap {
+        hint("\nConnections and tokens with an old key are no longer valid.");
+    }
+    Ok(())
+}
+
+fn change_keys(keys: &mut Value, choice: KeyChoice) {
+    if choice == KeyChoice::Swap {
+        let primary = keys["primaryKey"].take();
+        keys["primaryKey"] = std::mem::replace(&mut keys["secondaryKey"], primary);
+    }
+    if matches!(choice, KeyChoice::Both | KeyChoice::Primary) {
+        keys["primaryKey"] = new_key().into();
+    }
+    if matches!(choice, KeyChoice::Both | KeyChoice::Secondary) {
+        keys["secondaryKey"] = new_key().into();
+    }
+}
+
+/// Returns the connection string for device SDKs (service-protocols.md 1.4).
+pub(crate) fn connection_string(host: &str, identity: &Value) -> String {
+    let device = text(&identity["deviceId"]);
+    let module = identity["moduleId"].as_str().map(|id| format!(";ModuleId={id}"));
+    let credential = match identity["authentication"]["symmetricKey"]["primaryKey"].as_str() {
+        Some(key) if !key.is_empty() => format!("SharedAccessKey={key}"),
+        Some(_) | None => "x509=true".to_owned(),
+    };
+    format!("HostName={host};DeviceId={device}{};{credential}", module.unwrap_or_default())
+}
+
+/// Returns the thumbprints of an identity, separated by spaces.
+pub(crate) fn thumbprints(identity: &Value) -> String {
+    let both = &identity["authentication"]["x509Thumbprint"];
+    let both =
+        format!("{} {}", text(&both["primaryThumbprint"]), text(&both["secondaryThumbprint"]));
+    both.trim().to_owned()
+}
+
+/// Returns a timestamp. The hub uses year 1 for events that have not occurred (service-protocols.md 2.1).
+pub(crate) fn moment(value: &Value) -> String {
+    match value.as_str() {
+        Some(text) if text.starts_with("0001-01-01") => "never".to_owned(),
+        Some(text) => text.to_owned(),
+        None => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn connection_strings_have_the_format_of_device_sdks() {
+        let keys = json!({"symmetricKey": {"primaryKey": "a2s="}, "type": "sas"});
+        for (identity, expected) in [
+            (json!({"deviceId": "d", "authentication": keys}), "DeviceId=d;SharedAccessKey=a2s="),
+            (
+                json!({"deviceId": "d", "moduleId": "m", "authentication": keys}),
+                "DeviceId=d;ModuleId=m;SharedAccessKey=a2s=",
+            ),
+            (
+                json!({"deviceId": "d", "authentication": {"type": "selfSigned"}}),
+                "DeviceId=d;x509=true",
+            ),
+        ] {
+            assert_eq!(connection_string("h", &identity), format!("HostName=h;{expected}"));
+        }
+    }
+}
