@@ -32,6 +32,8 @@ def test_three_nodes_on_one_machine(tmp_path):
               lambda: "\n".join(file.read_text()[-3000:] for file in sorted(Path(tmp_path).glob("node*.log"))))
         status = ["ironhub", "cluster", "status"]
         until(lambda: subprocess.run(status, cwd=tmp_path, env=environment, check=False).returncode == 0, "three nodes")
+        until(lambda: any(re.search(r"leadership changed leader=\d groups=\d", log.read_text()) for log in tmp_path.glob("node*.log")),
+              "the leader in a log")
     finally:
         shell.stdin.close()
         assert shell.wait(60) == 0

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix_rt::Arbiter;
+use ironhub_domain::auth::further_names;
 use ironhub_domain::partition::HubInfo;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -249,11 +250,23 @@ impl Parts {
         if self.facts.settings.load().fault_injection {
             tracing::warn!("fault injection is on: devices can break connections that they share");
         }
+        let hostname = &self.facts.hub_host;
+        if hostname.eq_ignore_ascii_case("localhost") && further_names().is_empty() {
+            tracing::info!(
+                "the host name is localhost; for devices on other machines, start the hub with \
+                 --hostname and a name or address that they can reach"
+            );
+        }
+        let config = &self.environment.config;
+        // Clients of a hub with the operator's certificate do not need `ca.pem`.
+        let ca_file = config.tls.is_none().then(|| config.data_dir.join("ca.pem"));
         self.environment.figures.ready.store(true, Ordering::Relaxed);
         tracing::info!(
-            hostname = %self.facts.hub_host,
-            data_dir = %self.environment.config.data_dir.display(),
+            %hostname,
+            data_dir = %config.data_dir.display(),
             partitions = self.facts.partitions,
+            connection_strings = %config.data_dir.join("hub.env").display(),
+            ca_file = ca_file.as_ref().map(|file| tracing::field::display(file.display())),
             "hub is ready"
         );
     }

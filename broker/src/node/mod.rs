@@ -11,6 +11,7 @@ mod first_step;
 mod forwarding;
 mod identity;
 mod keys;
+mod leader_log;
 mod leadership;
 mod links;
 pub mod logging;

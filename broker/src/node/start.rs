@@ -27,7 +27,7 @@ use super::links::Links;
 use super::membership::Membership;
 use super::runner::Runner;
 use super::shared_files::SharedFiles;
-use super::{comparison, secrets, status, storage, tasks};
+use super::{comparison, leader_log, secrets, status, storage, tasks};
 use crate::config::{ClusterConfig, Config, Leaders, ListenAddr, connection_files};
 use crate::frontends::Listeners;
 use crate::hub::Environment;
@@ -151,6 +151,7 @@ pub(super) async fn start(
     actix_rt::spawn(tasks::announce(cluster.clone(), place.0.clone(), place.1.clone()));
     actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
+    actix_rt::spawn(leader_log::run(cluster.partitions()));
     actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
     let runner = create_runner(config, listeners, &cluster, place)?;
     if let Some(port) = &port {

@@ -286,7 +286,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             let _ = reply.send(result);
         }
         for (group, leadership) in out.leadership {
-            tracing::info!(
+            tracing::debug!(
                 group = group.0,
                 term = leadership.term,
                 leader = leadership.leader.map(|node| node.0),

@@ -1,7 +1,9 @@
 """Follows a page of the documentation: runs its blocks of commands exactly as they are written."""
 
+import fcntl
 import os
 import re
+import shutil
 import signal
 import subprocess
 import tempfile
@@ -25,6 +27,12 @@ def block(page, words):
     return found
 
 
+def copy_examples(folder):
+    """Copies `examples` without the files that somebody has installed there."""
+    installed = shutil.ignore_patterns(".venv", "node_modules", "target", "build", "azure-iot-sdk-c", "quickstart", "hub.p12")
+    shutil.copytree(ROOT / "examples", folder / "examples", ignore=installed)
+
+
 PREPARE = block("docs/QUICKSTART.md", "ironhub env")
 
 
@@ -36,10 +44,12 @@ class Terminal:
         path = [Path(os.environ["IRONHUB_BIN"]).parent, SDK / "node", os.environ["PATH"]]
         # Variables of the machine could make a program trust the hub although the page forgets to.
         variables = {name: value for name, value in os.environ.items() if name not in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")}
-        self.process = subprocess.Popen(
-            [*prefix, "bash", "-euo", "pipefail", "-c", script], cwd=folder, start_new_session=True,
-            env={**variables, "PATH": ":".join(map(str, path)), "PYTHONUNBUFFERED": "1"},
-            stdin=subprocess.DEVNULL, stdout=self.file, stderr=subprocess.STDOUT)
+        with open(self.file.name, "ab") as output:
+            fcntl.flock(output, fcntl.LOCK_EX)
+            self.process = subprocess.Popen(
+                [*prefix, "bash", "-euo", "pipefail", "-c", script], cwd=folder, start_new_session=True,
+                env={**variables, "PATH": ":".join(map(str, path)), "PYTHONUNBUFFERED": "1"},
+                stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
 
     @property
     def output(self):
@@ -61,6 +71,8 @@ class Terminal:
         with suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait(LIMIT)
+        # A hub can keep its ports longer than the shell lives. The lock on the output ends with the last program.
+        fcntl.flock(self.file, fcntl.LOCK_EX)
 
 
 class Terminals:

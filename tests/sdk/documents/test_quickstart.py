@@ -8,25 +8,15 @@ import json
 import os
 import platform
 import re
-import shutil
-import subprocess
 import tarfile
 import tomllib
 
 import pytest
 from compiled_client import directory
 from java_client import NEEDS_JAVA
-from pages import PREPARE, ROOT, SDK, Terminals, block, blocks
-from waiting import until
+from pages import PREPARE, ROOT, SDK, Terminals, block, blocks, copy_examples
 
 QUICKSTART = "docs/QUICKSTART.md"
-# Results of installations in a checkout.
-INSTALLED = [".venv", "node_modules", "target", "build", "azure-iot-sdk-c", "quickstart", "hub.p12"]
-
-
-def wait_for_free_ports():
-    """A hub can end later than the shell that has started it."""
-    until(lambda: not subprocess.check_output(["ss", "-Htl", "sport = 9600"]), "the end of the hub")
 
 
 @pytest.fixture(scope="module")
@@ -44,9 +34,8 @@ def first_hub(tmp_path_factory):
         hub = terminals.start(serve)
         hub.expect("hub is ready")
         assert "DeviceId=dev1" in terminals.run(f"cd {name}\n{first_steps}")
-        shutil.copytree(ROOT / "examples", downloads / name / "examples", ignore=shutil.ignore_patterns(*INSTALLED))
+        copy_examples(downloads / name)
         yield downloads / name, hub
-    wait_for_free_ports()
 
 
 @pytest.fixture
@@ -78,6 +67,12 @@ def exchange_messages(terminals, language, greeting):
     events.expect('dev1 sent: {"', 3)
     terminals.run(PREPARE + command(language, "service"))
     assert "device received: hello device" in device.finish()
+
+
+def test_log_of_the_first_start_says_what_to_do_next(first_hub):
+    start, rest = first_hub[1].output.split("hub is ready")
+    assert "--hostname" in start and "leadership changed" not in start
+    assert re.match(r".*data/hub\.env.*data/ca\.pem", rest), rest
 
 
 def test_python(terminals):
@@ -162,7 +157,6 @@ def test_device_on_another_machine(first_hub, terminals):
     install(terminals, "python", ".venv", SDK / "venv")
     machine = add_machine(terminals)
     first_hub[1].close()
-    wait_for_free_ports()
     hub = terminals.start(block(QUICKSTART, "--hostname"))
     hub.expect("hub is ready")
     assert "--hostname" not in hub.output
