@@ -106,6 +106,14 @@ fn commands_that_select_a_hub_do_not_let_clap_read_its_variables() {
     }
 }
 
+/// The heading of the connection options also applies to all arguments that are declared after them.
+#[test]
+fn positional_arguments_are_not_listed_as_connection_options() {
+    for (path, command) in commands() {
+        assert!(command.get_positionals().all(|it| it.get_help_heading().is_none()), "{path}");
+    }
+}
+
 #[test]
 fn earlier_spellings_still_work() {
     for line in [

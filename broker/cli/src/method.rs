@@ -189,8 +189,8 @@ mod tests {
         check("m invoke r d --payload 5 --timeout 5", r#"r ["d"] Some(Number(5)) 5"#);
         check("m invoke reboot", "Usage");
         check("m invoke r d --payload hello", "a string needs quotes");
-        check("m invoke r d --timeout 4", "5..=300");
-        check("m invoke r d --connect-timeout 301", "0..=300");
+        check("m invoke r d --timeout 4", "between 5s and 5m");
+        check("m invoke r d --connect-timeout 301", "between 0s and 5m");
     }
 
     #[test]

@@ -164,7 +164,7 @@ impl Selection {
             Err(_) if self.options.data_dir.is_none() => None,
             outcome => outcome?,
         };
-        Ok(files.and_then(|files| restrict(files, text)))
+        Ok(files.and_then(|files| restrict(files, text, self.options.data_dir.is_some())))
     }
 
     /// The address of the admin listener of a node, if it is known.
@@ -200,12 +200,12 @@ impl fmt::Display for Origin {
 ///
 /// Several hubs can be named `localhost`, so only the same key proves that the files are of the same hub. Without this
 /// proof, the command uses nothing that would give it access to the hub of the files.
-fn restrict(files: HubFiles, connection_string: &str) -> Option<HubFiles> {
+fn restrict(files: HubFiles, connection_string: &str, is_same_source: bool) -> Option<HubFiles> {
     let own = ServiceConnectionString::parse(files.service.as_deref()?).ok()?;
-    let (host, port, key) = match ServiceConnectionString::parse(connection_string) {
-        Ok(service) => (service.host, service.port, service.key),
+    let (host, port, policy, key) = match ServiceConnectionString::parse(connection_string) {
+        Ok(service) => (service.host, service.port, service.policy, service.key),
         Err(_) => DeviceConnectionString::parse(connection_string)
-            .map(|device| (device.host, device.port, device.key))
+            .map(|device| (device.host, device.port, String::new(), device.key))
             .ok()?,
     };
     if !is_same_host(&own.host, &host) {
@@ -215,7 +215,9 @@ fn restrict(files: HubFiles, connection_string: &str) -> Option<HubFiles> {
         return Some(files);
     }
     let own_port = files.https.map_or(HTTPS_PORT, |address| address.port());
-    if port.is_some_and(|port| port != own_port) {
+    // Another key of the same policy is rarely the secondary key, and usually the key of another hub.
+    let is_other_owner = policy == own.policy && !is_same_source;
+    if is_other_owner || port.is_some_and(|port| port != own_port) {
         return Some(HubFiles { ca_file: files.ca_file, ..HubFiles::default() });
     }
     Some(HubFiles { event_hub: None, admin: None, ..files })

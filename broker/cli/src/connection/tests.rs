@@ -89,6 +89,9 @@ fn a_connection_string_ignores_the_files_of_another_hub() {
     let same = with("HostName=LOCALHOST;SharedAccessKeyName=service;SharedAccessKey=a2s=");
     let found = find(&same, &data.0).unwrap();
     assert_eq!(found, "LOCALHOST service 127.0.0.1:8443 localhost:5671 ca.pem hub");
+    let owner = with("HostName=localhost;SharedAccessKeyName=iothubowner;SharedAccessKey=b3RoZXI=");
+    let found = find(&owner, &data.0).unwrap();
+    assert_eq!(found, "localhost iothubowner localhost:443 localhost:5671 ca.pem ");
     let port = with("HostName=localhost:1;SharedAccessKeyName=service;SharedAccessKey=a2s=");
     assert!(find(&port, &data.0).unwrap().starts_with("localhost service localhost:1 "));
 }

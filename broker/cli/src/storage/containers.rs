@@ -6,7 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_client::blobs::{BlobContainer, StorageAccount};
 use ironhub_client::container_name::ContainerName;
-use ironhub_client::{Address, ClientError, Trust};
+use ironhub_client::{ClientError, Trust};
 use serde_json::{Value, json};
 
 use super::parse_container;
@@ -56,25 +56,28 @@ pub enum BlobCommand {
     /// Upload a file; it replaces a blob with the same name
     #[command(after_help = BLOB_EXAMPLES)]
     Upload {
-        #[command(flatten)]
-        container: ContainerArgs,
+        /// Container name
+        #[arg(value_name = "CONTAINER", value_parser = parse_container)]
+        container: ContainerName,
         /// File to upload; - reads standard input
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Name of the blob [default: the name of the file]
         #[arg(long, value_name = "BLOB", required_if_eq("file", DASH), value_parser = NonEmptyStringValueParser::new())]
         name: Option<String>,
+        #[command(flatten)]
+        account: AccountArgs,
     },
     /// List the blobs of a container with their sizes in bytes
     List {
-        #[command(flatten)]
-        container: ContainerArgs,
         /// Only blobs whose names start with this text
         #[arg(long, value_name = "PREFIX")]
         prefix: Option<String>,
         /// Print a JSON array
         #[arg(long)]
         json: bool,
+        #[command(flatten)]
+        container: ContainerArgs,
     },
     /// Download a blob
     Download {
@@ -83,15 +86,23 @@ pub enum BlobCommand {
         /// File to write; - writes to standard output
         #[arg(value_name = "FILE", default_value = DASH)]
         file: PathBuf,
+        #[command(flatten)]
+        account: AccountArgs,
     },
     /// Delete a blob without confirmation
-    Delete(BlobArgs),
+    Delete {
+        #[command(flatten)]
+        blob: BlobArgs,
+        #[command(flatten)]
+        account: AccountArgs,
+    },
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct BlobArgs {
-    #[command(flatten)]
-    pub container: ContainerArgs,
+    /// Container name
+    #[arg(value_name = "CONTAINER", value_parser = parse_container)]
+    pub container: ContainerName,
     /// Name of the blob
     #[arg(value_name = "BLOB", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
@@ -108,11 +119,11 @@ pub struct ContainerArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct AccountArgs {
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
     /// Connection string of the hub's own storage [env: IRONHUB_STORAGE_CONNECTION_STRING] [default: the one in DIR/hub.env]
     #[arg(long, value_name = "STRING")]
     pub storage_connection_string: Option<String>,
-    #[command(flatten)]
-    pub connection: ConnectionArgs,
 }
 
 const CONTAINERS: Listing = Listing {
@@ -151,18 +162,23 @@ pub(super) async fn run_container(command: &ContainerCommand) -> Result<(), Comm
 
 pub(super) async fn run_blob(command: &BlobCommand) -> Result<(), CommandError> {
     match command {
-        BlobCommand::Upload { container, file, name } => {
-            upload(container, file, name.clone()).await
+        BlobCommand::Upload { container, file, name, account } => {
+            upload(account, container, file, name.clone()).await
         }
         BlobCommand::List { container, prefix, json } => {
             list(container.open().await?, prefix.as_deref().unwrap_or_default(), &BLOBS, *json)
                 .await
         }
-        BlobCommand::Download { blob, file } => {
-            blob_file::download(&mut blob.container.open().await?, &[&blob.name], file).await
+        BlobCommand::Download { blob, file, account } => {
+            blob_file::download(
+                &mut account.open(blob.container.as_str()).await?,
+                &[&blob.name],
+                file,
+            )
+            .await
         }
-        BlobCommand::Delete(blob) => {
-            let result = blob.container.open().await?.delete_blob(&blob.name).await;
+        BlobCommand::Delete { blob, account } => {
+            let result = account.open(blob.container.as_str()).await?.delete_blob(&blob.name).await;
             report_deletion(&blob.name, allow_missing(result)?);
             Ok(())
         }
@@ -170,7 +186,8 @@ pub(super) async fn run_blob(command: &BlobCommand) -> Result<(), CommandError> 
 }
 
 async fn upload(
-    args: &ContainerArgs,
+    account: &AccountArgs,
+    container: &ContainerName,
     file: &Path,
     name: Option<String>,
 ) -> Result<(), CommandError> {
@@ -178,8 +195,15 @@ async fn upload(
     let name =
         name.ok_or_else(|| CommandError::Usage("set the name of the blob with --name".into()))?;
     let (mut source, length) = blob_file::open(file)?;
-    blob_file::upload(&mut args.open().await?, &name, &mut *source, length, file).await?;
-    eprintln!("uploaded {}/{name}", args.container);
+    blob_file::upload(
+        &mut account.open(container.as_str()).await?,
+        &name,
+        &mut *source,
+        length,
+        file,
+    )
+    .await?;
+    eprintln!("uploaded {container}/{name}");
     Ok(())
 }
 
@@ -230,7 +254,7 @@ impl AccountArgs {
         })?;
         let account = StorageAccount::parse(text)?;
         let is_of_hub = Some(text) == of_hub || self.connection.options().names_hub();
-        let address: Option<&Address> = hub.as_ref().filter(|_| is_of_hub).map(|hub| &hub.https);
+        let address = hub.as_ref().filter(|_| is_of_hub).map(|hub| &hub.https);
         let trust = match &hub {
             Some(hub) => hub.trust.clone(),
             None => Trust { ca_file: selection.ca_file(None) },

@@ -96,7 +96,7 @@ fn errors_name_the_key_and_the_solution() {
         ("hub.partitions", json!(1025), "must be between 1 and 1024, found 1025"),
         ("events.retention_hours", json!(0), "must be between 1 and 168, found 0"),
         ("events.retention_hours", json!(1.5), "must be between 1 and 168, found 1.5"),
-        ("events.retention_hours", json!("soon"), "must be between 1 and 168, found soon"),
+        ("events.retention_hours", json!("soon"), "must be a duration such as"),
         ("events.retention_bytes", json!(-1), "must be an integer of at least 0, found -1"),
         ("c2d.default_ttl_seconds", json!(172_801), "must be between 60 and 172800, found 172801"),
         ("upload.retention_hours", json!(0), "must be an integer of at least 1, found 0"),

@@ -142,7 +142,7 @@ fn error_log_has_one_line_for_each_error() {
     );
     let unread: Value = serde_json::from_str(&fault("{\"id\n").log_line(7)).unwrap();
     assert_eq!((unread["errorCode"].as_u64(), unread.get("deviceId")), (Some(400_012), None));
-    assert!(unread["errorStatus"].as_str().unwrap().ends_with("in: {\"id\n"));
+    assert!(unread["errorStatus"].as_str().unwrap().contains("must be valid JSON"));
     let internal = ItemFault { error: HubError::Internal("/secret".into()), ..exists };
     assert!(!internal.log_line(7).contains("secret"));
 }
