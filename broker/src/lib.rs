@@ -8,7 +8,7 @@
 //! | [`router`] | passes each request to the leader of its partition |
 //! | [`leader`] | answers requests: device actors, queries, event logs, deliveries |
 //! | [`partition`] | the replicated state machine and its records |
-//! | [`config`], `clock`, [`metrics`] | used by all layers |
+//! | [`config`], `clock`, `device_log`, [`metrics`] | used by all layers |
 //!
 //! To follow a message, start in `frontends/mqtt`. `docs/ARCHITECTURE.md` describes its path, and
 //! `cargo test -p ironhub-tidy` checks the imports.
@@ -20,6 +20,7 @@
 
 pub(crate) mod clock;
 pub mod config;
+pub(crate) mod device_log;
 pub mod frontends;
 pub(crate) mod hub;
 pub mod leader;

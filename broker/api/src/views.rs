@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ironhub_domain::auth::{CredentialMark, PeerCertificate};
 use ironhub_domain::c2d::LockToken;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, StoredSession};
+use ironhub_domain::device_log::Client;
 use ironhub_domain::edge::ScopePosition;
 use ironhub_domain::event::AuthMethod;
 use ironhub_domain::ids::{DeviceId, IdentityId};
@@ -21,13 +22,15 @@ pub struct Credentials {
     pub token: Option<String>,
     /// The client certificate of the TLS connection.
     pub certificate: Option<Arc<PeerCertificate>>,
+    /// The connection on which they arrived. With it, a refusal is written to the device log.
+    pub client: Option<Client>,
 }
-message!(Credentials { 1 token, 2 certificate });
+message!(Credentials { 1 token, 2 certificate, 3 client });
 
 impl Credentials {
     /// Credentials that consist of a token only.
     pub fn token(token: impl Into<String>) -> Self {
-        Self { token: Some(token.into()), certificate: None }
+        Self { token: Some(token.into()), ..Self::default() }
     }
 }
 

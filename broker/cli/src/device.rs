@@ -11,6 +11,7 @@ use ironhub_domain::registry::scope::edge_device;
 use serde_json::Value;
 
 use super::connection::{ConnectionArgs, HubConnection};
+use super::device_log::{self, Diagnosis};
 use super::identity::{self, RenewKeyArgs, moment};
 use super::output::{escape, print_fields, print_json, println, text};
 use super::resource::{allow_missing, report_deletion};
@@ -46,7 +47,7 @@ pub enum DeviceCommand {
     /// Create a device and print its connection string
     #[command(after_help = change::CREATE_EXAMPLES)]
     Create(change::CreateArgs),
-    /// Show one device
+    /// Show one device with its connection and its recent problems
     #[command(after_help = SHOW_EXAMPLES)]
     Show(ShowArgs),
     /// List devices
@@ -73,6 +74,9 @@ pub enum DeviceCommand {
     /// Delete a device and all its data without confirmation
     #[command(after_help = DELETE_EXAMPLES)]
     Delete(DeleteArgs),
+    /// Show why a device cannot connect, and which of its messages were refused
+    #[command(after_help = device_log::EXAMPLES)]
+    Log(device_log::LogArgs),
     /// Create a SAS token for a device or module
     #[command(after_help = sas::EXAMPLES)]
     Sas(Box<sas::SasArgs>),
@@ -136,6 +140,7 @@ pub async fn run(args: &DeviceArgs) -> Result<(), CommandError> {
             identity::renew_key(Target::device(id), options).await
         }
         DeviceCommand::Delete(args) => delete(args).await,
+        DeviceCommand::Log(args) => device_log::run(args).await,
         DeviceCommand::Sas(args) => sas::sas(args).await,
         DeviceCommand::Simulate(args) => simulate::run(args).await,
     }
@@ -144,12 +149,13 @@ pub async fn run(args: &DeviceArgs) -> Result<(), CommandError> {
 async fn show(ShowArgs { id, options: args }: &ShowArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
     let device = hub.rest().device(id).await?;
-    if args.json {
-        return print_json(&device);
-    }
     let connection_string = identity::connection_string(&hub.service.host, &device);
     if args.print_connection_string {
         return println(&connection_string);
+    }
+    let diagnosis = Diagnosis::read(&hub.rest(), id).await;
+    if args.json {
+        return print_json(&diagnosis.add_to(device));
     }
     let rows = [
         ("Device", text(&device["deviceId"])),
@@ -165,7 +171,8 @@ async fn show(ShowArgs { id, options: args }: &ShowArgs) -> Result<(), CommandEr
         ("Generation", text(&device["generationId"])),
         ("Connection string", connection_string),
     ];
-    print_fields(&rows)
+    print_fields(&rows)?;
+    diagnosis.print()
 }
 
 async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {

@@ -24,7 +24,7 @@ pub(crate) struct NewEvents(Consumer);
 impl NewEvents {
     /// Returns when the receivers are attached.
     pub(crate) async fn open(hub: &HubConnection) -> Result<Self, CommandError> {
-        let mut consumer = Consumer::connect(hub).await?;
+        let mut consumer = Consumer::connect(hub, None).await?;
         for partition in 0..consumer.partition_count().await? {
             consumer.receive(partition, DEFAULT_GROUP, &StartAt::Latest.selector()).await?;
         }
@@ -46,6 +46,13 @@ const EXAMPLES: &str = "\
 Show new events until Ctrl-C:
   ironhub events
 
+Show the events of one device, or those that contain some words:
+  ironhub events --device dev1
+  ironhub events --from earliest --contains alarm --contains boiler
+
+Read the event log of a route (ironhub endpoint create event-log alarms):
+  ironhub events --endpoint alarms
+
 Show all stored events, or all events since a given time:
   ironhub events --from earliest
   ironhub events --from time:2026-01-31T08:00:00Z
@@ -56,6 +63,15 @@ Print the first ten events as JSON for a program:
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct EventsArgs {
+    /// Show only events of this device and its modules, or of DEVICE/MODULE; repeat it for several
+    #[arg(long, value_name = "ID")]
+    pub device: Vec<String>,
+    /// Show only events with this text in their body or properties, in any letter case; repeat it to require several
+    #[arg(long, value_name = "WORD")]
+    pub contains: Vec<String>,
+    /// Event log to read, from `ironhub endpoint list` [default: the built-in endpoint, events]
+    #[arg(long, value_name = "NAME")]
+    pub endpoint: Option<String>,
     /// Partition to read [default: all]
     #[arg(long, value_name = "N")]
     pub partition: Option<u32>,
@@ -68,7 +84,7 @@ pub struct EventsArgs {
     /// Print each event as a JSON object on one line
     #[arg(long)]
     pub json: bool,
-    /// Stop after this number of events
+    /// Stop after this number of shown events
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
     #[command(flatten)]
@@ -83,7 +99,7 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
         ));
     }
     let hub = HubConnection::find(&args.connection)?;
-    let mut consumer = Consumer::connect(&hub).await?;
+    let mut consumer = Consumer::connect(&hub, args.endpoint.as_deref()).await?;
     let partitions = match args.partition {
         Some(one) => vec![one],
         None => (0..consumer.partition_count().await?).collect(),
@@ -105,6 +121,9 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
     let mut left = args.count;
     while left != Some(0) {
         let event = consumer.next().await?;
+        if !event.is_from(&args.device) || !event.contains(&args.contains) {
+            continue;
+        }
         let line = if args.json { event.json().to_string() } else { event.line(colored) };
         writeln!(std::io::stdout(), "{line}")?;
         left = left.map(|left| left - 1);

@@ -17,6 +17,7 @@ pub mod connection;
 pub mod consumer_group;
 pub mod debug;
 pub mod device;
+pub mod device_log;
 pub mod duration;
 pub mod endpoint;
 pub mod env;
@@ -28,6 +29,7 @@ pub mod identity;
 pub mod job;
 mod json_argument;
 pub mod key;
+pub mod log_level;
 pub mod manual;
 pub mod method;
 pub mod module;
@@ -37,6 +39,7 @@ pub mod profile;
 pub mod query;
 pub mod resource;
 pub mod route;
+pub mod sessions;
 pub mod simulate;
 pub mod storage;
 mod table;
@@ -72,6 +75,8 @@ pub enum Command {
     Module(Box<module::ModuleArgs>),
     /// Show the messages of devices as they arrive
     Events(events::EventsArgs),
+    /// List and close the connections of devices
+    Connection(sessions::SessionArgs),
     /// Show and update the twins of devices and modules
     Twin(twin::TwinArgs),
     /// Query devices, modules and job results
@@ -108,6 +113,8 @@ pub enum Command {
     Node(cluster::NodeArgs),
     /// Choose which node leads
     Partition(cluster::PartitionArgs),
+    /// Show and change the log level while the hub runs
+    LogLevel(log_level::LogLevelArgs),
     /// Collect information for problem reports
     Debug(debug::DebugArgs),
     /// Manage containers, blobs and SAS URLs of the hub's own storage
@@ -160,6 +167,8 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
         Command::Device(args) => finish(run_client(device::run(&args))),
         Command::Module(args) => finish(run_client(module::run(&args))),
         Command::Events(args) => finish(run_client(events::run(&args))),
+        Command::Connection(args) => finish(run_client(sessions::run(&args))),
+        Command::LogLevel(args) => finish(run_client(log_level::run(&args))),
         Command::Twin(args) => finish(run_client(twin::run(&args))),
         Command::Query(args) => finish(run_client(query::run(&args))),
         Command::Method(args) => finish(run_client(method::run(&args))),

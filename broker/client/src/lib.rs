@@ -20,6 +20,7 @@ pub mod configurations;
 pub mod connection_string;
 pub mod container_name;
 pub mod device_http;
+mod diagnostics;
 pub mod error;
 pub mod hub;
 pub mod identities;

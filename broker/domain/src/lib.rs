@@ -9,6 +9,7 @@ pub mod c2d;
 pub mod clock_history;
 pub mod configuration;
 pub mod device;
+pub mod device_log;
 pub mod document;
 pub mod duration;
 pub mod edge;

@@ -1,9 +1,10 @@
 //! Accept loops: one per listener and worker, with admission, PROXY protocol and TLS handshakes.
 
+mod listener;
+
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,16 +13,19 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ironhub_domain::auth::PeerCertificate;
+use ironhub_domain::device_log::{Cause, Client, Protocol};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-use super::admission::{Expired, Gate, Slot};
+use super::admission::{Expired, Gate, Refused, Slot};
 use super::peer::Peer;
 use super::proxy::{self, TrustedProxies};
 use super::raw_socket::RawSocket;
 use super::small_records::SmallRecords;
 use super::{handshake, x509};
 use crate::metrics::connections;
+
+pub use listener::{bind, close};
 
 /// Pause after the system refused to accept a connection. Usually the process has no free file descriptor, so another
 /// connection must close first.
@@ -33,6 +37,9 @@ static VERIFICATIONS: Semaphore = Semaphore::const_new(1);
 /// An accepted connection after its TLS handshake.
 pub type TlsConnection = SmallRecords<TcpStream>;
 
+/// Writes a refused connection to the device log, with a detail.
+pub type RecordRefusal = fn(Client, Cause, &str);
+
 /// The settings that all listeners need. Cheap to clone.
 #[derive(Clone)]
 pub struct AcceptOptions {
@@ -40,6 +47,10 @@ pub struct AcceptOptions {
     pub gate: Arc<Gate>,
     /// Load balancers that send the client's address.
     pub proxies: TrustedProxies,
+    /// The protocol of the listener.
+    pub protocol: Protocol,
+    /// Called for connections that end before their protocol begins.
+    pub record: RecordRefusal,
 }
 
 /// Additional settings of TLS listeners. Cheap to clone.
@@ -51,46 +62,6 @@ pub struct TlsOptions {
     pub deadline: Duration,
     /// Verifies the chain of a client's certificate, which stores the result. Called on a thread for blocking work.
     pub verify: Arc<dyn Fn(&PeerCertificate) + Send + Sync>,
-}
-
-/// Binds a socket. The error text explains how to fix the two most common causes.
-pub fn bind(name: &str, flag: &str, addr: SocketAddr) -> anyhow::Result<std::net::TcpListener> {
-    let bound = std::net::TcpListener::bind(addr).and_then(|listener| {
-        if name.starts_with("mqtt") || name.starts_with("amqp") {
-            limit_unread(&listener);
-        }
-        listener.set_nonblocking(true).map(|()| listener)
-    });
-    bound.map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => anyhow::anyhow!(
-            "cannot listen on {addr} for {name}: ports below 1024 require a permission. Run ironhub as root, or run \
-             `sudo setcap cap_net_bind_service=+ep $(command -v ironhub)`, or choose another address with {flag} \
-             (SDKs always connect to port 443, so forward this port), or disable the listener with `{flag} off`"
-        ),
-        io::ErrorKind::AddrInUse => anyhow::anyhow!(
-            "cannot listen on {addr} for {name}: another program uses this address. Stop it, choose another address \
-             with {flag}, or disable the listener with `{flag} off`"
-        ),
-        _ => anyhow::anyhow!("cannot listen on {addr} for {name} ({flag}): {error}"),
-    })
-}
-
-/// Limits the unread data that the system keeps for each connection of a listener. By default it can be 6 MB, which
-/// count towards the limit of a container. Not for HTTPS: over long distances, uploads would be slow.
-fn limit_unread(listener: &std::net::TcpListener) {
-    let bytes: libc::c_int = 256 * 1024;
-    let size = size_of_val(&bytes) as libc::socklen_t;
-    let value = (&raw const bytes).cast();
-    // SAFETY: the option takes an int, and the descriptor is open as long as `listener`.
-    unsafe {
-        libc::setsockopt(listener.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVBUF, value, size)
-    };
-}
-
-/// Refuses connections from now on, also on copies of the socket. Nobody can accept on it again.
-pub fn close(listener: &std::net::TcpListener) {
-    // SAFETY: the descriptor is open as long as `listener`.
-    unsafe { libc::shutdown(listener.as_raw_fd(), libc::SHUT_RDWR) };
 }
 
 /// Accepts plain connections on the current worker, until the gate or the listener is closed.
@@ -134,7 +105,7 @@ pub fn tls_forwarded<H, F>(
     H: Fn(TlsConnection, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
-    serve_forwarded(stream, client, options, &tls_handler(tls, handle));
+    serve_forwarded(stream, client, options, &tls_handler(tls, options.record, handle));
 }
 
 fn serve_forwarded(
@@ -165,7 +136,8 @@ pub async fn tls<H, F>(
     H: Fn(TlsConnection, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
-    run(listener, options, tls_handler(tls, handle)).await;
+    let handler = tls_handler(tls, options.record, handle);
+    run(listener, options, handler).await;
 }
 
 /// The session of a connection.
@@ -182,7 +154,7 @@ where
 }
 
 /// Adds a TLS handshake to a handler.
-fn tls_handler<H, F>(tls: TlsOptions, handle: H) -> Handler
+fn tls_handler<H, F>(tls: TlsOptions, record: RecordRefusal, handle: H) -> Handler
 where
     H: Fn(TlsConnection, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
@@ -192,7 +164,7 @@ where
         peer.login.allow(tls.deadline);
         // The state of the handshake is large and short-lived. It is boxed, so that it is freed when the session
         // starts.
-        let handshake = Box::pin(shake_hands(stream, tls.clone(), peer));
+        let handshake = Box::pin(shake_hands(stream, tls.clone(), peer, record));
         let handle = handle.clone();
         Box::pin(async move {
             let Some((stream, peer)) = handshake.await else { return };
@@ -206,6 +178,7 @@ async fn shake_hands(
     stream: TcpStream,
     tls: TlsOptions,
     peer: Peer,
+    record: RecordRefusal,
 ) -> Option<(TlsConnection, Peer)> {
     match tokio::time::timeout(tls.deadline, handshake::accept(stream, &tls.config)).await {
         Ok(Ok(stream)) => {
@@ -223,11 +196,15 @@ async fn shake_hands(
                 peer.login.note_refusal(peer.addr.ip());
             }
             tracing::debug!(%peer, %error, "TLS handshake failed");
+            if let Some(cause) = handshake::cause(&error) {
+                record(peer.client(), cause, &error.to_string());
+            }
             None
         }
         Err(_) => {
             connections::count_tls_failure("slow");
             tracing::debug!(%peer, "TLS handshake took too long");
+            record(peer.client(), Cause::LoginTimeout, "no complete TLS handshake");
             None
         }
     }
@@ -323,12 +300,10 @@ fn serve(
     options: &AcceptOptions,
     handle: &Handler,
 ) {
+    let peer = Peer { protocol: options.protocol, ..peer };
     let slot = match options.gate.admit((!is_proxied).then_some(peer.addr.ip())) {
         Ok(slot) => slot,
-        Err(reason) => {
-            connections::count_refusal(reason.label());
-            return;
-        }
+        Err(reason) => return note_refusal(reason, peer.client(), options.record),
     };
     // Acknowledgments are small writes for which clients wait.
     let _ = stream.set_nodelay(true);
@@ -336,35 +311,47 @@ fn serve(
     socket.limit_unsent();
     let peer = Peer { raw_socket: socket, login: slot.login(), ..peer };
     let session = if is_proxied {
-        Box::pin(serve_proxied(stream, peer, handle.clone()))
+        Box::pin(serve_proxied(stream, peer, options.record, handle.clone()))
     } else {
         handle(stream, peer)
     };
     actix_rt::spawn(Connection { session, slot, socket });
 }
 
+/// Counts and records a connection that the gate has not admitted.
+pub(super) fn note_refusal(reason: Refused, client: Client, record: RecordRefusal) {
+    connections::count_refusal(reason.label());
+    let (cause, detail) = reason.cause();
+    record(client, cause, detail);
+}
+
 /// Serves a connection from a load balancer, which first sends the client's address. The time limit for the login
 /// includes this.
-async fn serve_proxied(stream: TcpStream, peer: Peer, handle: Handler) {
-    if let Some((stream, peer)) = Box::pin(read_client_address(stream, peer)).await {
+async fn serve_proxied(stream: TcpStream, peer: Peer, record: RecordRefusal, handle: Handler) {
+    if let Some((stream, peer)) = Box::pin(read_client_address(stream, peer, record)).await {
         handle(stream, peer).await;
     }
 }
 
-async fn read_client_address(mut stream: TcpStream, mut peer: Peer) -> Option<(TcpStream, Peer)> {
+async fn read_client_address(
+    mut stream: TcpStream,
+    mut peer: Peer,
+    record: RecordRefusal,
+) -> Option<(TcpStream, Peer)> {
     match proxy::read_header(&mut stream).await {
         Ok(Some(client)) => {
+            peer.addr = client;
             if let Err(reason) = peer.login.set_address(client.ip()) {
-                connections::count_refusal(reason.label());
+                note_refusal(reason, peer.client(), record);
                 return None;
             }
-            peer.addr = client;
         }
         // A connection of the proxy itself, such as a health check.
         Ok(None) => {}
         Err(error) => {
             connections::count_refusal("proxy");
             tracing::debug!(%peer, %error, "connection of a trusted proxy refused");
+            record(peer.client(), Cause::ProtocolError, &format!("PROXY header: {error}"));
             return None;
         }
     }

@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
+use ironhub_domain::device_log::Cause;
 use ironhub_wire::client_hello::ClientHello;
 use rustls::server::{Accepted, Acceptor};
 use rustls::{AlertDescription, ServerConfig};
@@ -30,6 +31,11 @@ mod extension {
     pub(super) const PSK_KEY_EXCHANGE_MODES: u16 = 45;
     pub(super) const KEY_SHARE: u16 = 51;
 }
+
+/// The end of a connection whose client has sent nothing, as in the health check of a load balancer.
+#[derive(Debug, thiserror::Error)]
+#[error("the client sent nothing")]
+struct Silent;
 
 /// Completes the handshake with a client.
 pub async fn accept<S>(mut stream: S, config: &Arc<ServerConfig>) -> io::Result<SmallRecords<S>>
@@ -57,6 +63,23 @@ pub fn is_distrusted(error: &io::Error) -> bool {
     )
 }
 
+/// The cause of a failed handshake for the device log, or `None` if the client has not begun one.
+pub(super) fn cause(error: &io::Error) -> Option<Cause> {
+    let inner = error.get_ref();
+    if inner.is_some_and(|inner| inner.is::<Silent>()) {
+        return None;
+    }
+    let tls = inner.and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    Some(match tls {
+        _ if is_distrusted(error) => Cause::HubCertificateNotTrusted,
+        Some(rustls::Error::AlertReceived(AlertDescription::CertificateExpired)) => {
+            Cause::HubCertificateNotTrusted
+        }
+        Some(_) => Cause::TlsFailed,
+        None => Cause::HandshakeAborted,
+    })
+}
+
 /// Reads until the ClientHello is complete. Returns it together with the received bytes.
 async fn read_hello<S>(stream: &mut S) -> io::Result<(Accepted, Vec<u8>)>
 where
@@ -67,9 +90,13 @@ where
     let mut received = Vec::with_capacity(HELLO_BYTES);
     loop {
         let known = received.len();
-        if stream.read_buf(&mut received).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+        match stream.read_buf(&mut received).await {
+            Ok(0) | Err(_) if known == 0 => {
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, Silent));
+            }
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            read => read?,
+        };
         let mut new = &received[known..];
         while !new.is_empty() {
             acceptor.read_tls(&mut new)?;

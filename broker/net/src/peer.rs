@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ironhub_domain::auth::PeerCertificate;
+use ironhub_domain::device_log::{Client, Protocol};
 
 use super::admission::Login;
 use super::raw_socket::RawSocket;
@@ -15,6 +16,8 @@ use super::raw_socket::RawSocket;
 pub struct Peer {
     /// The client's address.
     pub addr: SocketAddr,
+    /// The protocol of the listener, or that of the WebSocket connection.
+    pub protocol: Protocol,
     /// The client's certificate, if it sent one.
     pub certificate: Option<Arc<PeerCertificate>>,
     /// The TCP connection.
@@ -26,6 +29,11 @@ pub struct Peer {
 }
 
 impl Peer {
+    /// The address and protocol, for the device log.
+    pub fn client(&self) -> Client {
+        Client { address: self.addr, protocol: self.protocol }
+    }
+
     /// Whether the connection ends because the node that accepted it stops.
     pub fn node_stops(&self) -> bool {
         self.node_stops.as_ref().is_some_and(|stops| stops.load(Ordering::Relaxed))
@@ -36,6 +44,7 @@ impl From<SocketAddr> for Peer {
     fn from(addr: SocketAddr) -> Self {
         Self {
             addr,
+            protocol: Protocol::Other,
             certificate: None,
             raw_socket: RawSocket::default(),
             login: Login::default(),

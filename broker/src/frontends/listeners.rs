@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use crate::client::atomic_file::write_with_mode;
 use crate::config::{ListenAddr, ListenAddresses};
+use crate::device_log::Protocol;
 use crate::frontends::adapters::{self, AdapterContext};
 use crate::frontends::amqp::{self, AmqpContext};
 use crate::frontends::http::{self, AdminContext, HttpContext};
@@ -93,7 +94,12 @@ impl Listeners {
         let Some(socket) = self.sockets.get(ADMIN) else { return Ok(()) };
         let socket = socket.try_clone().context("sharing the admin listener")?;
         let gate = Gate::new(Limits::admin());
-        let accept_options = AcceptOptions { gate, proxies: TrustedProxies::default() };
+        let accept_options = AcceptOptions {
+            gate,
+            proxies: TrustedProxies::default(),
+            protocol: Protocol::Other,
+            record: |_, _, _| {},
+        };
         actix_rt::spawn(accept::plain(socket, accept_options, move |stream, peer| {
             http::serve_admin(stream, peer, context.clone())
         }));
@@ -198,7 +204,8 @@ impl Entry {
 
 impl Frontends {
     fn serve(self, name: &str, source: Source) {
-        let accept_options = self.accept_options;
+        let protocol = Protocol::of_listener(name);
+        let accept_options = AcceptOptions { protocol, ..self.accept_options };
         match name {
             "mqtt" => {
                 let handle = move |stream, peer| mqtt::serve(stream, peer, self.mqtt.clone());

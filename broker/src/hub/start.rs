@@ -197,7 +197,12 @@ impl Parts {
             plain_alpn: tls_entrance(certificates, timeout, &verify_chain, &[])?,
             http_alpn: tls_entrance(certificates, timeout, &verify_chain, &[b"h2", b"http/1.1"])?,
             grpc_alpn: tls_entrance(certificates, timeout, &verify_chain, &[b"h2"])?,
-            accept_options: AcceptOptions { gate: gate.clone(), proxies: config.proxies.clone() },
+            accept_options: AcceptOptions {
+                gate: gate.clone(),
+                proxies: config.proxies.clone(),
+                protocol: Default::default(),
+                record: crate::device_log::record_unidentified,
+            },
         })
     }
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ironhub_api::requests::configurations::*;
+use ironhub_api::requests::connections::*;
 use ironhub_api::requests::device::*;
 use ironhub_api::requests::edge::*;
 use ironhub_api::requests::hub::*;
@@ -104,6 +105,12 @@ answers! { leader:
         leader.close_upload(&device, &correlation_id, result, notify).await
     };
     CountOwnChange { device } => leader.count_own_change(&device);
+
+    ListConnections { partition, after, max } => {
+        leader.list_connections(partition, after.as_ref(), max).await
+    };
+    GetConnections { device } => leader.connections(&device).await;
+    Disconnect { identity } => leader.disconnect(identity).await;
 
     PutPolicy { policy } => leader.set_policy(policy).await;
     RegeneratePolicyKey { name, key } => leader.regenerate_policy_key(&name, key).await;

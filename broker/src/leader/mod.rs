@@ -8,6 +8,7 @@ pub(crate) mod actor;
 pub mod answers;
 mod bulk;
 mod configurations;
+mod connections;
 pub(crate) mod context;
 pub mod delivery;
 mod device;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::net::metrics::start;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::Settlement;
+use ironhub_domain::device_log::Cause;
 use metrics::{Counter, Gauge, Unit, counter, describe_counter, describe_gauge, gauge};
 
 /// D2C messages that were acknowledged after they were committed and applied.
@@ -24,6 +25,8 @@ pub const ACTIVE: &str = "ironhub.devices.active";
 pub const CONNECTS: &str = "ironhub.connects.total";
 /// Refused logins, by protocol and error.
 pub const CONNECTS_REFUSED: &str = "ironhub.connects.refused.total";
+/// Problems that were written to the device log, by cause.
+pub const PROBLEMS: &str = "ironhub.device.problems.total";
 /// Sessions closed because of a newer session of the same device.
 pub const TAKEOVERS: &str = "ironhub.takeovers.total";
 
@@ -43,7 +46,15 @@ pub const METHODS_ANSWERED: &str = "ironhub.methods.answered.total";
 /// The protocols of logins.
 const PROTOCOLS: [&str; 4] = ["mqtt", "amqp", "https", "gateway"];
 
+pub(crate) fn count_problem(cause: Cause) {
+    counter!(PROBLEMS, "cause" => cause.label()).increment(1);
+}
+
 pub(super) fn describe() {
+    describe_counter!(PROBLEMS, Unit::Count, "refusals and disconnects in the device log");
+    for cause in Cause::ALL.iter().filter(|cause| cause.is_problem()) {
+        counter!(PROBLEMS, "cause" => cause.label()).increment(0);
+    }
     describe_counter!(D2C_ACCEPTED, Unit::Count, "D2C messages acknowledged after commit");
     describe_counter!(D2C_REFUSED, Unit::Count, "D2C messages refused");
     describe_counter!(UNROUTED, Unit::Count, "messages dropped because they match no route");

@@ -136,6 +136,23 @@ messages! {
     ReportDamage {
         1 group: u32,
     }
+
+    /// Asks a node for the newest entries of its device log: all problems, unless a field selects others.
+    ReadDeviceLog {
+        1 device: String,
+        2 address: String,
+        3 unidentified: bool,
+        4 max: usize,
+    }
+
+    /// Asks a node for its log level, and changes it first if a field is set.
+    ChangeLogLevel {
+        1 filter: String,
+        /// How long the filter lasts. 0 means until the node stops.
+        2 seconds: u64,
+        /// Returns to the filter with which the node started.
+        3 reset: bool,
+    }
 }
 
 ironhub_api::names!(Pace { 1 Fast, 2 Slow });
@@ -192,6 +209,17 @@ impl Call for GetDigest {
 impl Call for ReportDamage {
     const METHOD: &'static str = "v2/report-damage";
     type Answer = ();
+}
+
+impl Call for ReadDeviceLog {
+    const METHOD: &'static str = "v2/device-log";
+    /// The JSON of the REST API, so that nodes can pass on causes that they do not know.
+    type Answer = serde_json::Value;
+}
+
+impl Call for ChangeLogLevel {
+    const METHOD: &'static str = "v2/log-level";
+    type Answer = serde_json::Value;
 }
 
 /// Calls another node.

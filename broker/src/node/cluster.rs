@@ -31,8 +31,7 @@ use super::identity::NodeFile;
 use super::keys::authority_id;
 use super::membership::{Membership, store_membership, stored_membership};
 use super::shared_files::SharedFiles;
-use super::status;
-use super::{previous_format, secrets};
+use super::{diagnostics, previous_format, secrets, status};
 use crate::clock;
 use crate::frontends::Entry;
 use crate::hub::Figures;
@@ -368,6 +367,7 @@ impl Handler for Cluster {
                 self.report_damage(&calls::read(body)?);
                 calls::answer::<ReportDamage>(&())
             }
+            _ if diagnostics::METHODS.contains(&method) => diagnostics::answer(method, body),
             _ => previous_format::answer(self, from, method, &body).await,
         }
     }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::calls::{self, SetDraining};
 use super::cluster::{Cluster, internal_error, refuse};
 use super::comparison::{self, Pace};
-use super::status;
+use super::{diagnostics, status};
 use crate::frontends::http::{ClusterCommand, ClusterControl, ClusterReply};
 
 /// Time for the response before the hub moves to another node, which closes all connections.
@@ -35,6 +35,14 @@ impl ClusterControl for Control {
             }
             ClusterCommand::Verify { partition } => {
                 Box::pin(async move { verify(&cluster, partition).await })
+            }
+            ClusterCommand::ReadDeviceLog { selection, max } => {
+                Box::pin(
+                    async move { diagnostics::read_device_log(&cluster, selection, max).await },
+                )
+            }
+            ClusterCommand::ChangeLogLevel(change) => {
+                Box::pin(async move { diagnostics::change_log_level(&cluster, change).await })
             }
             ClusterCommand::ListKeys => Box::pin(async move {
                 cluster.keys().await.map_err(|error| HubError::Internal(format!("{error:#}")))

@@ -11,6 +11,7 @@ use ironhub_peer::forward::{ForwardError, ForwardOutcome, Forwarder};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
+use crate::device_log::{Cause, Client, Protocol, record_unidentified};
 use crate::frontends::{Entry, Listeners};
 use crate::net::admission::Gate;
 use crate::net::proxy::{TrustedProxies, read_header};
@@ -109,9 +110,15 @@ impl Forwarding {
         mut stream: TcpStream,
         address: SocketAddr,
     ) {
+        let protocol = Protocol::of_listener(name);
         let (Ok(_slot), Ok(_files)) = (self.slots.try_acquire(), self.files.try_acquire_many(2))
         else {
-            return tracing::debug!(%address, "connection refused: too many connections");
+            let detail = "the node cannot forward more";
+            return record_unidentified(
+                Client { address, protocol },
+                Cause::TooManyConnections,
+                detail,
+            );
         };
         let _ = stream.set_nodelay(true);
         let mut client = address;
@@ -119,16 +126,22 @@ impl Forwarding {
             match tokio::time::timeout(HEADER_TIME, read_header(&mut stream)).await {
                 Ok(Ok(named)) => client = named.unwrap_or(address),
                 Ok(Err(error)) => {
-                    return tracing::debug!(%address, %error, "connection of a trusted proxy refused");
+                    let detail = format!("PROXY header: {error}");
+                    return record_unidentified(
+                        Client { address, protocol },
+                        Cause::ProtocolError,
+                        &detail,
+                    );
                 }
                 Err(_) => return,
             }
         }
         // Clients speak first in all protocols. Each forwarded connection takes a port of this node, for a minute longer than it
         // lasts, so connections without any data must not take one.
+        let sender = Client { address: client, protocol };
         let mut leaving = self.leaving.clone();
         let has_sent = tokio::select! {
-            has_sent = self.gate.wait_for_data(client.ip(), &stream) => has_sent,
+            has_sent = self.gate.wait_for_data(sender, &stream, record_unidentified) => has_sent,
             _ = leaving.wait_for(|leaving| *leaving) => false,
         };
         if !has_sent {
@@ -153,7 +166,7 @@ impl Forwarding {
                 }
             }
             Err(error @ (ForwardError::NoLeader | ForwardError::Connect { .. })) => {
-                tracing::debug!(%client, %error, "client closed");
+                record_unidentified(sender, Cause::HubUnavailable, &error.to_string());
             }
             Err(ForwardError::Broken(error)) => {
                 tracing::trace!(%client, %error, "forwarded connection ended");

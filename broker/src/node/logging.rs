@@ -7,10 +7,11 @@ use std::fmt::{self, Debug, Write};
 use std::io::IsTerminal;
 
 use tracing::field::Field;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
+
+use super::log_level;
 
 /// Maximum length of a field. Longer fields are truncated.
 const VALUE_BYTES_MAX: usize = 4096;
@@ -18,14 +19,10 @@ const VALUE_BYTES_MAX: usize = 4096;
 /// Installs the subscriber. `IRONHUB_LOG` sets filters such as `info,ironhub::frontends::mqtt=debug`. With
 /// `IRONHUB_LOG_FORMAT=json`, each event is a JSON object.
 pub fn install() -> anyhow::Result<()> {
-    let filter = EnvFilter::builder()
-        .with_env_var("IRONHUB_LOG")
-        .with_default_directive(tracing::level_filters::LevelFilter::INFO.into())
-        .from_env()
-        .map_err(|error| anyhow::anyhow!("IRONHUB_LOG: {error}"))?;
-    // The h2 crate logs a warning for each protocol error of a client, with which any client could fill the log.
-    let wants_h2 = std::env::var("IRONHUB_LOG").is_ok_and(|filters| filters.contains("h2"));
-    let filter = if wants_h2 { filter } else { filter.add_directive("h2=error".parse()?) };
+    let text = std::env::var("IRONHUB_LOG").ok().filter(|text| !text.is_empty());
+    let text = text.unwrap_or_else(|| "info".to_owned());
+    let filter =
+        log_level::parse(&text).map_err(|error| anyhow::anyhow!("IRONHUB_LOG: {error}"))?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
@@ -33,9 +30,14 @@ pub fn install() -> anyhow::Result<()> {
         .log_internal_errors(false);
     if is_json() {
         // JSON has its own escapes.
-        builder.json().init();
+        let builder = builder.json().with_filter_reloading();
+        log_level::install(text, builder.reload_handle());
+        builder.init();
     } else {
-        builder.with_ansi(std::io::stderr().is_terminal()).fmt_fields(fields()).init();
+        let builder = builder.with_ansi(std::io::stderr().is_terminal()).fmt_fields(fields());
+        let builder = builder.with_filter_reloading();
+        log_level::install(text, builder.reload_handle());
+        builder.init();
     }
     Ok(())
 }

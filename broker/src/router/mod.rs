@@ -17,10 +17,11 @@ use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, CredentialMark, IdSpace, PolicySet, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{DeviceId, IdentityId};
 use tokio::sync::watch;
 
 use crate::config::LiveSettings;
+use crate::device_log::Report;
 use crate::leader::{Answer, Leader};
 use remote::Caller;
 use request::{ConnectRequest, EdgeDeviceLogin};
@@ -163,6 +164,16 @@ impl Router {
     /// Notifies the receiver when a document of this kind changes.
     pub(crate) fn watch_documents(&self, kind: DocumentKind) -> watch::Receiver<u64> {
         self.leader.watch_documents(kind)
+    }
+
+    /// Whether a device is in the registry, as far as this node has applied it.
+    pub(crate) fn is_registered(&self, device: &DeviceId) -> bool {
+        self.leader.is_registered(device)
+    }
+
+    /// Writes a report to the device log whose identity the client has not proved.
+    pub(crate) fn record_claim(&self, report: Report) {
+        self.leader.record_claim(report);
     }
 
     /// Whether a credential is still valid for `identity`: it is registered, and the device is enabled. `credential`

@@ -30,6 +30,7 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /keys
          GET /keys/hub-ca/devices
          POST /keys/{}/{}
+         DELETE/GET/PUT /logLevel
          GET /policies
          DELETE/GET/PUT /policies/{}
          POST /policies/{}/regenerate
@@ -53,8 +54,12 @@ const PERMITTED: &[(&str, &str)] = &[
         "GET /configurations
          POST /configurations/testQueries
          GET /configurations/{}
+         GET /connections
+         GET /deviceLog
          GET /devices
          GET /devices/{}
+         GET /devices/{}/connections
+         GET /devices/{}/log
          GET /statistics/devices",
     ),
     (
@@ -64,6 +69,8 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /devices/keys/regenerate
          DELETE/PUT /devices/{}
          POST /devices/{}/applyConfigurationContent
+         POST /devices/{}/disconnect
+         POST /devices/{}/modules/{}/disconnect
          GET /jobs
          POST /jobs/create
          DELETE/GET /jobs/{}",

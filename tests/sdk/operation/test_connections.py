@@ -133,6 +133,8 @@ async def test_proxy_protocol_gives_the_address_of_the_client(new_hub):
         await client.send_acked(device.topic, "x")
         await client.disconnect()
         until(lambda: f"peer={address}" in hub.log.read_text(), lambda: f"{address} in the log:\n{hub.tail()}")
+        entry = hub.registry.request("GET", f"/devices/{device.id}/log").json["entries"][-1]
+        assert entry["address"] in address, entry
     # Connections of the load balancer need a header. Other connections come directly from clients.
     with pytest.raises((OSError, ssl.SSLError, asyncio.IncompleteReadError)):
         await behind_balancer(hub, b"")

@@ -2,6 +2,7 @@
 //! otherwise.
 
 pub mod configurations;
+pub mod connections;
 pub mod device;
 pub mod edge;
 pub mod hub;

@@ -24,15 +24,17 @@ pub enum CloseReason {
     Slow,
     /// The node is shutting down.
     ShuttingDown,
+    /// An operator asked for it. The client may connect again.
+    Operator,
 }
-names!(CloseReason { 1 TakenOver, 2 Disabled, 3 Deleted, 4 Rekeyed, 5 Slow, 6 ShuttingDown });
+names!(CloseReason { 1 TakenOver, 2 Disabled, 3 Deleted, 4 Rekeyed, 5 Slow, 6 ShuttingDown, 7 Operator });
 
 impl CloseReason {
     /// Whether the client lost its permission. The hub then discards everything that it has not processed yet.
     pub fn revokes(self) -> bool {
         match self {
             Self::Disabled | Self::Deleted | Self::Rekeyed => true,
-            Self::TakenOver | Self::Slow | Self::ShuttingDown => false,
+            Self::TakenOver | Self::Slow | Self::ShuttingDown | Self::Operator => false,
         }
     }
 }

@@ -1,6 +1,9 @@
-//! Ids, times and texts.
+//! Ids, addresses, times and texts.
+
+use core::net::SocketAddr;
 
 use ironhub_domain::configuration::{ConfigurationId, DesiredPath};
+use ironhub_domain::device_log::{Client, Protocol};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::job::JobId;
 use ironhub_domain::time::UnixMs;
@@ -20,3 +23,11 @@ pub(super) fn parse_path(text: &str) -> Result<DesiredPath, Malformed> {
 message!(IdentityId { 1 device, 2 module });
 
 through!(UnixMs, u64, |time| time.0, |time| Ok(UnixMs(time)));
+
+through!(SocketAddr, String, |address| address.to_string(), |text| {
+    text.parse().map_err(|_| Malformed::new("invalid address"))
+});
+names!(Protocol {
+    0 Other, 1 Mqtt, 2 MqttPlain, 3 MqttWebSocket, 4 Amqp, 5 AmqpWebSocket, 6 Https, 7 Gateway
+});
+message!(Client { 1 address, 2 protocol });

@@ -17,6 +17,8 @@ use super::show::ReceivedEvent;
 use crate::CommandError;
 use crate::connection::HubConnection;
 
+/// The name of the built-in endpoint in routes.
+const BUILT_IN: &str = "events";
 /// Channel of the session for requests.
 const REQUESTS: u16 = 0;
 /// Receivers per session. The limit of the hub is slightly higher.
@@ -40,10 +42,16 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    /// Connects and authenticates.
-    pub(super) async fn connect(hub: &HubConnection) -> Result<Self, CommandError> {
+    /// Connects and authenticates. `endpoint` is the name of an event log.
+    pub(super) async fn connect(
+        hub: &HubConnection,
+        endpoint: Option<&str>,
+    ) -> Result<Self, CommandError> {
         let stream = Box::new(tls::connect(&hub.amqps, &hub.trust, &[]).await?);
-        let account = Account::of(hub);
+        let mut account = Account::of(hub);
+        if let Some(name) = endpoint.filter(|name| !name.eq_ignore_ascii_case(BUILT_IN)) {
+            name.clone_into(&mut account.entity);
+        }
         let container = format!("ironhub-events-{}", std::process::id());
         let mut consumer = Self {
             client: Client::connect(stream, &hub.amqps.connect_to, &account.host, &container)

@@ -35,6 +35,35 @@ impl ReceivedEvent {
         })
     }
 
+    /// Returns true if one of these devices or modules has sent the event, or if the list is empty.
+    pub(super) fn is_from(&self, senders: &[String]) -> bool {
+        let device = self.annotations.text("iothub-connection-device-id");
+        let module = self.annotations.text("iothub-connection-module-id");
+        let mut senders = senders.iter().map(String::as_str);
+        senders.len() == 0
+            || senders.any(|it| {
+                Some(it) == device
+                    || it.split_once('/').is_some_and(|ids| Some(ids) == device.zip(module))
+            })
+    }
+
+    /// Whether each word is in the body, the application properties or the message id, in any letter case.
+    pub(super) fn contains(&self, words: &[String]) -> bool {
+        if words.is_empty() {
+            return true;
+        }
+        let mut text = String::from_utf8_lossy(&self.body).into_owned();
+        for (key, value) in &self.application.0 {
+            let value = value.as_text().map_or_else(|| scalar(value).to_string(), str::to_owned);
+            text += &format!("\n{}={value}", key.as_text().unwrap_or_default());
+        }
+        if let Some(id) = &self.properties.message_id {
+            text += &format!("\n{}", scalar(&id.to_value()));
+        }
+        let text = text.to_lowercase();
+        words.iter().all(|word| text.contains(&word.to_lowercase()))
+    }
+
     /// Formats the event as text: time, partition and sequence number, device, body, properties.
     pub(super) fn line(&self, colored: bool) -> String {
         let time = self.enqueued_time().unwrap_or_default();

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 
+use ironhub_domain::device_log::Cause;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -44,6 +45,18 @@ pub(crate) enum Refused {
 }
 
 impl Refused {
+    /// The cause and its detail, for the device log.
+    pub(crate) fn cause(self) -> (Cause, &'static str) {
+        match self {
+            Self::Stopping => (Cause::HubStopping, ""),
+            Self::Memory => (Cause::Throttled, "the node has reached its memory limit"),
+            Self::Full => (Cause::TooManyConnections, "the node has no room for more"),
+            Self::Address => {
+                (Cause::TooManyConnections, "too many of this address have not logged in")
+            }
+        }
+    }
+
     /// The reason in metrics and logs.
     pub(crate) fn label(self) -> &'static str {
         match self {

@@ -1,22 +1,28 @@
 //! Connections whose clients have not sent anything.
 
 use std::future::poll_fn;
-use std::net::IpAddr;
 use std::sync::Arc;
 
+use ironhub_domain::device_log::Client;
 use tokio::net::TcpStream;
 
 use super::Gate;
+use crate::accept::{RecordRefusal, note_refusal};
 use crate::metrics::connections;
 
 impl Gate {
     /// Waits until a client has sent data, with the limits of pending connections. Returns whether it did, and is still
     /// admitted.
-    pub async fn wait_for_data(self: &Arc<Self>, client: IpAddr, stream: &TcpStream) -> bool {
-        let mut slot = match self.admit(Some(client)) {
+    pub async fn wait_for_data(
+        self: &Arc<Self>,
+        client: Client,
+        stream: &TcpStream,
+        record: RecordRefusal,
+    ) -> bool {
+        let mut slot = match self.admit(Some(client.address.ip())) {
             Ok(slot) => slot,
             Err(reason) => {
-                connections::count_refusal(reason.label());
+                note_refusal(reason, client, record);
                 return false;
             }
         };
@@ -49,7 +55,8 @@ mod tests {
             let (stream, from) = listener.accept().await.unwrap();
             client.write_all(sent).await.unwrap();
             drop(client);
-            assert_eq!(gate.wait_for_data(from.ip(), &stream).await, !sent.is_empty());
+            let client = crate::Peer::from(from).client();
+            assert_eq!(gate.wait_for_data(client, &stream, |_, _, _| {}).await, !sent.is_empty());
             assert_eq!(gate.open(), 0);
         }
     }

@@ -24,6 +24,7 @@ use super::outbox::{Answer, Outbox};
 use super::replies::{Replies, answer, respond};
 use super::weight::Weight;
 use crate::clock;
+use crate::device_log::{Cause, Event, Report, close_cause};
 use crate::frontends::session::{Backoff, FromHub, Inbox};
 use crate::router::DeviceSession;
 use crate::router::request::{Features, Push};
@@ -103,6 +104,13 @@ impl Device {
     /// Serves the device until the adapter or the hub detaches it.
     pub(super) async fn run(mut self) {
         let ended = self.serve().await;
+        let cause = match (self.inbox.close_reason(), ended, self.detached_by) {
+            (Some(reason), ..) => close_cause(reason),
+            (None, Some(_), _) => Cause::TokenExpired,
+            (None, None, Some(_)) => Cause::Disconnected,
+            (None, None, None) => Cause::ConnectionLost,
+        };
+        self.outbox.record(&self.name, Report::new(Event::Disconnected, cause, ""));
         let Self {
             name,
             outbox,

@@ -5,6 +5,7 @@ use ironhub_gateway_proto::v1;
 use tonic::{Code, Status};
 
 use super::weight;
+use crate::device_log::Cause;
 
 /// The reason for which a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,6 +43,17 @@ impl Refusal {
             Self::WindowExceeded => (429_001, "ThrottlingException"),
             Self::TooManyDevices { .. } => (403_002, "IotHubQuotaExceeded"),
             Self::UnknownOperation => (400_004, "ArgumentInvalid"),
+        }
+    }
+
+    /// The cause for the device log.
+    pub(super) fn cause(&self) -> Cause {
+        match self {
+            Self::Hub(error) => error.into(),
+            Self::NotAttached(_) | Self::AlreadyAttached(_) | Self::UnknownOperation => {
+                Cause::InvalidRequest
+            }
+            Self::WindowExceeded | Self::TooManyDevices { .. } => Cause::LimitExceeded,
         }
     }
 

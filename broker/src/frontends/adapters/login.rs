@@ -1,18 +1,14 @@
 //! The login of adapters: a token of a shared access policy with GatewayConnect, or the identity of an edge device.
 
-use std::sync::Arc;
-
 use ironhub_api::requests::edge::LogInEdgeDevice;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{
-    PeerCertificate, Permissions, Principal, SasToken, authenticate_policy,
-};
+use ironhub_domain::auth::{Permissions, Principal, SasToken, authenticate_policy};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::time::UnixMs;
 use tonic::metadata::MetadataMap;
 
 use crate::clock;
-use crate::net::Identity;
+use crate::net::{Identity, Peer};
 use crate::router::Router;
 use crate::router::request::{Credentials, EdgeDeviceLogin};
 
@@ -29,13 +25,13 @@ impl AdapterLogin {
     /// Verifies the metadata of a call.
     pub(super) async fn verify(
         metadata: &MetadataMap,
-        certificate: Option<Arc<PeerCertificate>>,
+        peer: &Peer,
         router: &Router,
     ) -> Result<Self, HubError> {
         let token = ascii(metadata, "authorization")?;
         match (ascii(metadata, "ironhub-gateway")?, token) {
             (Some(device), token) => {
-                let credentials = Credentials { token: token.map(str::to_owned), certificate };
+                let credentials = Credentials { token: token.map(str::to_owned), certificate: peer.certificate.clone(), client: Some(peer.client()) };
                 let device = DeviceId::new(device)?;
                 let login = router.call(LogInEdgeDevice { device, credentials }).await?;
                 Ok(Self::EdgeDevice(login))

@@ -228,6 +228,7 @@ pub(super) fn detach_reason(reason: CloseReason) -> v1::detached::Reason {
         CloseReason::Rekeyed => Reason::Rekeyed,
         CloseReason::Slow => Reason::Slow,
         CloseReason::ShuttingDown => Reason::ShuttingDown,
+        CloseReason::Operator => Reason::Operator,
     }
 }
 

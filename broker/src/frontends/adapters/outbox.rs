@@ -16,8 +16,9 @@ use tonic::Status;
 
 use super::errors::Refusal;
 use super::metrics;
-use crate::net::Login;
+use crate::device_log::{self, Client, Report, parse_identity};
 use crate::net::admission::Held;
+use crate::net::{Login, Peer};
 
 /// Events that wait for the adapter. More wait in the tasks of their devices.
 const EVENTS_MAX: usize = 64;
@@ -48,6 +49,8 @@ pub(super) struct Outbox {
     events: mpsc::Sender<Outgoing>,
     stall: Rc<Stall>,
     login: Login,
+    pub(super) client: Client,
+    record_claim: Rc<dyn Fn(Report)>,
     last: Arc<OnceLock<Status>>,
 }
 
@@ -57,11 +60,21 @@ struct Stall {
     noticed: Notify,
 }
 
-/// Creates the queue of a stream of the connection with this login.
-pub(super) fn channel(login: Login) -> (Outbox, EventStream) {
+/// Creates the queue of a stream of this connection. `record_claim` writes to the device log.
+pub(super) fn channel(
+    peer: &Peer,
+    record_claim: impl Fn(Report) + 'static,
+) -> (Outbox, EventStream) {
     let (sender, events) = mpsc::channel(EVENTS_MAX);
     let last = Arc::default();
-    let outbox = Outbox { events: sender, stall: Rc::default(), login, last: Arc::clone(&last) };
+    let outbox = Outbox {
+        events: sender,
+        stall: Rc::default(),
+        login: peer.login.clone(),
+        client: peer.client(),
+        record_claim: Rc::new(record_claim),
+        last: Arc::clone(&last),
+    };
     (outbox, EventStream { events, last, has_yielded: false })
 }
 
@@ -94,6 +107,20 @@ impl Outbox {
 
     /// Sends the response to a request, unless its id is 0.
     pub(super) async fn respond(&self, device: &str, id: u64, answer: Answer) {
+        if let Err(refusal) = &answer {
+            let event = device_log::Event::RequestRefused;
+            self.record(device, Report::new(event, refusal.cause(), &refusal.to_string()));
+        }
+        self.respond_without_record(device, id, answer).await;
+    }
+
+    /// Writes to the device log of the device or module with this name.
+    pub(super) fn record(&self, device: &str, report: Report) {
+        (self.record_claim)(report.with_identity(parse_identity(device)).with_client(self.client));
+    }
+
+    /// Like [`Self::respond`], for a refusal that is in the device log already.
+    pub(super) async fn respond_without_record(&self, device: &str, id: u64, answer: Answer) {
         let (error, result) = match answer {
             Ok(result) => (None, result),
             Err(refusal) => {
@@ -180,9 +207,13 @@ mod tests {
 
     use super::*;
 
+    fn peer() -> Peer {
+        std::net::SocketAddr::from(([127, 0, 0, 1], 1)).into()
+    }
+
     #[tokio::test(start_paused = true)]
     async fn waiting_events_are_one_batch_and_the_status_is_last() {
-        let (outbox, mut events) = channel(Login::default());
+        let (outbox, mut events) = channel(&peer(), drop);
         for id in 1..=3 {
             outbox.respond("d", id, Ok(None)).await;
         }
@@ -195,7 +226,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_adapter_that_does_not_read_is_noticed() {
-        let (outbox, _events) = channel(Login::default());
+        let (outbox, _events) = channel(&peer(), drop);
         for id in 1..=EVENTS_MAX as u64 {
             outbox.respond("d", id, Ok(None)).await;
         }

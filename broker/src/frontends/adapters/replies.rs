@@ -30,7 +30,8 @@ pub(super) async fn respond(name: &str, outbox: &Outbox, replies: Replies, answe
 pub(super) async fn refuse(name: &str, outbox: &Outbox, mut requests: mpsc::Receiver<Queued>) {
     requests.close();
     while let Some(queued) = requests.recv().await {
-        outbox.respond(name, queued.id, Err(Refusal::NotAttached(name.to_owned()))).await;
+        let refusal = Refusal::NotAttached(name.to_owned());
+        outbox.respond_without_record(name, queued.id, Err(refusal)).await;
     }
 }
 

@@ -44,8 +44,7 @@ impl AdapterService {
         &self,
         request: &Request<Streaming<AdapterBatch>>,
     ) -> Result<AdapterLogin, Status> {
-        let certificate = self.peer.certificate.clone();
-        let login = AdapterLogin::verify(request.metadata(), certificate, &self.context.router);
+        let login = AdapterLogin::verify(request.metadata(), &self.peer, &self.context.router);
         let login = login.await.and_then(|login| {
             self.peer.login.complete(login.identity())?;
             Ok(login)
@@ -67,7 +66,8 @@ impl Gateway for AdapterService {
         request: Request<Streaming<AdapterBatch>>,
     ) -> Result<Response<EventStream>, Status> {
         let login = self.log_in(&request).await?;
-        let (outbox, events) = outbox::channel(self.peer.login.clone());
+        let router = self.context.router.clone();
+        let (outbox, events) = outbox::channel(&self.peer, move |it| router.record_claim(it));
         let connection = self.peer.login.clone();
         let logins = self.logins.clone();
         let stream = AdapterStream::new(self.context.clone(), login, connection, outbox, logins);

@@ -25,6 +25,7 @@ use super::operation::{self, Call, DeviceRequest};
 use super::outbox::{Answer, Outbox};
 use super::replies;
 use super::weight::{self, DeviceLoad, StreamLoad, Weight};
+use crate::device_log::{Cause, Event, Report};
 use crate::frontends::session::Inbox;
 use crate::net::{Login, turns};
 use crate::router::DeviceSession;
@@ -259,7 +260,7 @@ impl AdapterStream {
             let expires = presented.as_ref().is_some_and(|(_, expires)| *expires);
             // The semaphore is never closed.
             let turn = logins.acquire().await.ok();
-            let opened = open(&context, &login, identity, presented, model_id).await;
+            let opened = open(&context, &login, &outbox, identity, presented, model_id).await;
             drop(turn);
             match opened {
                 Ok(opened) => {
@@ -274,7 +275,7 @@ impl AdapterStream {
                     device.run().await;
                 }
                 Err(error) => {
-                    outbox.respond(&name, id, Err(error.into())).await;
+                    outbox.respond_without_record(&name, id, Err(error.into())).await;
                     replies::refuse(&name, &outbox, received).await;
                 }
             }
@@ -349,15 +350,17 @@ async fn next(
 async fn open(
     context: &AdapterContext,
     login: &AdapterLogin,
+    outbox: &Outbox,
     identity: IdentityId,
     presented: Option<(Credentials, bool)>,
     model_id: Option<String>,
 ) -> Result<(DeviceSession, Arc<Inbox>), HubError> {
     let inbox: Arc<Inbox> = Arc::new(Inbox::default());
     let has_credentials = presented.is_some();
+    let (credentials, _) = presented.unwrap_or_default();
     let request = ConnectRequest {
         identity,
-        credentials: presented.map(|(credentials, _)| credentials).unwrap_or_default(),
+        credentials: Credentials { client: Some(outbox.client), ..credentials },
         start: SessionStart::None,
         model_id,
         protocol: "gateway",
@@ -369,6 +372,8 @@ async fn open(
         }
         AdapterLogin::Policy(_) if !has_credentials => {
             let why = "the credentials of the device are missing";
+            let report = Report::new(Event::ConnectionRefused, Cause::TokenMissing, why);
+            outbox.record(&request.identity.to_string(), report);
             return Err(HubError::Unauthorized(why.into()));
         }
         AdapterLogin::Policy(_) | AdapterLogin::EdgeDevice(_) => {

@@ -26,6 +26,7 @@ use super::token_validator::TokenValidator;
 use super::tokens::Revocations;
 use super::{AmqpContext, OPEN_TIME_FACTOR, millis};
 use crate::clock;
+use crate::device_log::{Cause, Event, Report};
 use crate::net::{Login, Peer, RawSocket, budget, turns};
 
 /// Maximum sleep, because the AMQP engine may return "never" as its deadline.
@@ -83,6 +84,8 @@ pub(super) struct ClientConnection<S> {
     pub(super) close_reason: Option<String>,
     /// Close the TCP connection without AMQP frames.
     pub(super) is_dropped: bool,
+    /// The client has sent a valid `open` or SASL login.
+    pub(super) has_spoken: bool,
     started: Instant,
 }
 
@@ -91,7 +94,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         peer.login.allow(context.options.handshake_timeout * (OPEN_TIME_FACTOR + 1));
         let router = &context.options.router;
         let settings = router.live_settings().load();
-        let devices = Devices::new(router.clone(), settings.fault_injection);
+        let devices = Devices::new(router.clone(), peer.client(), settings.fault_injection);
         let mut connection = Connection::new(context.connection.clone(), 0);
         connection.set_budget(budget::ANONYMOUS_BYTES, 0);
         let device_grace_ms = settings.amqp_sas_grace_seconds.saturating_mul(1000);
@@ -118,6 +121,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             revocations: None,
             close_reason: None,
             is_dropped: false,
+            has_spoken: false,
             started: Instant::now(),
         }
     }
@@ -179,18 +183,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     async fn leave(&mut self) {
         let has_receivers = self.links.values().any(|link| matches!(link, Link::Receiver(_)));
         let is_for_devices = self.services.is_none() && !has_receivers;
+        self.devices.clear(&Report::new(Event::Disconnected, Cause::HubStopping, ""));
         if let Some(gradual) = self.context.options.handover.get().filter(|_| is_for_devices) {
-            self.devices.clear();
             gradual.wait(self.socket.stream(), self.raw_socket).await;
         }
         let text = "the hub is shutting down";
         self.close_with(Error::new(condition::CONNECTION_FORCED, text));
     }
 
-    /// Closes the stream after the receivers have released their registrations.
+    /// Closes the stream after [`Self::record_end`] has ended the sessions, and the receivers have released their registrations.
     pub(super) async fn close(mut self) {
         self.clear_services();
-        self.devices.clear();
         drop((self.links, self.devices, self.connection));
         if !self.is_dropped {
             self.socket.close().await;

@@ -11,7 +11,7 @@ use super::connection::ClientConnection;
 use super::device::DueFault;
 use super::links::Link;
 
-const TEXT: &str = "fault injection";
+pub(super) const TEXT: &str = "fault injection";
 
 impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     pub(super) fn work_faults(&mut self) {
@@ -36,8 +36,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
             AmqpFault::Detach(wanted) => {
                 let link = self.find_link(link, wanted).unwrap_or(link);
-                self.detach(link, Error::new(condition::DETACH_FORCED, TEXT));
-                self.devices.on_detached(link);
+                let error = Error::new(condition::DETACH_FORCED, TEXT);
+                self.devices.on_detached(link, Some(&error));
+                self.detach(link, error);
             }
             AmqpFault::Refuse(refusal) => {
                 self.devices.refuse(link, refusal, Instant::now() + duration);

@@ -158,7 +158,14 @@ impl Grants {
 
     /// Whether any token belongs to a device or module.
     pub(super) fn any_of_identity(&self) -> bool {
-        self.grants.iter().any(|grant| matches!(grant.bearer, Bearer::Identity(_)))
+        self.first_identity().is_some()
+    }
+
+    pub(super) fn first_identity(&self) -> Option<&IdentityId> {
+        self.grants.iter().find_map(|grant| match &grant.bearer {
+            Bearer::Identity(identity) => Some(identity),
+            Bearer::Policy(_) => None,
+        })
     }
 
     pub(super) fn len(&self) -> usize {

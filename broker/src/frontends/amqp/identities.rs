@@ -8,7 +8,7 @@ use super::connection::ClientConnection;
 use super::device::address::DeviceAddress;
 use super::links::Link;
 use crate::clock;
-use crate::router::request::Credentials;
+use crate::router::request::{CloseReason, Credentials};
 
 impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Attaches a link of a device or module, if the client has credentials for it.
@@ -43,12 +43,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let credentials = Credentials {
             token: self.grants.token_of(&identity, now).map(str::to_owned),
             certificate: certificate.clone(),
+            client: Some(self.devices.client),
         };
         Some((identity, credentials))
     }
 
     /// Processes the devices of the connection. If the only device was replaced by a newer connection
-    /// (device-protocols.md 3.12), or its credentials were revoked, the connection closes as well.
+    /// (device-protocols.md 3.12), was disconnected by an operator, or lost its credentials, the connection closes as well.
     pub(super) fn work_devices(&mut self) {
         self.devices.work(&mut self.connection);
         if self.token_due.is_some()
@@ -60,18 +61,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
             }
         }
-        let taken_over = self.devices.was_taken_over();
-        let revoked = self.devices.was_revoked();
-        if !(taken_over || revoked)
-            || self.grants.len() > 1
-            || !self.links.values().all(Link::is_cbs)
-        {
+        let Some(reason) = self.devices.take_last_removal() else { return };
+        if self.grants.len() > 1 || !self.links.values().all(Link::is_cbs) {
             return;
         }
-        let (condition, text) = if taken_over {
-            (condition::STOLEN, "replaced by a newer connection of this device")
-        } else {
-            (condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked")
+        let (condition, text) = match reason {
+            CloseReason::TakenOver => {
+                (condition::STOLEN, "replaced by a newer connection of this device")
+            }
+            CloseReason::Operator => (condition::CONNECTION_FORCED, "disconnected by an operator"),
+            CloseReason::Disabled | CloseReason::Deleted | CloseReason::Rekeyed => {
+                (condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked")
+            }
+            CloseReason::Slow | CloseReason::ShuttingDown => return,
         };
         self.close_with(Error::new(condition, text));
     }

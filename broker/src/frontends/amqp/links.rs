@@ -15,6 +15,7 @@ use super::connection::ClientConnection;
 use super::event_sdk;
 use super::eventhub::Receiver;
 use super::metrics;
+use super::reports::report_close;
 use super::requests::{Request, Response};
 use super::token_validator::PutToken;
 use crate::clock;
@@ -59,9 +60,13 @@ impl Replies {
 impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
-            Event::SaslPlain { user, password } => self.on_plain(&user, &password),
+            Event::SaslPlain { user, password } => {
+                self.has_spoken = true;
+                self.on_plain(&user, &password);
+            }
             Event::Opened(open) => {
                 metrics::count_open();
+                self.has_spoken = true;
                 self.is_python_event_sdk = event_sdk::is_python(&open);
                 tracing::debug!(container = %open.container_id, hostname = ?open.hostname, "AMQP connection opened");
                 if !self.grants.any(clock::now()) {
@@ -96,14 +101,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 let connection = &mut self.connection;
                 self.devices.on_disposition(link, delivery, settled, state, connection);
             }
-            Event::Detached { link, .. } => {
-                self.devices.on_detached(link);
+            Event::Detached { link, error } => {
+                self.devices.on_detached(link, error.as_deref());
                 self.service_detached(link);
                 self.links.remove(link);
             }
             Event::Closed { error } => {
                 self.links.clear();
-                self.devices.clear();
+                self.devices.clear(&report_close(error.as_deref()));
                 self.clear_services();
                 self.close_reason = error.map(|error| error.to_string());
             }
@@ -171,6 +176,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         metrics::count_refused_link(condition_label(&error));
         let address = address_of(attach);
         tracing::debug!(address, %error, "AMQP link refused");
+        self.record_link(address, &error);
         let is_receiver = matches!(Address::parse(address), Address::Partition { .. });
         let must_report = is_receiver && self.is_python_event_sdk;
         let error = if must_report { event_sdk::to_reported_error(error) } else { error };
@@ -327,7 +333,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// `why` is written to the log; `error` is sent to the client.
     pub(super) fn close_because(&mut self, why: String, error: Option<Error>) {
         self.links.clear();
-        self.devices.clear();
+        self.devices.clear(&report_close(error.as_ref()));
         self.close_reason = Some(why);
         self.connection.close(error);
     }

@@ -29,6 +29,7 @@ where
     async move {
         let ended = connection.run().await;
         tracing::debug!(%peer, reason = %ended, "AMQP connection closed");
+        connection.record_end(&ended);
         if matches!(ended, CloseCause::Socket(SocketEnd::Stalled)) {
             peer.raw_socket.discard_unsent();
         }

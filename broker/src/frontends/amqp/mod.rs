@@ -21,6 +21,7 @@ mod links;
 mod listener;
 pub(super) mod metrics;
 mod redirect;
+mod reports;
 mod requests;
 mod service;
 mod socket;

@@ -71,8 +71,8 @@ impl Request {
 /// The response to a request.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Response {
-    status: i32,
-    description: String,
+    pub(super) status: i32,
+    pub(super) description: String,
     condition: Option<&'static str>,
     body: Value,
 }

@@ -19,6 +19,7 @@ use super::cbs::{ClaimedBearer, PresentedToken};
 use super::device::inbox::{DeviceInbox, WakeQueue};
 use super::grants::Bearer;
 use super::requests::Request;
+use crate::device_log::Client;
 use crate::router::Router;
 use crate::router::request::Credentials;
 
@@ -111,8 +112,8 @@ impl TokenValidator {
     }
 
     /// Starts to validate a token with the device actors.
-    pub(super) fn start(&mut self, source: TokenSource, presented: PresentedToken) {
-        let task = tokio::task::spawn_local(validate(self.router.clone(), presented));
+    pub(super) fn start(&mut self, source: TokenSource, presented: PresentedToken, client: Client) {
+        let task = tokio::task::spawn_local(validate(self.router.clone(), presented, client));
         // No identity has this number.
         let inbox = DeviceInbox::with_number(self.wake_queue.clone(), u32::MAX);
         self.current = Some(Box::new(Validation { source, task, inbox }));
@@ -133,7 +134,7 @@ impl TokenValidator {
 }
 
 /// Tries all identities that the token may belong to.
-async fn validate(router: Router, presented: PresentedToken) -> ValidationResult {
+async fn validate(router: Router, presented: PresentedToken, client: Client) -> ValidationResult {
     let (identities, policy) = match presented.bearer.clone() {
         ClaimedBearer::Policy(principal) => return Ok(ValidToken::of_policy(presented, principal)),
         ClaimedBearer::Identities(identities, policy) => (identities, policy),
@@ -141,18 +142,20 @@ async fn validate(router: Router, presented: PresentedToken) -> ValidationResult
     let PresentedToken { audience, token, .. } = presented;
     let mut refused =
         HubError::Unauthorized("token does not identify a device or policy".to_owned());
-    for identity in identities {
-        let credentials = Credentials::token(token.clone());
+    // One wrong guess among several is no problem. If all fail, they are repeated for the device log.
+    let guesses = identities.iter().filter(|_| identities.len() > 1).map(|it| (it, None));
+    for (identity, client) in guesses.chain(identities.iter().map(|it| (it, Some(client)))) {
+        let credentials = Credentials { client, ..Credentials::token(token.clone()) };
         match router.call(AuthenticateClient { identity: identity.clone(), credentials }).await {
             Ok(connected) => {
                 let expires = connected.token_expires.unwrap_or_default();
-                let bearer = policy.map_or(Bearer::Identity(identity), Bearer::Policy);
+                let bearer = policy.map_or(Bearer::Identity(identity.clone()), Bearer::Policy);
                 let credential = Some(connected.credential);
                 let gateway = connected.gateway;
                 return Ok(ValidToken { audience, token, bearer, credential, gateway, expires });
             }
             // The token has a valid signature, so it belongs to no other identity.
-            Err(error @ HubError::DeviceDisabled(_)) => return Err(error),
+            Err(error @ HubError::DeviceDisabled(_)) if client.is_some() => return Err(error),
             Err(error) => refused = error,
         }
     }

@@ -44,8 +44,13 @@ fn next_change(mut changes: watch::Receiver<u64>) -> Revocations {
 impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     pub(super) fn on_plain(&mut self, user: &Text, password: &Text) {
         match cbs::plain(user.as_str(), password.as_str(), &self.context, clock::now()) {
-            Ok(presented) => self.token_validator.start(TokenSource::Plain, presented),
-            Err(error) => self.on_validated(TokenSource::Plain, Err(error)),
+            Ok(presented) => {
+                self.token_validator.start(TokenSource::Plain, presented, self.devices.client)
+            }
+            Err(error) => {
+                self.record_user_name(user.as_str());
+                self.on_validated(TokenSource::Plain, Err(error));
+            }
         }
     }
 
@@ -70,11 +75,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                         self.on_validated(TokenSource::Put(Box::new(put)), Ok(token));
                     }
                     ClaimedBearer::Identities(..) => {
-                        self.token_validator.start(TokenSource::Put(Box::new(put)), presented);
+                        let source = TokenSource::Put(Box::new(put));
+                        self.token_validator.start(source, presented, self.devices.client);
                     }
                 },
                 Err(answer) => {
                     metrics::count_refused_token("unauthorized");
+                    self.record_put_token(&put.request, &answer);
                     self.answer_put(&put, &answer);
                 }
             }
@@ -135,6 +142,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         };
         let login = self.login.complete(identity);
         login.map_err(|error| {
+            if let Bearer::Identity(identity) = &token.bearer {
+                self.record_too_many(identity.clone());
+            }
             Response::error(token_validator::status(&error), None, &error.to_string())
         })?;
         self.grants
@@ -142,8 +152,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             .map_err(|error| Response::error(403, None, &error.to_string()))?;
         self.token_due = None;
         self.tokens_end = self.grants.next_end(now);
-        let credentials =
-            Credentials { token: Some(token.token.clone()), certificate: self.certificate.clone() };
+        let credentials = Credentials {
+            token: Some(token.token.clone()),
+            certificate: self.certificate.clone(),
+            client: None,
+        };
         self.devices.renew(|identity| token.bearer.may_act_as(identity), &credentials);
         Ok(())
     }

@@ -15,8 +15,10 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
 
 use super::HttpContext;
+use super::device::reports;
 use super::errors::HttpError;
 use crate::clock;
+use crate::device_log::Cause;
 use crate::net::Identity;
 use crate::router::Router;
 use crate::router::request::{Connected, Credentials};
@@ -45,30 +47,36 @@ pub(super) async fn authenticate_identity(
     head: &Parts,
     context: &HttpContext,
 ) -> Result<Connected, HttpError> {
-    let mut values = head.headers.get_all(AUTHORIZATION).iter();
-    let token = match (values.next(), values.next()) {
-        (Some(value), None) => Some(value.to_str().map_err(|_| {
-            HubError::Unauthorized("the Authorization header must be ASCII".into())
-        })?),
-        (None, _) => None,
-        (Some(_), Some(_)) => {
-            let why = "duplicate Authorization header".into();
-            return Err(HubError::Unauthorized(why).into());
-        }
-    };
-    let certificate = head.extensions.get::<Arc<PeerCertificate>>().cloned();
-    if token.is_none() && certificate.is_none() {
-        let why =
-            "the request has no Authorization header, and the connection no client certificate";
-        return Err(HubError::Unauthorized(why.into()).into());
-    }
-    let credentials = Credentials { token: token.map(str::to_owned), certificate };
+    let credentials = read_credentials(head).map_err(|(cause, why)| {
+        reports::record_login(identity, cause, why, head, context);
+        HubError::Unauthorized(why.into())
+    })?;
     // Clients without valid credentials must not learn whether a device exists, but SDKs distinguish an unknown device
     // from an invalid token (device-protocols.md 4.5).
     let authenticate = Authenticate { identity: identity.clone(), credentials };
     let connected = context.router.call(authenticate).await?;
-    context.login.complete(identity.into())?;
+    context.login.complete(identity.into()).inspect_err(|_| {
+        let detail = "the device and its modules have too many";
+        reports::record_login(identity, Cause::TooManyConnections, detail, head, context);
+    })?;
     Ok(connected)
+}
+
+fn read_credentials(head: &Parts) -> Result<Credentials, (Cause, &'static str)> {
+    let mut values = head.headers.get_all(AUTHORIZATION).iter();
+    let token = values.next().map(|value| value.to_str()).transpose();
+    if values.next().is_some() {
+        return Err((Cause::TokenMalformed, "duplicate Authorization header"));
+    }
+    let token =
+        token.map_err(|_| (Cause::TokenMalformed, "the Authorization header must be ASCII"))?;
+    let certificate = head.extensions.get::<Arc<PeerCertificate>>().cloned();
+    if token.is_none() && certificate.is_none() {
+        let why =
+            "the request has no Authorization header, and the connection no client certificate";
+        return Err((Cause::TokenMissing, why));
+    }
+    Ok(Credentials { token: token.map(str::to_owned), certificate, client: reports::client(head) })
 }
 
 /// Whether the token was signed with the key of a shared access policy.

@@ -17,7 +17,7 @@ use ironhub_domain::error::ErrorClass;
 use tracing::{debug, error};
 
 use super::HttpContext;
-use super::access::admit;
+use super::access::{Sender, admit};
 use super::audit;
 use super::authorize;
 use super::body::{self, BodyError};
@@ -59,7 +59,10 @@ where
                 }
             }
         }
-        Err(error) => Err(error),
+        Err(error) => {
+            device::reports::record_unknown_path(&head, &error, context);
+            Err(error)
+        }
     };
     // Free the headers first, so that clients without login cannot use much memory by sending bodies slowly.
     let waits = head.headers.contains_key(EXPECT);
@@ -121,7 +124,12 @@ async fn act(
         context.router.confirm_lead().await?;
     }
     let sender = admit(matched, head, context).await?;
-    (operation.handler)(Call { matched, sender, head, body, context }).await
+    let is_of_device = matches!(sender, Sender::Identity(_));
+    let outcome = (operation.handler)(Call { matched, sender, head, body, context }).await;
+    if is_of_device && let Err(error) = &outcome {
+        device::reports::record_error(matched, head, error);
+    }
+    outcome
 }
 
 /// Creates an error response with a tracking id, which is also in the log.

@@ -47,6 +47,7 @@ pub use handle::{handle, wants_websocket};
 pub use health::{AdminContext, serve_admin};
 pub use listener::serve;
 pub use service::cluster::{ClusterCommand, ClusterControl, ClusterReply};
+pub use service::diagnostics::LogLevelChange;
 pub use service::keys::{HubKey, KeyStep};
 
 /// Data that all connections of the HTTPS listener share.

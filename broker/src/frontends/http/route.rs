@@ -14,8 +14,9 @@ use super::device::{files, messages as device_messages, telemetry};
 use super::errors::{HttpError, RouteError, echo};
 use super::operation::{Access, Matched, Operation};
 use super::service::{
-    bulk, certificates, cluster, configurations, consumer_groups, devices, digital_twins, feedback,
-    jobs, keys, messages, modules, policies, queries, routing, settings, storage, transfers, twins,
+    bulk, certificates, cluster, configurations, connections, consumer_groups, devices,
+    diagnostics, digital_twins, feedback, jobs, keys, messages, modules, policies, queries,
+    routing, settings, storage, transfers, twins,
 };
 use super::{edge, openapi};
 
@@ -43,6 +44,8 @@ const TABLES: &[&[Operation]] = &[
     storage::OPERATIONS,
     keys::OPERATIONS,
     cluster::OPERATIONS,
+    connections::OPERATIONS,
+    diagnostics::OPERATIONS,
     edge::OPERATIONS,
     openapi::OPERATIONS,
     NOT_SUPPORTED,

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use ironhub_api::requests::device::Authenticate;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{PeerCertificate, is_same_host};
+use ironhub_domain::auth::is_same_host;
 use ironhub_domain::ids::{DeviceId, ModuleId};
 use ironhub_wire::mqtt::decode::decode;
 use ironhub_wire::mqtt::encode::{self, ConnackCode};
 use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, PACKET_BYTES_MAX, Parsed, next_frame};
 use ironhub_wire::mqtt::packet::{Connect, Packet, UnsupportedVersion};
-use ironhub_wire::mqtt::username::{self, Username};
+use ironhub_wire::mqtt::username::{self, Username, UsernameError};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
@@ -21,13 +21,14 @@ use super::d2c_message::{self, Identity};
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::{Cause, connack_code};
-use super::metrics;
 use super::read_buffer::ReadBuffer;
 use super::session::Session;
 use super::write_buffer::WriteBuffer;
+use super::{metrics, reports};
 use crate::clock;
+use crate::device_log::Cause as LogCause;
 use crate::frontends::session::Inbox;
-use crate::net::{Login, Peer};
+use crate::net::Peer;
 use crate::router::DeviceSession;
 use crate::router::request::{ConnectRequest, Credentials, SessionStart};
 
@@ -39,7 +40,12 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(5);
 pub(super) enum Refusal {
     /// Sent to the client as a CONNACK.
     #[error("CONNECT refused with code {}: {why}", metrics::code_label(*.code))]
-    Code { code: ConnackCode, why: String },
+    Code {
+        code: ConnackCode,
+        why: String,
+        /// `None` if the leader has written the refusal to the device log.
+        cause: Option<LogCause>,
+    },
     /// Sent to the client as a CONNACK of MQTT 5.
     #[error("MQTT 5 is not supported")]
     Version5,
@@ -69,17 +75,37 @@ impl Refusal {
         }
     }
 
-    fn not_authorized(why: impl ToString) -> Self {
-        Self::Code { code: ConnackCode::NotAuthorized, why: why.to_string() }
+    fn not_authorized(cause: LogCause, why: impl ToString) -> Self {
+        Self::Code { code: ConnackCode::NotAuthorized, why: why.to_string(), cause: Some(cause) }
+    }
+
+    fn invalid_name(why: impl ToString) -> Self {
+        Self::not_authorized(LogCause::InvalidUserName, why)
+    }
+
+    /// Names both ids, but not the whole user name, which may be a misplaced secret.
+    fn mismatch(user: &str, client_id: &str) -> Self {
+        let named = reports::name_in_user_name(user).unwrap_or_default();
+        let why = format!("client id {client_id:?}, user name with {named:?}");
+        Self::not_authorized(LogCause::ClientIdMismatch, why)
+    }
+
+    fn too_many_connections(error: &HubError) -> Self {
+        let why = "the device and its modules have too many".to_owned();
+        Self::Code { code: connack_code(error), why, cause: Some(LogCause::TooManyConnections) }
     }
 
     fn version(level: u8) -> Self {
         let why = format!("unsupported protocol level {level}");
-        Self::Code { code: ConnackCode::UnacceptableProtocol, why }
+        Self::Code {
+            code: ConnackCode::UnacceptableProtocol,
+            why,
+            cause: Some(LogCause::MqttVersion),
+        }
     }
 
     fn hub(error: &HubError) -> Self {
-        Self::Code { code: connack_code(error), why: error.to_string() }
+        Self::Code { code: connack_code(error), why: error.to_string(), cause: None }
     }
 }
 
@@ -93,13 +119,19 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut read_buffer = ReadBuffer::default();
-    match handshake(&mut stream, &mut read_buffer, &peer, &context).await {
+    let first = wait_for_connect(&mut stream, &mut read_buffer, &context).await;
+    let (frame, opened) = match first {
+        Ok(frame) => (Some(frame.clone()), handshake(&frame, &peer, &context).await),
+        Err(refusal) => (None, Err(refusal)),
+    };
+    match opened {
         Ok(parts) => {
             let mut write_buffer = WriteBuffer::default();
             encode::connack(write_buffer.end(), ConnackCode::Accepted, parts.session_present);
             Ok(Box::new(Session::new(stream, &peer, read_buffer, write_buffer, parts)))
         }
         Err(refusal) => {
+            reports::record_refusal(&refusal, frame.as_ref(), peer.client(), &context.router);
             send_refusal(stream, &refusal).await;
             Err(refusal)
         }
@@ -118,28 +150,31 @@ pub(super) struct SessionParts {
     pub(super) fault_injection: bool,
 }
 
-async fn handshake<S>(
+async fn wait_for_connect<S>(
     stream: &mut S,
     read_buffer: &mut ReadBuffer,
-    peer: &Peer,
     context: &MqttContext,
-) -> Result<SessionParts, Refusal>
+) -> Result<Frame, Refusal>
 where
     S: AsyncRead + Unpin,
 {
     let mut draining = context.draining.clone();
     // Only the time for reading is limited. The session would be lost if the device actor opened it after a timeout.
-    let frame = tokio::select! {
+    tokio::select! {
         biased;
-        frame = timeout(context.handshake_timeout, first_frame(stream, read_buffer)) => frame.map_err(|_| Refusal::Slow)??,
-        Ok(_) = draining.wait_for(|draining| *draining) => return Err(Refusal::Draining),
-    };
-    let certificate = peer.certificate.clone();
-    match decode(&frame) {
-        Ok(Packet::Connect(connect)) => log_in(&connect, certificate, &peer.login, context).await,
-        Ok(Packet::ConnectV31(connect)) => {
-            Err(refuse_version_31(&connect, certificate, context).await)
-        }
+        frame = timeout(context.handshake_timeout, first_frame(stream, read_buffer)) => frame.map_err(|_| Refusal::Slow)?,
+        Ok(_) = draining.wait_for(|draining| *draining) => Err(Refusal::Draining),
+    }
+}
+
+async fn handshake(
+    frame: &Frame,
+    peer: &Peer,
+    context: &MqttContext,
+) -> Result<SessionParts, Refusal> {
+    match decode(frame) {
+        Ok(Packet::Connect(connect)) => log_in(&connect, peer, context).await,
+        Ok(Packet::ConnectV31(connect)) => Err(refuse_version_31(&connect, peer, context).await),
         Ok(Packet::UnsupportedVersion(UnsupportedVersion::Five)) => Err(Refusal::Version5),
         Ok(Packet::UnsupportedVersion(UnsupportedVersion::Level(level))) => {
             Err(Refusal::version(level))
@@ -172,12 +207,8 @@ where
 
 /// After any refusal, some clients retry with MQTT 3.1 and report only the last error to the user. If the credentials
 /// are wrong, this reply must therefore say so.
-async fn refuse_version_31(
-    connect: &Connect<'_>,
-    certificate: Option<Arc<PeerCertificate>>,
-    context: &MqttContext,
-) -> Refusal {
-    let (_, identity, credentials) = match read(connect, certificate, context) {
+async fn refuse_version_31(connect: &Connect<'_>, peer: &Peer, context: &MqttContext) -> Refusal {
+    let (_, identity, credentials) = match read(connect, peer, context) {
         Ok(read) => read,
         Err(refusal) => return refusal,
     };
@@ -190,35 +221,50 @@ async fn refuse_version_31(
 /// Reads the identity and credentials.
 fn read<'a>(
     connect: &Connect<'a>,
-    certificate: Option<Arc<PeerCertificate>>,
+    peer: &Peer,
     context: &MqttContext,
 ) -> Result<(Username<'a>, Identity, Credentials), Refusal> {
-    let name =
-        connect.username.ok_or_else(|| Refusal::not_authorized("the user name is missing"))?;
-    let name = username::parse(name, connect.client_id).map_err(Refusal::not_authorized)?;
+    let name = connect.username.ok_or_else(|| Refusal::invalid_name("the user name is missing"))?;
+    let name = username::parse(name, connect.client_id).map_err(|error| match error {
+        UsernameError::ClientId | UsernameError::ClientIdDiffers => {
+            Refusal::mismatch(name, connect.client_id)
+        }
+        UsernameError::Host | UsernameError::ModelIdTooLong(_) => Refusal::invalid_name(error),
+    })?;
     check_host(name.host, context.router.hub_host())?;
     let identity = Identity {
-        device: DeviceId::new(name.device).map_err(Refusal::not_authorized)?,
-        module: name.module.map(ModuleId::new).transpose().map_err(Refusal::not_authorized)?,
+        device: DeviceId::new(name.device).map_err(Refusal::invalid_name)?,
+        module: name.module.map(ModuleId::new).transpose().map_err(Refusal::invalid_name)?,
     };
     let token = connect.password.map(std::str::from_utf8).transpose();
-    let token = token.map_err(|_| Refusal::not_authorized("the password must be UTF-8"))?;
-    Ok((name, identity, Credentials { token: token.map(str::to_owned), certificate }))
+    let token = token.map_err(|_| {
+        Refusal::not_authorized(LogCause::TokenMalformed, "the password must be UTF-8")
+    })?;
+    let credentials = Credentials {
+        token: token.map(str::to_owned),
+        certificate: peer.certificate.clone(),
+        client: Some(peer.client()),
+    };
+    Ok((name, identity, credentials))
 }
 
 async fn log_in(
     connect: &Connect<'_>,
-    certificate: Option<Arc<PeerCertificate>>,
-    login: &Login,
+    peer: &Peer,
     context: &MqttContext,
 ) -> Result<SessionParts, Refusal> {
-    let (name, identity, credentials) = read(connect, certificate, context)?;
+    let (name, identity, credentials) = read(connect, peer, context)?;
     let will =
         match connect.will.as_ref().map(|will| d2c_message::will(will, &identity)).transpose() {
             Ok(will) => will.map(Box::new),
             // Many devices have a will with a topic of another broker. The hub ignores it.
-            Err(Cause::UnknownTopic | Cause::OtherIdentity) => None,
-            Err(cause) => return Err(Refusal::not_authorized(format!("will: {cause}"))),
+            Err(Cause::UnknownTopic(_) | Cause::OtherIdentity(_)) => None,
+            Err(cause) => {
+                return Err(Refusal::not_authorized(
+                    LogCause::InvalidRequest,
+                    format!("will: {cause}"),
+                ));
+            }
         };
     let inbox: Arc<Inbox> = Arc::new(Inbox::default());
     let id = identity.id();
@@ -231,7 +277,7 @@ async fn log_in(
         sink: inbox.clone(),
     };
     let device = context.router.connect(request).await.map_err(|error| Refusal::hub(&error))?;
-    login.complete((&id).into()).map_err(|error| Refusal::hub(&error))?;
+    peer.login.complete((&id).into()).map_err(|error| Refusal::too_many_connections(&error))?;
     tracing::debug!(
         device = %identity.device,
         module = identity.module(),
@@ -271,7 +317,8 @@ fn check_host(host: &str, hub_host: &str) -> Result<(), Refusal> {
     if is_same_host(host, hub_host) || host.eq_ignore_ascii_case(short) {
         return Ok(());
     }
-    Err(Refusal::not_authorized(format!("the user name names another hub: {host:?}")))
+    let why = format!("the user name names {host:?}, but this hub is {hub_host:?}");
+    Err(Refusal::not_authorized(LogCause::WrongHostName, why))
 }
 
 async fn send_refusal<S>(mut stream: S, refusal: &Refusal)

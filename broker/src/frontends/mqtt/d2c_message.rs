@@ -7,7 +7,7 @@ use ironhub_wire::mqtt::hub_topic::parse_telemetry_topic;
 use ironhub_wire::mqtt::packet::{Publish, Will};
 use ironhub_wire::mqtt::property_bag::{Pair, pairs};
 
-use super::errors::Cause;
+use super::errors::{Cause, shorten};
 
 /// The identity of the connection.
 pub(super) struct Identity {
@@ -52,10 +52,10 @@ pub(super) fn will(will: &Will<'_>, identity: &Identity) -> Result<D2cMessage, C
     Ok(message)
 }
 
-fn parse_topic(topic: &str, identity: &Identity) -> Result<D2cMessage, Cause> {
-    let topic = parse_telemetry_topic(topic).ok_or(Cause::UnknownTopic)?;
+fn parse_topic(text: &str, identity: &Identity) -> Result<D2cMessage, Cause> {
+    let topic = parse_telemetry_topic(text).ok_or_else(|| Cause::UnknownTopic(shorten(text)))?;
     if topic.device != identity.device.as_str() || topic.module != identity.module() {
-        return Err(Cause::OtherIdentity);
+        return Err(Cause::OtherIdentity(shorten(text)));
     }
     let mut message = D2cMessage::default();
     for pair in pairs(topic.bag) {
@@ -203,25 +203,25 @@ mod tests {
         let message = will(&packet, &identity("d/m")).unwrap();
         assert_eq!(shown(&message), "a=b iothub-MessageType=Will mqtt-retain=true");
         assert_eq!(message.body, "gone");
-        assert!(matches!(will(&packet, &identity("d")), Err(Cause::OtherIdentity)));
+        assert!(matches!(will(&packet, &identity("d")), Err(Cause::OtherIdentity(_))));
     }
 
     fn check_refused(who: &str, topic: &str, label: &str) {
         let refused = message(publish(topic), &identity(who)).err();
-        assert_eq!(refused.map(|cause| cause.to_string()).as_deref(), Some(label), "{topic}");
+        assert!(refused.is_some_and(|cause| cause.to_string().contains(label)), "{topic}");
     }
 
     #[test]
     fn accepts_only_the_telemetry_topic_of_the_identity() {
-        let other = Cause::OtherIdentity.to_string();
-        let unknown = Cause::UnknownTopic.to_string();
-        check_refused("d", "devices/e/messages/events/", &other);
-        check_refused("d", "devices/D/messages/events/", &other);
-        check_refused("d", "devices/d/modules/m/messages/events/", &other);
-        check_refused("d/m", "devices/d/messages/events/", &other);
-        check_refused("d/m", "devices/d/modules/n/messages/events/", &other);
-        check_refused("d", "devices/d/messages/devicebound/", &unknown);
-        check_refused("d", "$iothub/twin/GET/?$rid=1", &unknown);
+        let other = "another identity";
+        let unknown = "unknown topic";
+        check_refused("d", "devices/e/messages/events/", other);
+        check_refused("d", "devices/D/messages/events/", other);
+        check_refused("d", "devices/d/modules/m/messages/events/", other);
+        check_refused("d/m", "devices/d/messages/events/", other);
+        check_refused("d/m", "devices/d/modules/n/messages/events/", other);
+        check_refused("d", "devices/d/messages/devicebound/", unknown);
+        check_refused("d", "$iothub/twin/GET/?$rid=1", unknown);
         check_refused("d", "devices/d/messages/events/=a", "property bag: empty key");
     }
 

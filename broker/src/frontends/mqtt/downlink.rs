@@ -106,7 +106,11 @@ impl Downlink {
         let codes = filters
             .map(|(filter, qos)| {
                 requested.add(filter, qos, name, module);
-                self.subscriptions.add(filter, qos, name, module)
+                let granted = self.subscriptions.add(filter, qos, name, module);
+                if granted.is_none() {
+                    super::reports::record_subscription(filter, identity.id());
+                }
+                granted
             })
             .collect();
         let requested = requested.features();

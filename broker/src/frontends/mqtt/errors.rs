@@ -1,5 +1,5 @@
 //! Maps errors to CONNACK codes and reasons to close a connection. MQTT 3.1.1 cannot send errors to connected clients
-//! (device-protocols.md 2.3), so the reason is only logged and counted.
+//! (device-protocols.md 2.3), so the reason is only counted and written to the device log.
 
 use std::io;
 
@@ -53,10 +53,10 @@ pub(super) enum Cause {
     SecondConnect,
     #[error("PUBLISH with QoS 2 is not supported")]
     QoS2,
-    #[error("PUBLISH to the topic of another identity")]
-    OtherIdentity,
-    #[error("PUBLISH to an unknown topic")]
-    UnknownTopic,
+    #[error("PUBLISH to {0:?}, the topic of another identity")]
+    OtherIdentity(Box<str>),
+    #[error("PUBLISH to the unknown topic {0:?}")]
+    UnknownTopic(Box<str>),
     #[error("{0}")]
     Bag(#[from] BagError),
     #[error("too many topic filters in one packet: {0}")]
@@ -78,6 +78,15 @@ pub(super) enum Cause {
     Owner(CloseReason),
 }
 
+/// Maximum length of a topic in a [`Cause`], in bytes. Topics can have 64 KB.
+const TOPIC_BYTES_MAX: usize = 200;
+
+/// Copies the start of a topic for a [`Cause`].
+#[cold]
+pub(super) fn shorten(topic: &str) -> Box<str> {
+    topic[..topic.floor_char_boundary(TOPIC_BYTES_MAX)].into()
+}
+
 impl Cause {
     /// The label for metrics.
     pub(super) fn label(&self) -> &'static str {
@@ -89,7 +98,7 @@ impl Cause {
                 "protocol"
             }
             Self::QoS2 => "qos2",
-            Self::OtherIdentity | Self::UnknownTopic | Self::Bag(_) => "topic",
+            Self::OtherIdentity(_) | Self::UnknownTopic(_) | Self::Bag(_) => "topic",
             Self::KeepAlive => "keep_alive",
             Self::TokenExpired => "token_expired",
             Self::WriteStalled => "write_stalled",
@@ -103,6 +112,7 @@ impl Cause {
                 CloseReason::Rekeyed => "rekeyed",
                 CloseReason::ShuttingDown => "shutting_down",
                 CloseReason::Slow => "slow",
+                CloseReason::Operator => "operator",
             },
         }
     }

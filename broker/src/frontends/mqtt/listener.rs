@@ -9,10 +9,10 @@ use crate::net::Peer;
 use crate::router::request::CloseReason;
 
 use super::errors::Cause;
-use super::{MqttContext, connect, metrics};
+use super::{MqttContext, connect, metrics, reports};
 
 /// Serves a connection until either side closes it. `stream` is already decrypted. Protocol violations end only this
-/// connection, and are logged at debug level and counted.
+/// connection, and are counted and written to the device log.
 ///
 /// Each phase has its own box, so that the memory for CONNECT is freed while the session is idle.
 pub fn serve<S>(
@@ -50,7 +50,8 @@ where
             peer.raw_socket.discard_unsent();
         }
         metrics::count_close(cause.label());
-        tracing::debug!(%peer, device = session.device(), reason = %cause, "MQTT connection closed");
+        tracing::debug!(%peer, device = %session.identity(), reason = %cause, "MQTT connection closed");
+        reports::record_close(&cause, session.identity(), peer.client());
         Box::pin(session.close(&cause, &context.handover)).await;
     }
 }

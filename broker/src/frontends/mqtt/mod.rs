@@ -19,6 +19,7 @@ pub(super) mod metrics;
 mod packets;
 mod pending_acks;
 mod read_buffer;
+mod reports;
 mod requests;
 mod session;
 mod subscriptions;

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::d2c_message::{self, Identity};
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
-use super::errors::Cause;
+use super::errors::{Cause, shorten};
 use super::pending_acks::{PendingAcks, RequestAck};
 use super::write_buffer::WriteBuffer;
 use crate::frontends::session::footprint;
@@ -132,7 +132,7 @@ impl Packets<'_> {
     /// Handles a message or request.
     fn publish(&mut self, publish: Publish<'_>) -> Result<Published, Cause> {
         if let Some(request) = parse_iothub_topic(publish.topic) {
-            let request = request.map_err(|_| Cause::UnknownTopic)?;
+            let request = request.map_err(|_| Cause::UnknownTopic(shorten(publish.topic)))?;
             let reply = self.downlink.request(request, publish.payload, self.device);
             return Ok(reply.map_or(Published::Complete, Published::Pending));
         }

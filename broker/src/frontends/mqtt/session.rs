@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::event::D2cMessage;
+use ironhub_domain::ids::IdentityId;
 use ironhub_wire::mqtt::framer::PACKET_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -36,6 +37,7 @@ use super::packets::{Batch, Packets};
 use super::pending_acks::PendingAcks;
 use super::read_buffer::ReadBuffer;
 use super::write_buffer::WriteBuffer;
+use crate::device_log::{self, Event};
 use crate::frontends::session::{Backoff, Inbox};
 use crate::net::{Login, Peer, RawSocket, turns};
 use crate::router::DeviceSession;
@@ -116,8 +118,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         }
     }
 
-    pub(super) fn device(&self) -> &str {
-        self.identity.device.as_str()
+    pub(super) fn identity(&self) -> IdentityId {
+        self.identity.id()
     }
 
     pub(super) async fn run(&mut self) -> Cause {
@@ -142,6 +144,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 CloseReason::Disabled
                 | CloseReason::Deleted
                 | CloseReason::Rekeyed
+                | CloseReason::Operator
                 | CloseReason::Slow => {
                     return Err(Cause::Owner(reason));
                 }
@@ -290,6 +293,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
             // MQTT cannot refuse a message. If a full disk ended the connection, the devices would spend their time with logins.
             Err((error @ (HubError::Busy | HubError::StorageFull), messages)) => {
+                if backoff.is_some_and(|backoff| backoff.is_long()) {
+                    let report = device_log::report_error(Event::MessageDelayed, &error);
+                    device_log::record(report.with_identity(self.identity()));
+                }
                 let backoff = Backoff::next(backoff, Instant::now(), BUSY_TIME_MAX).ok_or(error)?;
                 batch.messages = messages;
                 self.busy = Some(Box::new(Busy { batch, backoff }));

@@ -25,6 +25,11 @@ impl Backoff {
         (now < give_up).then_some(Self { next_pause, retry_at: now + pause, give_up })
     }
 
+    /// Whether the request has waited for more than half a second. Shorter waits are normal under load.
+    pub(crate) fn is_long(&self) -> bool {
+        self.next_pause == PAUSE_MAX
+    }
+
     pub(crate) fn retry_at(&self) -> Instant {
         self.retry_at
     }

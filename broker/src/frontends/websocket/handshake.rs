@@ -13,6 +13,7 @@ use http_body_util::Full;
 use ironhub_domain::HubError;
 use ring::digest;
 
+use crate::device_log::{self, Cause, Client, Protocol};
 use crate::frontends::http::Reply;
 use crate::frontends::http::errors::{HttpError, RouteError};
 
@@ -77,6 +78,12 @@ pub fn answer<B>(request: &Request<B>) -> (Reply, Option<Subprotocol>) {
         Ok((reply, subprotocol)) => (reply, Some(subprotocol)),
         Err(refusal) => {
             tracing::debug!(reason = %refusal, "WebSocket handshake refused");
+            if let Some(address) = request.extensions().get().copied() {
+                let is_path = !is_endpoint(request.uri().path());
+                let cause = if is_path { Cause::UnknownAddress } else { Cause::ProtocolError };
+                let client = Client { address, protocol: Protocol::Https };
+                device_log::record_unidentified(client, cause, &format!("WebSocket: {refusal}"));
+            }
             (refuse(&refusal), None)
         }
     }

@@ -14,10 +14,12 @@ use std::sync::Arc;
 use hyper::Request;
 use hyper::body::Incoming;
 
+use crate::device_log::Protocol;
 use crate::frontends::amqp::AmqpContext;
 use crate::frontends::http::{Reply, Serve, UpgradeHandler};
 use crate::frontends::mqtt::MqttContext;
 use crate::metrics::http::count_response;
+use crate::net::Peer;
 use handshake::Subprotocol;
 use ironhub_wire::mqtt::encode::first_packet_size;
 use stream::FrameStream;
@@ -51,6 +53,7 @@ impl WebSockets {
                 let context = self.mqtt.clone();
                 Box::new(move |stream, first_bytes, peer| {
                     let stream = FrameStream::of_packets(stream, first_bytes, first_packet_size);
+                    let peer = Peer { protocol: Protocol::MqttWebSocket, ..peer };
                     Box::pin(crate::frontends::mqtt::serve(stream, peer, context))
                 })
             }
@@ -59,7 +62,7 @@ impl WebSockets {
                 Box::new(move |stream, first_bytes, peer| {
                     Box::pin(crate::frontends::amqp::serve(
                         FrameStream::new(stream, first_bytes),
-                        peer,
+                        Peer { protocol: Protocol::AmqpWebSocket, ..peer },
                         context,
                     ))
                 })

@@ -115,6 +115,20 @@ impl Directory {
         }
     }
 
+    /// The first `max` ids after `after` of the devices that may have a session.
+    pub(crate) fn ids_in_use(&self, after: Option<&DeviceId>, max: usize) -> Vec<DeviceId> {
+        let mut ids: Vec<DeviceId> = (self.active.lock().slots.iter())
+            .filter(|(id, slot)| slot.is_needed() && Some(*id) > after)
+            .map(|(id, _)| id.clone())
+            .collect();
+        if ids.len() > max {
+            ids.select_nth_unstable(max);
+            ids.truncate(max);
+        }
+        ids.sort_unstable();
+        ids
+    }
+
     /// The number of active devices.
     pub(crate) fn len(&self) -> usize {
         self.active.lock().slots.len()

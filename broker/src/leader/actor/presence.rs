@@ -280,5 +280,6 @@ fn reason_text(close: Option<CloseReason>) -> &'static str {
         Some(CloseReason::Rekeyed) => "rekeyed",
         Some(CloseReason::Slow) => "slow",
         Some(CloseReason::ShuttingDown) => "nodeStopping",
+        Some(CloseReason::Operator) => "operator",
     }
 }

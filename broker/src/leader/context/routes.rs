@@ -3,13 +3,15 @@
 
 use bytes::Bytes;
 use ironhub_cluster::partition::limits::COMMAND_BYTES_MAX;
-use ironhub_domain::event::{AppProperty, D2cMessage, Origin};
+use ironhub_domain::event::{AppProperty, D2cMessage, MessageSource, Origin};
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::{D2C_MESSAGE_BYTES_MAX, ROUTING_ENDPOINTS_MAX};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::query::Row;
 use ironhub_domain::routing::{Destination, MessageView, RoutingTable};
 use ironhub_domain::time::UnixMs;
 
+use crate::device_log::{self, Cause, Event, Report};
 use crate::metrics::device as meters;
 use crate::partition::commands;
 
@@ -66,6 +68,11 @@ impl Routes {
     ) -> Vec<RoutedMessage> {
         let view = MessageView::new(message, Some(origin), now, twin);
         let destinations = self.table.destinations(origin.source, &view);
+        if destinations.iter().next().is_none() {
+            let id = message.system.message_id.as_ref();
+            let detail = id.map(|id| format!("message id {id:?}")).unwrap_or_default();
+            record_drop(origin, Cause::NoRoute, &detail);
+        }
         let mut copies = Vec::new();
         for destination in destinations.iter() {
             let Some(stream) = self.stream_of(destination) else { continue };
@@ -79,6 +86,7 @@ impl Routes {
             );
             if is_enriched && message.counted_size() > D2C_MESSAGE_BYTES_MAX {
                 meters::enriched_too_large();
+                record_drop(origin, Cause::TooLarge, "with its enrichments");
                 continue;
             }
             copies.push(RoutedMessage { stream, message });
@@ -146,5 +154,16 @@ impl Routes {
             return change;
         }
         commands::bundle(Some(&change), &Self::batches(origin, copies, now))
+    }
+}
+
+/// Writes dropped telemetry to the device log. The device has received an acknowledgement and cannot know.
+#[cold]
+fn record_drop(origin: &Origin, cause: Cause, detail: &str) {
+    if origin.source == MessageSource::Telemetry {
+        let identity = IdentityId { device: origin.device.clone(), module: origin.module.clone() };
+        device_log::record(
+            Report::new(Event::MessageRefused, cause, detail).with_identity(identity),
+        );
     }
 }

@@ -6,6 +6,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use super::Leader;
+use crate::device_log::{self, Cause, Event, Report};
 use crate::leader::LocalSession;
 use crate::leader::actor::{ConnectRequest, GatewayKey, GatewayLogin};
 use crate::metrics::device as meters;
@@ -38,6 +39,8 @@ impl Leader {
     ) -> Result<LocalSession, HubError> {
         let protocol = request.protocol;
         let model_id = request.model_id.clone();
+        let identity = request.identity.clone();
+        let client = request.credentials.client;
         let opened = async {
             self.check_admits_sessions()?;
             let login = gateway_login(adapter)?;
@@ -53,6 +56,13 @@ impl Leader {
             }
             Err(error) => {
                 meters::login_refused(protocol, error.label());
+                let report = match &error {
+                    HubError::Unauthorized(why) => {
+                        Report::new(Event::ConnectionRefused, Cause::GatewayNotPermitted, why)
+                    }
+                    error => device_log::report_error(Event::ConnectionRefused, error),
+                };
+                self.record_claim(report.with_identity(identity).with_client(client));
                 Err(error)
             }
         }

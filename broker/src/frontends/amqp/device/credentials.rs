@@ -5,6 +5,7 @@ use ironhub_wire::amqp::{Connection, Error, condition};
 
 use super::Devices;
 use super::operation::Operation;
+use crate::frontends::amqp::reports::report_close;
 use crate::router::request::Credentials;
 
 impl Devices {
@@ -34,7 +35,8 @@ impl Devices {
         let error = Error::new(condition::UNAUTHORIZED_ACCESS, "the token has expired");
         for number in 0..self.devices.len() {
             let device = self.devices[number].as_ref();
-            if device.is_some_and(|device| device.has_token() && !may_stay(&device.identity)) {
+            if let Some(device) = device.filter(|it| it.has_token() && !may_stay(&it.identity)) {
+                device.record(report_close(Some(&error)));
                 self.remove(number as u32, Some(&error), connection);
             }
         }

@@ -82,6 +82,7 @@ pub(super) fn close_error(reason: CloseReason) -> Error {
             (condition::UNAUTHORIZED_ACCESS, "the credentials of the identity were changed")
         }
         CloseReason::Slow => (condition::RESOURCE_LIMIT_EXCEEDED, "the client is too slow"),
+        CloseReason::Operator => (condition::DETACH_FORCED, "disconnected by an operator"),
         CloseReason::ShuttingDown => (condition::DETACH_FORCED, "the hub is shutting down"),
     };
     Error::new(condition, text)

@@ -16,6 +16,7 @@ pub(super) mod inbox;
 mod link;
 mod methods;
 mod operation;
+mod reports;
 mod session;
 mod telemetry;
 mod transfers;
@@ -29,6 +30,7 @@ use ironhub_wire::amqp::{Attach, Connection, DeliveryState, Error, LinkId, condi
 use tokio::time::Instant;
 
 use super::link_map::LinkMap;
+use crate::device_log::{Client, Event, Report, close_cause};
 use crate::net::{DeliveryTracker, RawSocket};
 use crate::router::Router;
 use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionStart};
@@ -51,6 +53,7 @@ const DEVICE_BYTES: usize = 2 * 1024;
 /// The devices and modules of a connection.
 pub(super) struct Devices {
     router: Router,
+    pub(super) client: Client,
     wake_queue: Arc<WakeQueue>,
     /// The index is the number of the identity's [`DeviceInbox`].
     devices: Vec<Option<Box<Device>>>,
@@ -64,10 +67,9 @@ pub(super) struct Devices {
     held: usize,
     /// Desired properties that were sent to the client and may not have arrived.
     desired: DeliveryTracker,
-    taken_over: bool,
+    removal: Option<CloseReason>,
     /// The last read returned data, so there may be more.
     pub(super) reading: bool,
-    revoked: bool,
     fault_injection: bool,
     /// Faults to inject now.
     faults: Vec<DueFault>,
@@ -75,9 +77,10 @@ pub(super) struct Devices {
 
 impl Devices {
     /// `fault_injection` allows devices to request faults.
-    pub(super) fn new(router: Router, fault_injection: bool) -> Self {
+    pub(super) fn new(router: Router, client: Client, fault_injection: bool) -> Self {
         Self {
             router,
+            client,
             wake_queue: Arc::default(),
             devices: Vec::new(),
             links: LinkMap::default(),
@@ -86,9 +89,8 @@ impl Devices {
             timers: Vec::new(),
             held: 0,
             desired: DeliveryTracker::default(),
-            taken_over: false,
+            removal: None,
             reading: false,
-            revoked: false,
             fault_injection,
             faults: Vec::new(),
         }
@@ -129,14 +131,9 @@ impl Devices {
         open.map(|device| &device.identity)
     }
 
-    /// Whether the last identity was removed because another connection replaced it. Returns true only once.
-    pub(super) fn was_taken_over(&mut self) -> bool {
-        std::mem::take(&mut self.taken_over) && self.devices.iter().all(Option::is_none)
-    }
-
-    /// Whether the last identity was removed because its credentials were revoked. Returns true only once.
-    pub(super) fn was_revoked(&mut self) -> bool {
-        std::mem::take(&mut self.revoked) && self.devices.iter().all(Option::is_none)
+    /// The reason for which the hub has removed an identity, if that was the last one. Returns it only once.
+    pub(super) fn take_last_removal(&mut self) -> Option<CloseReason> {
+        self.removal.take().filter(|_| self.is_empty())
     }
 
     /// The time of the next timer.
@@ -210,7 +207,7 @@ impl Devices {
         };
         let router = self.router.clone();
         let task = tokio::task::spawn_local(async move { router.connect(request).await });
-        let mut device = Box::new(Device::new(identity, inbox, task));
+        let mut device = Box::new(Device::new(identity, self.client, inbox, task));
         device.faults = self.fault_injection.then(Box::default);
         self.devices[at] = Some(device);
         number
@@ -277,15 +274,6 @@ impl Devices {
         }
     }
 
-    /// Removes a link, and the identity if this was its last link.
-    pub(super) fn on_detached(&mut self, link: LinkId) {
-        let Some(device) = self.touch(link) else { return };
-        device.on_detached(link);
-        if let Some(number) = self.links.remove(link) {
-            self.remove_if_unused(number);
-        }
-    }
-
     fn remove_if_unused(&mut self, number: u32) {
         let slot = self.devices.get_mut(number as usize);
         if let Some(slot) =
@@ -340,8 +328,8 @@ impl Devices {
                 self.timers.push((now, number));
             }
             Some(RemovalReason::Closed(reason)) => {
-                self.taken_over |= reason == CloseReason::TakenOver;
-                self.revoked |= reason.revokes();
+                device.record(Report::new(Event::Disconnected, close_cause(reason), ""));
+                self.removal = Some(reason);
                 self.remove(number, Some(&handover::close_error(reason)), connection);
             }
         }
@@ -361,14 +349,6 @@ impl Devices {
         self.stuck.retain(|other| *other != number);
         self.held -= device.telemetry.bytes();
         device.leave();
-    }
-
-    /// Ends all sessions, because the connection has ended.
-    pub(super) fn clear(&mut self) {
-        self.devices.drain(..).flatten().for_each(|device| device.leave());
-        self.links.clear();
-        self.held = 0;
-        self.timers.clear();
     }
 
     /// Frees memory that only busy connections need.

@@ -26,6 +26,7 @@ use super::link::{self, DeviceLink, Purpose};
 use super::methods::{self, Nonce};
 use super::operation::{Operation, Progress};
 use super::telemetry::TelemetryQueue;
+use crate::device_log::Client;
 use crate::frontends::amqp::{errors, metrics};
 use crate::router::DeviceSession;
 use crate::router::request::{CloseReason, Features};
@@ -41,6 +42,7 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// A device or module.
 pub(super) struct Device {
     pub(super) identity: IdentityId,
+    pub(super) client: Client,
     pub(super) inbox: Arc<DeviceInbox>,
     pub(super) links: Vec<DeviceLink>,
     pub(super) telemetry: TelemetryQueue,
@@ -105,6 +107,7 @@ pub(super) struct WorkResult {
 impl Device {
     pub(super) fn new(
         identity: IdentityId,
+        client: Client,
         inbox: Arc<DeviceInbox>,
         task: JoinHandle<Result<DeviceSession, HubError>>,
     ) -> Self {
@@ -112,6 +115,7 @@ impl Device {
         inbox.task_waker().wake();
         Self {
             identity,
+            client,
             inbox,
             links: Vec::new(),
             telemetry: TelemetryQueue::default(),
@@ -274,6 +278,9 @@ impl Device {
             State::Open(session) => self.telemetry.work(&mut cx, session, connection, now),
             State::Opening(_) => 0,
         };
+        if let Some(report) = self.telemetry.problem.take() {
+            self.record(*report);
+        }
         self.operate(&mut cx, connection, now);
         let removal = self.inbox.close_reason().map(RemovalReason::Closed);
         let before = self.desired_sent;

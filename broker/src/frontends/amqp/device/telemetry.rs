@@ -15,6 +15,7 @@ use ironhub_wire::amqp::{Connection, DeliveryState, Error, LinkId, condition};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::device_log::{Event, Report, report_error};
 use crate::frontends::amqp::errors;
 use crate::frontends::session::{BATCHES_MAX, Backoff, footprint, poll_reply};
 use crate::router::DeviceSession;
@@ -65,6 +66,8 @@ pub(super) struct TelemetryQueue {
     queued: VecDeque<Batch>,
     in_flight: VecDeque<SentBatch>,
     busy: Option<Box<Backoff>>,
+    /// The last refusal or delay, which the identity has yet to write to the device log.
+    pub(super) problem: Option<Box<Report>>,
 }
 
 impl TelemetryQueue {
@@ -143,7 +146,10 @@ impl TelemetryQueue {
             let Poll::Ready(reply) = poll_reply(&mut batch.reply, cx) else { break };
             let state = match reply {
                 Ok(()) => DeliveryState::Accepted,
-                Err(error) => outcome(&error),
+                Err(error) => {
+                    self.problem = Some(Box::new(report_error(Event::MessageRefused, &error)));
+                    outcome(&error)
+                }
             };
             batch.incoming.iter().for_each(|incoming| incoming.settle(&state, connection));
             self.in_flight.pop_front();
@@ -195,10 +201,14 @@ impl TelemetryQueue {
         if *error == HubError::Busy
             && let Some(backoff) = Backoff::next(previous, now, BUSY_TIME_MAX)
         {
+            if backoff.is_long() {
+                self.problem = Some(Box::new(report_error(Event::MessageDelayed, error)));
+            }
             self.busy = Some(Box::new(backoff));
             self.queued.push_front(batch);
             return true;
         }
+        self.problem = Some(Box::new(report_error(Event::MessageRefused, error)));
         let state = outcome(error);
         batch.incoming.iter().for_each(|incoming| incoming.settle(&state, connection));
         false

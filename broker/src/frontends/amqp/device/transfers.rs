@@ -18,7 +18,9 @@ use super::session::{Device, Response};
 use super::telemetry::{IncomingDelivery, outcome};
 use super::twin::{self, TwinRequest};
 use crate::clock;
+use crate::device_log::Event;
 use crate::frontends::amqp::errors;
+use crate::frontends::amqp::reports::report_error;
 use crate::router::request::Push;
 
 /// Responses to twin requests that wait for link credit.
@@ -61,14 +63,14 @@ impl Device {
         let outer = match Message::split(message) {
             Ok(outer) => outer,
             Err(error) => {
-                reject(incoming, error.into(), connection);
+                self.reject(incoming, error.into(), connection);
                 return 0;
             }
         };
         let messages = match d2c_message::messages(format, &outer) {
             Ok(messages) => messages,
             Err(bad) => {
-                reject(incoming, bad.error(), connection);
+                self.reject(incoming, bad.error(), connection);
                 return 0;
             }
         };
@@ -80,6 +82,11 @@ impl Device {
             return 0;
         }
         self.telemetry.add(messages, incoming)
+    }
+
+    fn reject(&self, incoming: IncomingDelivery, error: Error, connection: &mut Connection) {
+        self.record(report_error(Event::MessageRefused, &error));
+        incoming.settle(&DeliveryState::rejection(error), connection);
     }
 
     fn on_method_answer(
@@ -96,7 +103,7 @@ impl Device {
                 }
                 incoming.settle(&DeliveryState::Accepted, connection);
             }
-            Err(bad) => reject(incoming, bad.error(), connection),
+            Err(bad) => self.reject(incoming, bad.error(), connection),
         }
     }
 
@@ -112,7 +119,7 @@ impl Device {
         });
         let (message, correlation) = match split {
             Ok(split) => split,
-            Err(error) => return reject(incoming, error.into(), connection),
+            Err(error) => return self.reject(incoming, error.into(), connection),
         };
         let context = RequestContext { incoming, correlation };
         match twin::request(&message) {
@@ -367,9 +374,4 @@ fn send(link: LinkId, message: &Bytes, connection: &mut Connection) -> SendResul
         Err(SendError::Busy) => SendResult::Stuck,
         Err(SendError::NoCredit | SendError::NotAttached) => SendResult::NoCredit,
     }
-}
-
-fn reject(incoming: IncomingDelivery, error: Error, connection: &mut Connection) {
-    tracing::debug!(%error, "device message rejected");
-    incoming.settle(&DeliveryState::rejection(error), connection);
 }

@@ -5,6 +5,7 @@
 pub mod files;
 pub mod messages;
 mod properties;
+pub(super) mod reports;
 pub mod telemetry;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! The OpenAPI 3.0 document, generated from the routing table.
 
+mod diagnostics;
 mod schemas;
 #[cfg(test)]
 mod tests;

@@ -5,8 +5,10 @@ use std::future::Future;
 use std::pin::Pin;
 
 use ironhub_domain::HubError;
+use ironhub_domain::device_log::Selection;
 use serde_json::Value;
 
+use super::diagnostics::LogLevelChange;
 use super::keys::{HubKey, KeyStep};
 use super::request::json_reply;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -16,7 +18,7 @@ use crate::frontends::http::operation::{Access, Call, OBJECT, OWNER, Operation, 
 const STOP: &str = "stop=true";
 
 /// An operation of the administrator on the nodes of the hub.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterCommand {
     /// Hand the leaderships of a node over and keep them away, or end that.
     Drain {
@@ -35,6 +37,12 @@ pub enum ClusterCommand {
     Verify {
         partition: u32,
     },
+    /// Collect the newest entries of the device logs of all nodes.
+    ReadDeviceLog {
+        selection: Selection,
+        max: usize,
+    },
+    ChangeLogLevel(LogLevelChange),
     ListKeys,
     /// Carry out a step of the renewal of a key, without storing it for the other nodes.
     ChangeKey {
@@ -89,7 +97,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Compare the replicas of a partition", OBJECT),
 ];
 
-fn cluster<'a>(call: &Call<'a>) -> Result<&'a dyn ClusterControl, HttpError> {
+pub(super) fn cluster<'a>(call: &Call<'a>) -> Result<&'a dyn ClusterControl, HttpError> {
     call.context.cluster.as_deref().ok_or(HttpError::NotSupported("cluster operations"))
 }
 

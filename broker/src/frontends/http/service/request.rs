@@ -1,11 +1,14 @@
 //! Helpers for all service endpoints: conditions and responses.
 
+use http::request::Parts;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, IF_MATCH};
 use hyper::{HeaderMap, StatusCode};
 use ironhub_domain::HubError;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::text;
+use ironhub_wire::mqtt::percent;
+use ironhub_wire::query_string;
 use serde_json::Value;
 
 use crate::frontends::http::errors::{JSON, Reply};
@@ -20,6 +23,11 @@ pub(crate) fn if_match(headers: &HeaderMap) -> Result<Option<IfMatch>, HubError>
         tags.push(text);
     }
     Ok((!tags.is_empty()).then(|| IfMatch::parse(&tags.join(","))))
+}
+
+/// The decoded value of a query parameter.
+pub(super) fn parameter(head: &Parts, name: &str) -> Option<String> {
+    Some(percent::decode(query_string::find(head.uri.query()?, name)?).into_owned())
 }
 
 /// A response with status 200 and a JSON body.

@@ -10,6 +10,7 @@ use ironhub_domain::device::StoredSession;
 use ironhub_domain::ids::ModuleId;
 
 use super::{Ctx, DeviceActor};
+use crate::device_log::{self, Cause, Event, Report};
 use crate::leader::actor::login::{GatewayKey, GatewayLogin, Proof, VerifiedLogin};
 use crate::leader::actor::reply::Reply;
 use crate::leader::actor::sessions::{
@@ -74,6 +75,9 @@ impl DeviceActor {
     ) -> (SessionKey, Connected) {
         let protocol = request.protocol;
         let model_id = request.model_id.clone();
+        let report = Report::new(Event::Connected, Cause::Connected, "");
+        let client = request.credentials.client;
+        device_log::record(report.with_identity(request.identity.clone()).with_client(client));
         let (key, older) = self.sessions.open(&self.identities, request, login, generation);
         if let Some(older) = older {
             self.on_session_end(*older, Some(CloseReason::TakenOver), ctx);
@@ -207,6 +211,18 @@ impl DeviceActor {
         if let Some(session) = number.and_then(|number| self.sessions.end(module, number)) {
             self.on_session_end(*session, Some(reason), ctx);
         }
+    }
+
+    /// Closes a session for an operator. Returns whether there was one.
+    pub(crate) fn disconnect(
+        &mut self,
+        module: Option<&ModuleId>,
+        ctx: &mut Ctx,
+    ) -> Result<bool, HubError> {
+        self.identities.check_registered(module)?;
+        let was_connected = self.sessions.current(module).is_some();
+        self.close_session(module, CloseReason::Operator, ctx);
+        Ok(was_connected)
     }
 
     pub(super) fn close_if_slow(

@@ -11,6 +11,7 @@ use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::{DesiredNotice, Twin, TwinChange, TwinUpdate};
 
 use super::{Ctx, DeviceActor};
+use crate::device_log::{self, Event, Report};
 use crate::leader::actor::reply::Reply;
 use crate::leader::actor::twin::ConfigurationRun;
 use crate::leader::actor::twin::changes::{
@@ -54,15 +55,32 @@ impl DeviceActor {
     ) {
         let command = match encode_reported(&self.identities, module.as_ref(), patch, if_version) {
             Ok(command) => command,
-            Err(error) => return drop(reply.send(Err(error))),
+            Err(error) => return self.answer_patch(module, Err(error), reply),
         };
         self.change(command, ctx, move |actor, outcome, ctx| {
             let version = into_change(outcome).map(|TwinChange { twin, .. }| {
                 actor.update_configured_twins(module.as_ref(), Some(&twin.assigned), ctx);
                 twin.reported.version
             });
-            let _ = reply.send(version);
+            actor.answer_patch(module, version, reply);
         });
+    }
+
+    /// Many devices ignore the response to an update, so a refusal is also written to the device log.
+    fn answer_patch(
+        &self,
+        module: Option<ModuleId>,
+        version: Result<u64, HubError>,
+        reply: Reply<u64>,
+    ) {
+        if let Err(error) = &version {
+            let detail = format!("reported properties: {}", error.client_message());
+            let client = self.sessions.current(module.as_ref()).and_then(|it| it.to_view().client);
+            let report = Report::new(Event::RequestRefused, error.into(), &detail);
+            let identity = self.identities.id(module.as_ref());
+            device_log::record(report.with_identity(identity).with_client(client));
+        }
+        let _ = reply.send(version);
     }
 
     pub(crate) fn update_twin(

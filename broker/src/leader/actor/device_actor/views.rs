@@ -1,5 +1,6 @@
 //! Answers that combine the state of several parts. They change nothing.
 
+use ironhub_api::requests::connections::ConnectionView;
 use ironhub_api::views::{DeviceView, ModuleView, TwinView};
 use ironhub_domain::HubError;
 use ironhub_domain::device::ModuleIdentity;
@@ -64,6 +65,10 @@ impl DeviceActor {
             Some(session) => session.origin().model_id.clone(),
             None => self.identities.context().presence(&self.identities.id(module)).ok()?.model_id,
         }
+    }
+
+    pub(crate) fn connection_views(&self) -> Vec<ConnectionView> {
+        self.sessions.iter().map(|session| session.to_view()).collect()
     }
 
     /// The live sessions that were opened by gateways.

@@ -9,15 +9,19 @@ pub(super) mod stored;
 
 use std::sync::Arc;
 
+use ironhub_api::requests::connections::ConnectionView;
 use ironhub_api::session::{CloseReason, Features, Push, SessionStart};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{Holder, LockToken};
 use ironhub_domain::device::SessionTable;
 use ironhub_domain::event::{MessageSource, Origin};
-use ironhub_domain::ids::ModuleId;
+use ironhub_domain::ids::{IdentityId, ModuleId};
+use ironhub_domain::time::UnixMs;
 
 use super::identities::Identities;
 use super::login::{Proof, VerifiedLogin};
+use crate::clock;
+use crate::device_log::Client;
 
 pub(super) use connect::{ConnectAttempt, ConnectReply, SessionKey};
 pub use connect::{ConnectRequest, SessionSink};
@@ -81,6 +85,8 @@ impl Sessions {
                 source: MessageSource::Telemetry,
             },
             proof: login.proof,
+            client: request.credentials.client,
+            since: clock::now(),
             start: request.start,
             features: Features::default(),
             pending_close: None,
@@ -142,6 +148,8 @@ pub(super) struct Session {
     sink: Arc<dyn SessionSink>,
     origin: Origin,
     proof: Proof,
+    client: Option<Client>,
+    since: UnixMs,
     start: SessionStart,
     features: Features,
     /// Set while the session is finishing.
@@ -164,6 +172,12 @@ impl Session {
 
     pub(super) fn origin(&self) -> &Origin {
         &self.origin
+    }
+
+    pub(super) fn to_view(&self) -> ConnectionView {
+        let Origin { device, module, .. } = &self.origin;
+        let identity = IdentityId { device: device.clone(), module: module.clone() };
+        ConnectionView { identity, client: self.client, since: self.since }
     }
 
     pub(super) fn proof(&self) -> Proof {

@@ -28,7 +28,7 @@ pub fn certificate(name: &str) -> Credentials {
         chain: vec!["ca".into()],
         verification: Default::default(),
     };
-    Credentials { token: None, certificate: Some(Arc::new(certificate)) }
+    Credentials { token: None, certificate: Some(Arc::new(certificate)), client: None }
 }
 
 pub fn policy_token(policy: &str) -> Credentials {

@@ -1,0 +1,105 @@
+//! `ironhub connection list|disconnect`: the connections of devices and modules.
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use serde_json::Value;
+
+use super::CommandError;
+use super::connection::ConnectionArgs;
+use super::output::text;
+use super::resource::Listing;
+
+const EXAMPLES: &str = "\
+List all connected devices and modules, or those of one device:
+  ironhub connection list
+  ironhub connection list --device dev1 --json
+
+Count the connections of each protocol. In a pipe, columns are separated by tabs and there is no heading:
+  ironhub connection list | cut -f3 | sort | uniq -c
+
+Close the connection of a device, or of one of its modules:
+  ironhub connection disconnect dev1
+  ironhub connection disconnect dev1/camera
+
+Most devices connect again at once. To keep one out, disable it.
+Devices that use HTTPS log in with each request, and are not listed.";
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = EXAMPLES, arg_required_else_help = true)]
+pub struct SessionArgs {
+    #[command(subcommand)]
+    pub command: SessionCommand,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+pub enum SessionCommand {
+    /// List connected devices and modules with address, protocol and time
+    #[command(after_help = EXAMPLES)]
+    List(ListArgs),
+    /// Close the connection of a device or module
+    #[command(after_help = EXAMPLES)]
+    Disconnect(DisconnectArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct ListArgs {
+    /// List only the connections of this device and its modules
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    pub device: Option<String>,
+    /// Print a JSON array
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct DisconnectArgs {
+    /// Device id, or DEVICE/MODULE
+    #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    pub id: String,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+const LISTING: Listing = Listing {
+    heading: &["DEVICE", "ADDRESS", "PROTOCOL", "CONNECTED SINCE"],
+    row: |it| vec![identity(it), address(it), text(&it["protocol"]), text(&it["connectedTime"])],
+    empty_hint: Some("No device is connected. Find out why: ironhub device log"),
+};
+
+/// Runs the command. Disconnecting succeeds if the device is registered but not connected.
+pub async fn run(args: &SessionArgs) -> Result<(), CommandError> {
+    match &args.command {
+        SessionCommand::List(args) => {
+            let mut connections =
+                args.connection.rest()?.connections(args.device.as_deref()).await?;
+            connections.sort_by_cached_key(identity);
+            LISTING.print(&connections, args.json)
+        }
+        SessionCommand::Disconnect(DisconnectArgs { id, connection }) => {
+            let (device, module) = id.split_once('/').unzip();
+            if connection.rest()?.disconnect(device.unwrap_or(id), module).await? {
+                eprintln!("disconnected {id}");
+            } else {
+                eprintln!("{id} is not connected");
+            }
+            Ok(())
+        }
+    }
+}
+
+/// `DEVICE` or `DEVICE/MODULE` of a connection or of an entry of the device log.
+pub(crate) fn identity(item: &Value) -> String {
+    let device = text(&item["deviceId"]);
+    item["moduleId"].as_str().map(|module| format!("{device}/{module}")).unwrap_or(device)
+}
+
+/// The address and port of a connection or of an entry of the device log.
+pub(crate) fn address(item: &Value) -> String {
+    match item["address"].as_str() {
+        Some(address) if address.contains(':') => format!("[{address}]:{}", item["port"]),
+        Some(address) => format!("{address}:{}", item["port"]),
+        None => String::new(),
+    }
+}

@@ -1,0 +1,71 @@
+//! The device log, the connections of devices, and the log level.
+
+use std::net::IpAddr;
+
+use hyper::Method;
+use serde_json::{Value, json};
+
+use super::percent::encode;
+use super::rest::{Call, device_path};
+use super::{ClientError, RestClient};
+
+impl RestClient {
+    /// The newest `top` entries of a device and its modules.
+    pub async fn device_log(&self, device: &str, top: u16) -> Result<Value, ClientError> {
+        let path = format!("{}/log?top={top}", device_path(device));
+        Ok(self.call(Call::new(Method::GET, path)).await?.json)
+    }
+
+    /// The newest `top` entries of an address, or else the newest problems of all clients.
+    pub async fn client_log(
+        &self,
+        address: Option<IpAddr>,
+        top: u16,
+    ) -> Result<Value, ClientError> {
+        let address = address.map(|address| format!("&address={}", encode(&address.to_string())));
+        let path = format!("/deviceLog?top={top}{}", address.unwrap_or_default());
+        Ok(self.call(Call::new(Method::GET, path)).await?.json)
+    }
+
+    /// The connections of a device and its modules, or else those of all devices, from all pages.
+    pub async fn connections(&self, device: Option<&str>) -> Result<Vec<Value>, ClientError> {
+        let mut path = format!("{}/connections", device.map(device_path).unwrap_or_default());
+        let mut connections = Vec::new();
+        loop {
+            let mut page = self.call(Call::new(Method::GET, path)).await?.json;
+            match page.get_mut("connections") {
+                Some(Value::Array(more)) => connections.append(more),
+                _ => return Err(self.bad_reply("the list of connections is missing")),
+            }
+            let Some(next) = page["continuation"].as_str() else { return Ok(connections) };
+            path = format!("/connections?continuation={}", encode(next));
+        }
+    }
+
+    /// Closes the connection of a device or module. Returns whether it had one.
+    pub async fn disconnect(
+        &self,
+        device: &str,
+        module: Option<&str>,
+    ) -> Result<bool, ClientError> {
+        let module = module.map(|module| format!("/modules/{}", encode(module)));
+        let path = format!("{}{}/disconnect", device_path(device), module.unwrap_or_default());
+        Ok(self.call(Call::new(Method::POST, path)).await?.json["wasConnected"] == true)
+    }
+
+    /// The log level of each node.
+    pub async fn log_level(&self) -> Result<Value, ClientError> {
+        Ok(self.call(Call::new(Method::GET, "/logLevel")).await?.json)
+    }
+
+    /// Changes the log level of all nodes. With 0 seconds, it stays until they stop.
+    pub async fn set_log_level(&self, filter: &str, seconds: u64) -> Result<Value, ClientError> {
+        let level = json!({"filter": filter, "seconds": seconds});
+        Ok(self.call(Call::new(Method::PUT, "/logLevel").json(&level)).await?.json)
+    }
+
+    /// Returns to the log level with which each node started.
+    pub async fn reset_log_level(&self) -> Result<Value, ClientError> {
+        Ok(self.call(Call::new(Method::DELETE, "/logLevel")).await?.json)
+    }
+}

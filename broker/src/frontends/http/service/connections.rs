@@ -1,0 +1,99 @@
+//! The connections of devices and modules [choice: Azure IoT Hub shows only whether a device is connected].
+
+use ironhub_api::requests::connections::{
+    ConnectionView, Disconnect, GetConnections, ListConnections,
+};
+use ironhub_domain::HubError;
+use ironhub_domain::ids::DeviceId;
+use serde_json::{Value, json};
+
+use super::devices::top;
+use super::request::{json_reply, parameter};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Call, Device, Json, OBJECT, Operation, Path, Policy, READ, Subject, WRITE,
+};
+
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new(
+        "GET",
+        &["connections"],
+        "list_connections",
+        Policy(READ, Path("connections")),
+        |it| Box::pin(list(it)),
+    )
+    .doc("List the connections of devices and modules, page by page", &[(200, Json("Connections"))])
+    .query(&[("top", "Top"), ("continuation", "Text")]),
+    Operation::new(
+        "GET",
+        &["devices/{}/connections"],
+        "get_connections",
+        Policy(READ, Device("/connections")),
+        |it| Box::pin(get(it)),
+    )
+    .doc("Get the connections of a device and its modules", &[(200, Json("Connections"))]),
+    Operation::new(
+        "POST",
+        &["devices/{}/disconnect", "devices/{}/modules/{}/disconnect"],
+        "disconnect",
+        Policy(WRITE, Device("/disconnect")),
+        |it| Box::pin(disconnect(it)),
+    )
+    .doc("Close the connection of a device or module, which may connect again", OBJECT)
+    .changes(Subject::Device),
+];
+
+/// Reads one partition after the other, until the page is full.
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let top = top(call.head.uri.query().unwrap_or_default())?;
+    let (mut partition, mut after) = match parameter(call.head, "continuation") {
+        None => (0, None),
+        Some(text) => parse_continuation(&text)
+            .ok_or_else(|| HubError::InvalidArgument("invalid continuation token".into()))?,
+    };
+    let mut connections = Vec::new();
+    while partition < router.partitions() && connections.len() < top {
+        let max = top - connections.len();
+        let page = router.call(ListConnections { partition, after, max }).await?;
+        connections.extend(page.connections.iter().map(to_json));
+        after = page.last;
+        partition += u32::from(after.is_none());
+    }
+    let after = after.as_ref().map_or("", DeviceId::as_str);
+    // Without characters that a client would have to encode.
+    let next = format!("{partition}-{}", hex::encode(after));
+    let next = (partition < router.partitions()).then_some(next);
+    Ok(json_reply(&json!({ "connections": connections, "continuation": next })))
+}
+
+fn parse_continuation(text: &str) -> Option<(u32, Option<DeviceId>)> {
+    let (partition, after) = text.split_once('-')?;
+    let after = String::from_utf8(hex::decode(after).ok()?).ok()?;
+    let after = if after.is_empty() { None } else { Some(DeviceId::new(&after).ok()?) };
+    Some((partition.parse().ok()?, after))
+}
+
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let device = call.identity()?.device;
+    let connections = call.context.router.call(GetConnections { device }).await?;
+    let connections: Vec<Value> = connections.iter().map(to_json).collect();
+    Ok(json_reply(&json!({ "connections": connections })))
+}
+
+async fn disconnect(call: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = call.identity()?;
+    let was_connected = call.context.router.call(Disconnect { identity }).await?;
+    Ok(json_reply(&json!({ "wasConnected": was_connected })))
+}
+
+fn to_json(ConnectionView { identity, client, since }: &ConnectionView) -> Value {
+    json!({
+        "deviceId": identity.device.as_str(),
+        "moduleId": identity.module.as_ref().map(|module| module.as_str()),
+        "address": client.map(|client| client.address.ip().to_canonical().to_string()),
+        "port": client.map(|client| client.address.port()),
+        "protocol": client.map(|client| client.protocol.label()),
+        "connectedTime": since.iso8601(),
+    })
+}

@@ -1,0 +1,147 @@
+//! The device log and the log level (docs/TROUBLESHOOTING.md) [choice: Azure IoT Hub sends such data to Azure Monitor].
+
+use ironhub_api::requests::connections::GetConnections;
+use ironhub_domain::HubError;
+use ironhub_domain::device_log::Selection;
+use ironhub_domain::ids::DeviceId;
+use serde_json::Value;
+
+use super::cluster::{ClusterCommand, cluster};
+use super::devices::top;
+use super::request::{json_reply, parameter};
+use crate::frontends::http::access::Sender;
+use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, Call, Device, Json, OWNER, Operation, Path, Policy, READ, Subject,
+};
+
+/// Number of entries of unidentified clients that are searched for the addresses of a device.
+const SEARCHED_MAX: usize = 500;
+/// Maximum number of entries of unidentified clients in the log of a device.
+const UNIDENTIFIED_MAX: usize = 5;
+/// Time after which a changed log level ends, unless the request has another one.
+const LOG_LEVEL_SECONDS: u64 = 15 * 60;
+/// The longest time that a request can set.
+const LOG_LEVEL_SECONDS_MAX: u64 = 30 * 24 * 3600;
+
+/// The path and the token scope of the log of all clients.
+const DEVICE_LOG: &str = "deviceLog";
+const LOG_LEVEL_ACCESS: Access = Policy(OWNER, Path("logLevel"));
+
+/// A change of the log level of all nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LogLevelChange {
+    /// Only read it.
+    None,
+    /// Use this filter. With 0 seconds, it stays until the node stops.
+    Set { filter: String, seconds: u64 },
+    /// Return to the filter with which each node started.
+    Reset,
+}
+
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &[DEVICE_LOG], "get_device_logs", Policy(READ, Path(DEVICE_LOG)), |it| {
+        Box::pin(get_all(it))
+    })
+    .doc(
+        "Get the newest problems of all clients, or the entries of an address",
+        &[(200, Json("DeviceLog"))],
+    )
+    .query(&[("address", "Text"), ("top", "Top")]),
+    Operation::new(
+        "GET",
+        &["devices/{}/log"],
+        "get_device_log",
+        Policy(READ, Device("/log")),
+        |it| Box::pin(get_device(it)),
+    )
+    .doc(
+        "Get the recent connects, disconnects and refusals of a device",
+        &[(200, Json("DeviceLog"))],
+    )
+    .query(&[("top", "Top")]),
+    Operation::new("GET", &["logLevel"], "get_log_level", LOG_LEVEL_ACCESS, |it| {
+        Box::pin(change_level(it, LogLevelChange::None))
+    })
+    .doc("Get the log level of each node", &[(200, Json("LogLevels"))]),
+    Operation::new("PUT", &["logLevel"], "put_log_level", LOG_LEVEL_ACCESS, |it| {
+        Box::pin(put_level(it))
+    })
+    .doc("Change the log level of all nodes for some time", &[(200, Json("LogLevels"))])
+    .body(Json("LogLevel"))
+    .changes(Subject::Hub),
+    Operation::new("DELETE", &["logLevel"], "reset_log_level", LOG_LEVEL_ACCESS, |it| {
+        Box::pin(change_level(it, LogLevelChange::Reset))
+    })
+    .doc("Return to the log level with which each node started", &[(200, Json("LogLevels"))])
+    .changes(Subject::Hub),
+];
+
+async fn get_all(call: Call<'_>) -> Result<Reply, HttpError> {
+    let selection = match parameter(call.head, "address") {
+        None => Selection::Problems,
+        Some(address) => Selection::Address(address.parse().map_err(|_| {
+            HubError::InvalidArgument("address must be an IP address without a port".into())
+        })?),
+    };
+    let max = top(call.head.uri.query().unwrap_or_default())?;
+    let log = cluster(&call)?.carry_out(ClusterCommand::ReadDeviceLog { selection, max });
+    Ok(json_reply(&log.await?))
+}
+
+/// A device that fails in the TLS handshake has not named itself yet. The response for a device that is not connected
+/// therefore also has the entries of unidentified clients that may be this device.
+async fn get_device(call: Call<'_>) -> Result<Reply, HttpError> {
+    let device = DeviceId::new(call.id()).map_err(HubError::from)?;
+    let cluster = cluster(&call)?;
+    let max = top(call.head.uri.query().unwrap_or_default())?;
+    let selection = Selection::Device(device.clone());
+    let own = cluster.carry_out(ClusterCommand::ReadDeviceLog { selection, max });
+    let selection = Selection::Unidentified;
+    let others = cluster.carry_out(ClusterCommand::ReadDeviceLog { selection, max: SEARCHED_MAX });
+    let (mut log, others) = tokio::try_join!(own, others)?;
+    // The log must also work while the partition of the device has no leader.
+    let connections = call.context.router.call(GetConnections { device }).await;
+    let is_connected = connections.is_ok_and(|connections| !connections.is_empty());
+    let may_read_all = matches!(&call.sender, Sender::Service(it) if it.may(READ, DEVICE_LOG));
+    let others = if may_read_all && !is_connected { entries(&others) } else { &[] };
+    log["unidentified"] = select_related(entries(&log), others).into();
+    Ok(json_reply(&log))
+}
+
+fn entries(log: &Value) -> &[Value] {
+    log["entries"].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Selects the newest of `others` that follow the last entry of a device, from its addresses if any are known.
+fn select_related(own: &[Value], others: &[Value]) -> Vec<Value> {
+    let since = own.last().and_then(|entry| entry["time"].as_str());
+    let mut related: Vec<Value> = (others.iter().rev())
+        .filter(|other| other["time"].as_str() > since)
+        .filter(|other| own.is_empty() || own.iter().any(|it| it["address"] == other["address"]))
+        .take(UNIDENTIFIED_MAX)
+        .cloned()
+        .collect();
+    related.reverse();
+    related
+}
+
+async fn put_level(mut call: Call<'_>) -> Result<Reply, HttpError> {
+    let text = body::read(call.body.as_mut(), JSON_BODY_BYTES_MAX).await?;
+    let wanted: Value = serde_json::from_slice(&text)
+        .map_err(|error| HttpError::Json(format!("the body is not valid JSON: {error}")))?;
+    let Some(filter) = wanted["filter"].as_str().map(str::to_owned) else {
+        return Err(HttpError::Json("filter must be a string such as \"debug\"".into()));
+    };
+    let seconds = wanted.get("seconds").map_or(Some(LOG_LEVEL_SECONDS), Value::as_u64);
+    let seconds = seconds.filter(|it| *it <= LOG_LEVEL_SECONDS_MAX).ok_or_else(|| {
+        HttpError::Json(format!("seconds must be 0 to {LOG_LEVEL_SECONDS_MAX} (30 days)"))
+    })?;
+    change_level(call, LogLevelChange::Set { filter, seconds }).await
+}
+
+async fn change_level(call: Call<'_>, change: LogLevelChange) -> Result<Reply, HttpError> {
+    let levels = cluster(&call)?.carry_out(ClusterCommand::ChangeLogLevel(change));
+    Ok(json_reply(&levels.await?))
+}
