@@ -49,8 +49,8 @@ pub struct LogArgs {
     #[arg(long, short)]
     pub follow: bool,
     /// Number of the newest entries to show, 1 to 1000
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=i64::from(TOP_MAX)))]
-    pub top: u16,
+    #[arg(long, alias = "top", value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=i64::from(TOP_MAX)))]
+    pub limit: u16,
     /// Print a JSON array; with --follow, one JSON object per line
     #[arg(long)]
     pub json: bool,
@@ -63,7 +63,7 @@ pub(crate) async fn run(args: &LogArgs) -> Result<(), CommandError> {
     if args.follow {
         return follow(args, &rest).await;
     }
-    let log = read(args, &rest, args.top).await?;
+    let log = read(args, &rest, args.limit).await?;
     let entries = list(&log, "entries");
     if args.json {
         print_json(&entries.into())?;
@@ -99,7 +99,7 @@ async fn follow(args: &LogArgs, rest: &RestClient) -> Result<(), CommandError> {
     let mut log = read(args, rest, TOP_MAX).await?;
     note_missing_nodes(&log);
     hint("Waiting for new entries. Press Ctrl-C to stop.");
-    let older = list(&log, "entries").iter().rev().skip(args.top.into());
+    let older = list(&log, "entries").iter().rev().skip(args.limit.into());
     let mut known: HashSet<String> = older.map(Value::to_string).collect();
     loop {
         for entry in list(&log, "entries").iter().filter(|it| !known.contains(&it.to_string())) {

@@ -245,7 +245,7 @@ def test_a_flood_of_unknown_ids_neither_hides_a_device_nor_fills_the_log(hub, de
     mosquitto(device, q=2)
     asyncio.run(flood())
     assert [entry["cause"] for entry in problems(hub, device.id)] == ["qos_2"]
-    ghosts = [entry for entry in log(hub, "--top", "1000") if entry["cause"] == "unknown_device"]
+    ghosts = [entry for entry in log(hub, "--limit", "1000") if entry["cause"] == "unknown_device"]
     assert len(ghosts) == 50
     lines = [line for line in hub.tail(5000).splitlines() if "WARN" in line]
     assert 0 < sum("ghost" in line for line in lines) <= 40
