@@ -35,7 +35,7 @@ pub struct ConnectionArgs {
     /// Connection string of a shared access policy [env: IRONHUB_SERVICE_CONNECTION_STRING] [default: the one in DIR/hub.env]
     #[arg(long, value_name = "STRING", value_parser = NonEmptyStringValueParser::new())]
     pub connection_string: Option<String>,
-    /// Data directory of a hub on this machine [env: IRONHUB_DATA_DIR] [default: ./data]
+    /// Data directory of a hub on this machine [env: IRONHUB_DATA_DIR] [default: ./data, or else /var/lib/ironhub/data]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// PEM file with the certificate authority of the hub [env: IRONHUB_CA_FILE] [default: DIR/ca.pem]
@@ -49,7 +49,7 @@ pub struct ConnectionArgs {
 /// Options of commands that read the files of a hub instead of connecting to it.
 #[derive(Clone, Debug, Default, Args)]
 pub struct LocalArgs {
-    /// Data directory of a hub on this machine [env: IRONHUB_DATA_DIR] [default: ./data]
+    /// Data directory of a hub on this machine [env: IRONHUB_DATA_DIR] [default: ./data, or else /var/lib/ironhub/data]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Saved hub of `ironhub profile` [env: IRONHUB_PROFILE]
@@ -72,7 +72,7 @@ pub enum ConnectionError {
     },
     /// The files of the hub exist, but this user cannot read them.
     #[error(
-        "cannot read {}: {source}. Run the command as the user that runs the hub, or set --connection-string",
+        "cannot read {}: {source}. Run the command as the user that runs the hub or with sudo, or set --connection-string",
         path.display()
     )]
     Unreadable {

@@ -23,6 +23,7 @@ pub mod endpoint;
 pub mod env;
 pub mod events;
 pub mod gateway;
+pub mod health;
 pub mod hub;
 mod hub_files;
 pub mod identity;
@@ -107,6 +108,9 @@ pub enum Command {
     Export(Box<transfer::ExportArgs>),
     /// Import devices and modules from a file or blob container
     Import(Box<transfer::ImportArgs>),
+    /// Check whether a node is ready for clients
+    #[command(after_help = health::EXAMPLES)]
+    Health(health::HealthArgs),
     /// Show the nodes of the hub and compare their data
     Cluster(cluster::ClusterArgs),
     /// Prepare nodes of the hub for a restart
@@ -184,6 +188,7 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
         Command::Endpoint(args) => finish(run_client(endpoint::run(&args))),
         Command::Export(args) => finish(run_client(transfer::export(&args))),
         Command::Import(args) => finish(run_client(transfer::import(&args))),
+        Command::Health(args) => finish(run_client(health::run(&args))),
         Command::Cluster(args) => finish(run_client(cluster::run_cluster(&args, recover))),
         Command::Node(args) => finish(run_client(cluster::run_node(&args))),
         Command::Partition(args) => finish(run_client(cluster::run_partition(&args))),

@@ -27,6 +27,7 @@ mod shared_files;
 mod start;
 mod status;
 mod storage;
+mod systemd;
 mod tasks;
 
 use std::os::unix::process::CommandExt;
@@ -99,6 +100,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         tracing::info!(%address, "listening for {name}");
     }
 
+    actix_rt::spawn(systemd::report_readiness(admin.clone(), !config.cluster.join.is_empty()));
     let is_reachable = config.cluster.advertise.is_some();
     let mut signal = std::pin::pin!(shutdown::wait_for_signal());
     let started = tokio::select! {
@@ -125,6 +127,8 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     let failure = tokio::select! {
         signal = &mut signal => {
             signal.context("waiting for signals")?;
+            // Not after a failure, because the process may then start again.
+            systemd::report_stop();
             None
         }
         reason = node.wait_for_failure() => Some(reason.to_string()),

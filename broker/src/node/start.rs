@@ -87,6 +87,11 @@ impl Admin {
         )
     }
 
+    /// Whether the node knows other nodes of its hub.
+    pub(super) fn has_peers(&self) -> bool {
+        self.cluster.get().is_some_and(|cluster| cluster.node_file.lock().has_others())
+    }
+
     /// The state of the cluster.
     pub(super) fn status(&self) -> Value {
         match self.cluster.get() {

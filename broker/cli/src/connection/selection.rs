@@ -20,6 +20,8 @@ use crate::hub_files::{
 pub const PROFILE_VARIABLE: &str = "IRONHUB_PROFILE";
 /// Default data directory of `ironhub serve`.
 const DATA_DIR: &str = "data";
+/// Working directory of the service of the Debian package. All users can see that it exists, but not what it contains.
+const SERVICE_DIR: &str = "/var/lib/ironhub";
 
 /// The description of a hub in one source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +82,16 @@ impl HubOptions {
     }
 }
 
+/// Returns `./data`, or else the data directory of the service, if one is installed.
+fn default_dir() -> PathBuf {
+    let service = Path::new(SERVICE_DIR);
+    if !Path::new(DATA_DIR).exists() && service.exists() {
+        service.join(DATA_DIR)
+    } else {
+        DATA_DIR.into()
+    }
+}
+
 fn non_empty(value: Option<String>) -> Option<String> {
     value.filter(|text| !text.trim().is_empty())
 }
@@ -114,7 +126,7 @@ impl Selection {
         flags: HubOptions,
         variables: HubOptions,
     ) -> Result<Self, ConnectionError> {
-        Self::decide(flags, variables, Profiles::load, Path::new(DATA_DIR))
+        Self::decide(flags, variables, Profiles::load, &default_dir())
     }
 
     /// `profiles` is called only if they matter, so that a damaged file does not affect other command lines.
