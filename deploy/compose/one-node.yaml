@@ -1,9 +1,10 @@
 # A hub with one node. From the root of the repository:
 #
-#     docker compose -f deploy/compose/one-node.yaml up -d --build
+#     docker compose -f deploy/compose/one-node.yaml up --build --wait
 #     docker compose -f deploy/compose/one-node.yaml exec hub ironhub device create dev1
 #
-# Set HUB_HOSTNAME to the name that devices use, if they run on other machines.
+# Set HUB_HOSTNAME to the name that devices use, if they run on other machines. Other services of this project connect to hub.test,
+# because several SDKs refuse host names without a dot.
 name: ironhub
 services:
   hub:
@@ -17,7 +18,10 @@ services:
     # The admin listener stays inside the container.
     ports: ["8883:8883", "5671:5671", "443:443"]
     volumes: ["data:/var/lib/ironhub"]
+    networks:
+      default: {aliases: [hub.test]}
     environment:
       IRONHUB_HOSTNAME: ${HUB_HOSTNAME:-localhost}
+      IRONHUB_TLS_NAMES: hub.test
 volumes:
   data:

@@ -2,7 +2,7 @@
 # container stops. To survive the loss of a machine, run each node on a machine of its own (docs/OPERATIONS.md).
 #
 #     openssl rand -hex 32 > deploy/compose/join-token && chmod 644 deploy/compose/join-token
-#     docker compose -f deploy/compose/three-nodes.yaml up -d --build
+#     docker compose -f deploy/compose/three-nodes.yaml up --build --wait
 #     docker compose -f deploy/compose/three-nodes.yaml exec hub-1 ironhub cluster status
 name: ironhub-cluster
 
@@ -18,6 +18,8 @@ x-node: &node
 
 x-settings: &settings
   IRONHUB_HOSTNAME: ${HUB_HOSTNAME:-localhost}
+  # The name for other services of this project.
+  IRONHUB_TLS_NAMES: hub.test
   IRONHUB_JOIN: hub-1:7400,hub-2:7400,hub-3:7400
   IRONHUB_JOIN_TOKEN_FILE: /run/secrets/join-token
   # The load balancer checks the health of the nodes.
@@ -41,6 +43,8 @@ services:
     restart: unless-stopped
     depends_on: [hub-1, hub-2, hub-3]
     ports: ["8883:8883", "5671:5671", "443:443"]
+    networks:
+      default: {aliases: [hub.test]}
     sysctls: {net.ipv4.ip_unprivileged_port_start: "0"}
     configs:
       - {source: haproxy, target: /usr/local/etc/haproxy/haproxy.cfg}
