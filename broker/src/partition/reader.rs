@@ -62,9 +62,37 @@ impl EventReader {
     /// event if there is no event after the position yet.
     ///
     /// A position before the oldest event starts at the oldest event, and a time in the future at the end. Positions
-    /// that no consumer of this log can have are refused (service-protocols.md 4.5).
+    /// that no consumer of this log can have are refused (service-protocols.md 4.5). Consumers of events that a
+    /// restore has lost continue with the first event after it.
     pub fn resolve(&self, position: StartPosition) -> Result<u64, HubError> {
         let log = self.bounds();
+        match self.find_position(log, position) {
+            Err(refusal @ HubError::InvalidArgument(_)) => {
+                self.find_restart(&log, position)?.ok_or(refusal)
+            }
+            found => found,
+        }
+    }
+
+    /// Returns the first event after the latest restore, if an unknown position can be that of an event that the restore
+    /// has lost.
+    fn find_restart(
+        &self,
+        log: &EventLog,
+        position: StartPosition,
+    ) -> Result<Option<u64>, HubError> {
+        let Some(offset) = log.restore_offset() else { return Ok(None) };
+        let restart = self.first_from_offset(log, offset, true)?;
+        let is_lost = match position {
+            StartPosition::Offset { value, .. } if value <= log.last_offset => {
+                self.first_from_offset(log, value, true)? == restart
+            }
+            _ => true,
+        };
+        Ok(is_lost.then_some(restart))
+    }
+
+    fn find_position(&self, log: EventLog, position: StartPosition) -> Result<u64, HubError> {
         log.check_position(position)?;
         let found = match position {
             StartPosition::Earliest => log.first_sequence,

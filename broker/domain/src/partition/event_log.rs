@@ -2,11 +2,16 @@
 //!
 //! Events are numbered in batches, without decoding them. The offset of an event is the offset of its batch, plus the
 //! position of the event within the encoded batch. Offsets therefore increase strictly, and tell the size of all
-//! preceding events.
+//! preceding events. Only a restore leaves a gap in them, a multiple of [`OFFSET_GAP`].
 
 use crate::error::{HubError, refuse};
 use crate::event::StartPosition;
 use crate::time::UnixMs;
+
+/// The unit of the offsets that a restore leaves out: 16 TiB, more than a log contains or has lost since its backup.
+const OFFSET_GAP: u64 = 1 << 44;
+/// Most units that one restore leaves out. Clients that store offsets as JavaScript numbers have room for 512.
+const GAPS_MAX: u64 = 16;
 
 /// The number of an event log in a partition. Each endpoint has its own log. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -133,7 +138,29 @@ impl EventLog {
 
     /// The size of all events in the log.
     pub fn bytes(&self) -> u64 {
-        self.next_offset - self.first_offset
+        self.bytes_from(self.first_offset)
+    }
+
+    /// The size of the events from this offset on.
+    pub fn bytes_from(&self, offset: u64) -> u64 {
+        self.next_offset.saturating_sub(offset) % OFFSET_GAP
+    }
+
+    /// Continues a restored log above the offsets of all events that were lost. Consumers may have checkpoints at those
+    /// events, and would skip new events with the same offsets. The size of the gap depends on `random`, so that two
+    /// restores of the same backup rarely get the same offsets.
+    pub fn skip_lost_offsets(&mut self, random: u64) {
+        self.next_offset += (1 + random % GAPS_MAX) * OFFSET_GAP;
+    }
+
+    /// A number that changes with each restore. 0 before the first one.
+    pub fn generation(&self) -> u64 {
+        self.next_offset / OFFSET_GAP
+    }
+
+    /// An offset between the restored events and those after the latest restore. `None` if the log was never restored.
+    pub fn restore_offset(&self) -> Option<u64> {
+        Some(self.generation() * OFFSET_GAP).filter(|offset| *offset > 0)
     }
 }
 

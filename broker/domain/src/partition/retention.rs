@@ -23,7 +23,8 @@ pub struct EventRange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cutoff {
     enqueued: UnixMs,
-    offset: u64,
+    log: EventLog,
+    bytes_max: u64,
 }
 
 impl Retention {
@@ -31,7 +32,8 @@ impl Retention {
     pub fn cutoff(&self, log: &EventLog, now: UnixMs) -> Cutoff {
         Cutoff {
             enqueued: UnixMs(now.0.saturating_sub(self.age_ms)),
-            offset: self.bytes_max.map_or(0, |max| log.next_offset.saturating_sub(max)),
+            log: *log,
+            bytes_max: self.bytes_max.unwrap_or(u64::MAX),
         }
     }
 }
@@ -39,7 +41,8 @@ impl Retention {
 impl Cutoff {
     /// Whether to keep a range of events. If a range is kept, all later ones are, too.
     pub fn keeps(&self, range: EventRange) -> bool {
-        range.last_enqueued >= self.enqueued && range.first_offset >= self.offset
+        range.last_enqueued >= self.enqueued
+            && self.log.bytes_from(range.first_offset) <= self.bytes_max
     }
 }
 
@@ -68,5 +71,15 @@ mod tests {
         check(retention, 599, 5000, false);
         check(retention, 600, 5000, true);
         check(Retention { age_ms: u64::MAX, bytes_max: Some(2000) }, 0, 5000, true);
+    }
+
+    #[test]
+    fn offsets_that_a_restore_left_out_have_no_size() {
+        let mut log = EventLog { next_offset: 1000, ..EventLog::default() };
+        log.skip_lost_offsets(5);
+        assert_eq!(log.bytes(), 1000);
+        let cutoff = Retention { age_ms: u64::MAX, bytes_max: Some(400) }.cutoff(&log, UnixMs(0));
+        let range = |first_offset| EventRange { first_offset, last_enqueued: UnixMs(0) };
+        assert!(!cutoff.keeps(range(599)) && cutoff.keeps(range(600)));
     }
 }

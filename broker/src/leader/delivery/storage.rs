@@ -98,7 +98,7 @@ async fn gather(
     let now = UnixMs(clock::now().0.max(first.enqueued.0));
     let started = Instant::now();
     loop {
-        let bytes = endpoint_log.bounds().next_offset.saturating_sub(first.offset);
+        let bytes = endpoint_log.bounds().bytes_from(first.offset);
         let now = UnixMs(now.0 + started.elapsed().as_millis() as u64);
         let Some(rest) = rest_of(&first, settings, bytes, now) else {
             return Ok(Some(first));
@@ -134,7 +134,8 @@ async fn write(
     let now = clock::now();
     let container = open(&settings.container, &target.blobs, now)?;
     let name = settings.name_format.name(&target.hub, endpoint_log.number(), first.enqueued);
-    let name = BlobName::new(with_number(&name, first.sequence))?;
+    let name =
+        BlobName::new(with_number(&name, first.sequence, endpoint_log.bounds().generation()))?;
     let mut writer = container.write(&name, now).await?;
     let sync: avro::Sync = rand::random();
     if settings.encoding == Encoding::Avro {
@@ -184,15 +185,18 @@ fn lines(events: &[Event]) -> Vec<u8> {
 }
 
 /// Inserts the sequence number of the first event before the extension. The name format has a resolution of one minute,
-/// but a partition can fill several blobs in this time.
-fn with_number(name: &str, sequence: u64) -> String {
+/// but a partition can fill several blobs in this time. A restored log adds its generation: the old hub may have written
+/// a blob with this name and with events that the backup does not have.
+fn with_number(name: &str, sequence: u64, generation: u64) -> String {
+    let number =
+        if generation == 0 { sequence.to_string() } else { format!("{sequence}-r{generation}") };
     let file = name.rfind('/').map_or(0, |slash| slash + 1);
     match name[file..].rfind('.') {
         Some(dot) if dot > 0 => {
             let (stem, extension) = name.split_at(file + dot);
-            format!("{stem}_{sequence}{extension}")
+            format!("{stem}_{number}{extension}")
         }
-        Some(_) | None => format!("{name}_{sequence}"),
+        Some(_) | None => format!("{name}_{number}"),
     }
 }
 
@@ -212,8 +216,9 @@ mod tests {
             ("hub/.05", "hub/.05_7"),
             ("05.tar.gz", "05.tar_7.gz"),
         ] {
-            assert_eq!(with_number(name, 7), expected);
+            assert_eq!(with_number(name, 7, 0), expected);
         }
+        assert_eq!(with_number("05.json", 7, 3), "05_7-r3.json");
     }
 
     #[test]

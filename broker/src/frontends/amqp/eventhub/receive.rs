@@ -106,7 +106,11 @@ pub(crate) fn attach(
     };
     source.check_readable(partition).map_err(|error| errors::error(&error))?;
     let position = start_position(attach.source.as_ref())?;
-    watch.borrow().check_position(position).map_err(position_error)?;
+    // In a restored log, only the reader knows whether a position after the end is that of a lost event.
+    let log = *watch.borrow();
+    if log.restore_offset().is_none() {
+        log.check_position(position).map_err(position_error)?;
+    }
     watch.mark_unchanged();
     let register = register(source.log(), built_in, receivers, group, partition, claim(attach)?);
     let (state, next, registered) = match position {
