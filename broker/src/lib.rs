@@ -2,6 +2,7 @@
 //!
 //! | layer | purpose |
 //! | --- | --- |
+//! | [`backup`] | the commands `ironhub backup`, which need a client and the storage of a node |
 //! | [`node`] | the process: its storage, its replicas and its place in the cluster |
 //! | `hub` | starts and stops all layers below, on the node that leads |
 //! | [`frontends`], `tasks` | the protocols of clients; jobs, imports and exports |
@@ -18,6 +19,7 @@
 
 #![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
 
+pub mod backup;
 pub(crate) mod clock;
 pub mod config;
 pub(crate) mod device_log;

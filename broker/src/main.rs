@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
+use ironhub::backup::BackupArgs;
 use ironhub::config::ServeArgs;
 use ironhub_cli::{EXIT_REFUSED, STYLES, complain};
 
@@ -50,6 +51,8 @@ enum Command {
     /// Run a hub on this machine
     #[command(after_help = SERVE_EXAMPLES)]
     Serve(Box<ServeArgs>),
+    /// Back up a running hub, and create a hub from a backup
+    Backup(Box<BackupArgs>),
     #[command(flatten)]
     Client(Box<ironhub_cli::Command>),
     #[command(flatten)]
@@ -70,6 +73,7 @@ fn main() -> ExitCode {
             }
         },
         Command::Manual(command) => ironhub_cli::manual::run(&command, Cli::command()),
+        Command::Backup(args) => ironhub::backup::run(&args),
         Command::Client(command) => ironhub_cli::run(*command, |args| {
             Box::pin(async move {
                 let recovered = ironhub::node::recover(&args.data_dir, &args.partitions, args.yes);

@@ -73,7 +73,8 @@ const WEBSOCKET: &str = "crate::frontends::websocket";
 const ADAPTERS: &str = "crate::frontends::adapters";
 
 /// The layers of `broker/src`, from the top. A layer must not import one above it.
-const LAYERS: &[&str] = &["node", "hub", "frontends", "tasks", "router", "leader", "partition"];
+const LAYERS: &[&str] =
+    &["backup", "node", "hub", "frontends", "tasks", "router", "leader", "partition"];
 
 const BEHIND_ROUTER: &[&str] = &[
     "crate::leader::actor",

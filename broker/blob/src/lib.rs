@@ -9,6 +9,7 @@
 //! `filesystem/mod.rs`, `http/mod.rs`.
 
 mod account_key;
+pub mod backup;
 mod bearer;
 mod blocks;
 mod checksum;
@@ -42,6 +43,8 @@ mod xml;
 pub use bearer::CredentialCheck;
 pub use containers::ContainerName;
 pub use error::BlobError;
+#[cfg(feature = "cloud-storage")]
+pub use exchange::bucket::open_bucket;
 pub use exchange::{BlobReader, BlobWriter, Lines, SasContainer};
 pub use name::{BlobName, NameError};
 pub use remote::RemoteStorage;

@@ -28,6 +28,8 @@ use super::state::ReplicatedState;
 use super::transfer_slots::{TransferSlot, TransferSlots};
 use crate::disk_space::space;
 
+/// The folder of all files, in the data directory.
+pub(crate) const BLOBS_DIR: &str = "blobs";
 /// The container of uploads, and the first path segment of its URLs on the hub's host. No other API of the hub has
 /// paths that begin with it.
 pub const CONTAINER: &str = "ironhub-uploads";
@@ -136,7 +138,7 @@ impl BlobService {
         state: Arc<dyn ReplicatedState>,
         now: UnixMs,
     ) -> anyhow::Result<Arc<Self>> {
-        let dir = data_dir.join("blobs");
+        let dir = data_dir.join(BLOBS_DIR);
         let watched = data_dir.to_owned();
         let free = Box::new(move || Ok(space(&watched)?.free));
         let containers = Containers::open(&dir, uploads(), state, now)

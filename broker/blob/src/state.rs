@@ -29,6 +29,9 @@ pub trait ReplicatedState: Send + Sync + 'static {
     /// The current time of the lease clock.
     fn lease_clock(&self) -> UnixMs;
 
+    /// Whether a backup has taken its view of this state, but not yet read the files.
+    fn is_backup_running(&self) -> bool;
+
     /// A container.
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError>;
 

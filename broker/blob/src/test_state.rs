@@ -50,6 +50,10 @@ impl ReplicatedState for TestState {
         ready(Ok(())).boxed()
     }
 
+    fn is_backup_running(&self) -> bool {
+        false
+    }
+
     fn lease_clock(&self) -> UnixMs {
         UnixMs(self.clock.load(Ordering::Relaxed))
     }

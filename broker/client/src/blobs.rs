@@ -220,7 +220,10 @@ impl BlobContainer {
     }
 }
 
-async fn open(address: &Address, trust: &Trust) -> Result<SendRequest<Full<Bytes>>, ClientError> {
+pub(super) async fn open(
+    address: &Address,
+    trust: &Trust,
+) -> Result<SendRequest<Full<Bytes>>, ClientError> {
     let stream = tls::connect(address, trust, &[b"http/1.1"]).await?;
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
     let (sender, connection) =

@@ -13,6 +13,7 @@
 pub mod admin;
 pub mod amqp;
 pub mod atomic_file;
+pub mod backups;
 pub mod blobs;
 pub mod certificates;
 pub mod cluster;

@@ -100,7 +100,7 @@ impl RestClient {
             .map_err(|_| ClientError::timeout(&self.address.connect_to, waited))?
     }
 
-    fn request(&self, call: Call) -> Result<Request<Full<Bytes>>, ClientError> {
+    pub(super) fn request(&self, call: Call) -> Result<Request<Full<Bytes>>, ClientError> {
         let ServiceConnectionString { host, policy, key, .. } = &self.account;
         let token = token(host, policy, key, KeyForm::Decoded, expiry_from_now())?;
         let path = call.path;

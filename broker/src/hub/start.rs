@@ -142,9 +142,11 @@ impl Parts {
     }
 
     async fn open_storage(&self) -> anyhow::Result<Arc<Storage>> {
-        let Environment { config, partitions, store, .. } = &self.environment;
+        let Environment { config, partitions, store, condition, .. } = &self.environment;
         let storage = config.storage(&self.facts.hub_host, guard::disk_levels(config).uploads);
-        let small = PartitionBlobs::new(partitions[1..].to_vec(), store.clone(), clock::now())?;
+        let backups = condition.backups.clone();
+        let small =
+            PartitionBlobs::new(partitions[1..].to_vec(), store.clone(), backups, clock::now())?;
         let blob = Arc::new(Storage::open(&storage, small, clock::now()).await?);
         if partitions[0].has_peers() {
             warn_about_large_files();

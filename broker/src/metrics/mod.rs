@@ -1,5 +1,6 @@
 //! Metrics of the broker, with one file per topic. Labels have few values and never contain device ids.
 
+pub(crate) mod backups;
 pub mod configurations;
 pub mod delivery;
 pub mod device;
@@ -19,6 +20,7 @@ pub fn install() -> anyhow::Result<PrometheusHandle> {
         .install_recorder()?;
     certificates::describe();
     configurations::describe();
+    backups::describe();
     keys::describe();
     connections::describe();
     delivery::describe();

@@ -22,6 +22,7 @@ use ironhub_peer::{Handler, Members, Peers, Secrets};
 use serde_json::Value;
 use tokio::sync::{Mutex, watch};
 
+use super::backup;
 use super::calls::{
     self, Announce, Call, ChangeReplicas, GetDigest, GetReport, GetStatus, HubStatus, Leave,
     ReplicaReport, Report, ReportDamage, SetDraining,
@@ -72,6 +73,7 @@ pub(super) struct Cluster {
     pub(super) sharing: Mutex<()>,
     /// The secrets that admit nodes. The cluster port follows them.
     pub(super) secrets: watch::Sender<Arc<Secrets>>,
+    pub(super) backups: backup::Sessions,
 }
 
 impl Cluster {
@@ -368,6 +370,7 @@ impl Handler for Cluster {
                 calls::answer::<ReportDamage>(&())
             }
             _ if diagnostics::METHODS.contains(&method) => diagnostics::answer(method, body),
+            backup::READ_FILES => self.answer_read_files(body).await.map_err(|it| it.to_string()),
             _ => previous_format::answer(self, from, method, &body).await,
         }
     }

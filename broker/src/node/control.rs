@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::HubError;
 use serde_json::{Value, json};
@@ -50,6 +52,15 @@ impl ClusterControl for Control {
             ClusterCommand::ChangeKey { key, step } => {
                 Box::pin(async move { cluster.change_key(key, step).await.map(|()| json!({})) })
             }
+            ClusterCommand::DescribeBackups => Box::pin(async move { cluster.describe_backups() }),
+            ClusterCommand::BeginBackup => Box::pin(async move { cluster.begin_backup().await }),
+            ClusterCommand::NoteBackup(id) => {
+                Box::pin(async move { cluster.note_backup(id).await })
+            }
+            ClusterCommand::CancelBackup(id) => Box::pin(async move {
+                cluster.backups.end(id);
+                cluster.describe_backups()
+            }),
             ClusterCommand::ShareFiles => Box::pin(async move {
                 let shared = cluster.share_files(&cluster.partition(GroupId(0))?).await;
                 shared
@@ -57,6 +68,10 @@ impl ClusterControl for Control {
                     .map_err(|error| error.downcast::<HubError>().unwrap_or_else(internal_error))
             }),
         }
+    }
+
+    fn read_backup(&self, id: u64, part: u64) -> BoxFuture<'_, Result<Option<Bytes>, HubError>> {
+        Box::pin(self.0.backups.read(id, part))
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::HubId;
+use ironhub_domain::time::UnixMs;
 use ironhub_peer::join::{Grant, JoinConfig, JoinOutcome, JoinToken, find_hub};
 use ironhub_peer::{Member, Members};
 use serde::{Deserialize, Serialize};
@@ -15,17 +16,16 @@ use serde::{Deserialize, Serialize};
 use super::first_step::{FirstStep, first_step};
 use super::membership::{Membership, NODES_MAX, hub_id};
 use super::shared_files::{self, JOIN_TOKEN, OLD_JOIN_TOKEN};
-use crate::client::atomic_file::{write_secret, write_with_mode};
+use crate::client::atomic_file::write_with_mode;
 use crate::config::{ClusterConfig, Config};
 use crate::hub::hub_env::connection_host;
-use crate::leader::new_key;
 
 pub(super) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory.
 const FORMAT: u32 = 2;
 
 /// Properties of a data directory. A copy is in the directory of the log, so that the loss of one file does no harm.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NodeFile {
     format: u32,
     pub(super) node_id: u64,
@@ -44,6 +44,9 @@ pub(super) struct NodeFile {
     /// See [`Membership::next_serial`]. A list of members with a lower number is older than this one.
     #[serde(default)]
     next_serial: u32,
+    /// The time of the backup from which this directory was created. Empty otherwise.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    restored_from: String,
 }
 
 impl NodeFile {
@@ -76,7 +79,7 @@ impl NodeFile {
             _ => Self::founder(config)?,
         };
         if node.hub.is_empty() {
-            node.hub = hex::encode(rand::random::<[u8; 16]>());
+            node.hub = new_hub_id();
         }
         node.write(dir)?;
         Ok(node)
@@ -130,11 +133,15 @@ impl NodeFile {
             format: FORMAT,
             node_id: config.cluster.node_id,
             partitions: config.hub.new_hub()?.partitions,
-            hub: String::new(),
-            incarnation: 0,
-            members: BTreeMap::new(),
-            next_serial: 0,
+            ..Self::default()
         })
+    }
+
+    /// The first node of a hub that is created from a backup.
+    pub(super) fn of_restored_hub(partitions: u32, backup: UnixMs) -> Self {
+        let hub = new_hub_id();
+        let restored_from = backup.iso8601();
+        Self { format: FORMAT, node_id: 1, partitions, hub, restored_from, ..Self::default() }
     }
 
     /// Joins the hub at the configured addresses. Returns nothing if this node must create it.
@@ -176,6 +183,7 @@ impl NodeFile {
                     members: entries(&members),
                     // The data directory may still have the state of an earlier time.
                     next_serial: incarnation.saturating_add(1),
+                    restored_from: String::new(),
                 }))
             }
         }
@@ -191,6 +199,11 @@ impl NodeFile {
         );
         let asked = config.cluster.node_id;
         if asked != node.node_id {
+            anyhow::ensure!(
+                node.restored_from.is_empty(),
+                "a restored data directory belongs to node 1, not to node {asked}. Restore the backup only on node 1, and \
+                 start the other nodes with empty directories and --join"
+            );
             anyhow::ensure!(
                 node.members.len() < 2,
                 "the data directory belongs to node {}, not to node {asked}, and two nodes must not have the same data. Start this \
@@ -216,7 +229,7 @@ impl NodeFile {
 
     /// Gives the hub a new id. Nodes that still have the old one cannot connect to this node any more.
     pub(super) fn renew_hub(&mut self, dir: &Path) -> anyhow::Result<()> {
-        self.hub = hex::encode(rand::random::<[u8; 16]>());
+        self.hub = new_hub_id();
         self.write(dir)
     }
 
@@ -287,6 +300,10 @@ impl NodeFile {
     }
 }
 
+fn new_hub_id() -> String {
+    hex::encode(rand::random::<[u8; 16]>())
+}
+
 fn entries(members: &Members) -> BTreeMap<u64, (String, u64)> {
     members
         .nodes
@@ -311,21 +328,6 @@ pub(super) fn address(
     })
 }
 
-/// Writes the join token of a new hub to the data directory: that of the configured file, or a random one.
-pub(super) fn create_join_token(config: &Config, is_founder: bool) -> anyhow::Result<()> {
-    let path = config.data_dir.join(JOIN_TOKEN);
-    if !path.exists() {
-        let text = match &config.cluster.join_token_file {
-            Some(file) if is_founder => fs::read_to_string(file)
-                .with_context(|| format!("cluster.join_token_file: {}", file.display()))?,
-            _ => new_key(),
-        };
-        JoinToken::new(text.trim()).context("cluster.join_token_file")?;
-        write_secret(&path, text.trim().as_bytes())?;
-    }
-    Ok(())
-}
-
 /// Returns an empty text if the file does not exist.
 fn read_if_exists(path: &Path) -> anyhow::Result<String> {
     match fs::read_to_string(path) {
@@ -344,7 +346,7 @@ fn read_token(path: &Path) -> anyhow::Result<JoinToken> {
 fn missing_data(dir: &Path) -> anyhow::Error {
     let dir = dir.display();
     anyhow::anyhow!(
-        "{dir} belongs to a hub, but its data is missing: restore the whole directory from a backup. If other nodes have \
+        "{dir} belongs to a hub, but its data is missing: run `ironhub backup restore --replace`. If other nodes have \
          the data, start this node with an empty directory and --join. To create a new hub instead, delete {dir}"
     )
 }

@@ -23,7 +23,7 @@ pub(super) const NODES_MAX: usize = 3;
 const SERIALS_LOST_MAX: u32 = 10_000;
 
 /// Id of the only document of its kind.
-const DOCUMENT: &str = "cluster";
+pub(super) const DOCUMENT: &str = "cluster";
 
 /// The list of nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,9 @@ pub(super) struct Membership {
     /// No node needs the [previous format](super::previous_format). An old node drops this field.
     #[serde(default)]
     pub(super) has_codec: bool,
+    /// Start of the newest complete backup in milliseconds since 1970, or 0.
+    #[serde(default)]
+    pub(super) latest_backup: u64,
 }
 
 /// A node of the hub.
@@ -77,6 +80,7 @@ impl Membership {
             nodes: BTreeMap::from([(node, entry)]),
             clock: serde_json::Value::Null,
             has_codec: true,
+            latest_backup: 0,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Implements `ironhub serve`: opens the storage of this node, runs its replicas, and runs the [hub](crate::hub) while
 //! this node leads. Otherwise it passes clients on to the node that leads.
 
+pub mod backup;
 mod calls;
 mod cluster;
 mod comparison;
@@ -77,6 +78,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     accept_names(&config.names);
     data_dir::open(&config.data_dir)?;
     let _lock = storage::lock(&config.data_dir)?;
+    backup::restore::check_complete(&config.data_dir)?;
     let prometheus = metrics::install()?;
     crate::frontends::describe_metrics();
     if let Some(collector) = &config.traces {

@@ -10,6 +10,8 @@ use ironhub_peer::{Authority, Secrets};
 
 use super::shared_files::{JOIN_TOKEN, NODE_AUTHORITIES, OLD_JOIN_TOKEN};
 use crate::client::atomic_file::write_secret;
+use crate::config::Config;
+use crate::leader::new_key;
 
 const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";
 const KEY_END: &str = "-----END PRIVATE KEY-----";
@@ -51,6 +53,21 @@ pub(super) fn create(dir: &Path) -> anyhow::Result<()> {
         return Ok(());
     }
     write_authorities(dir, &[Authority::generate()?])
+}
+
+/// Writes the join token of a new hub to the data directory: that of the configured file, or a random one.
+pub(super) fn create_join_token(config: &Config, is_founder: bool) -> anyhow::Result<()> {
+    let path = config.data_dir.join(JOIN_TOKEN);
+    if !path.exists() {
+        let text = match &config.cluster.join_token_file {
+            Some(file) if is_founder => fs::read_to_string(file)
+                .with_context(|| format!("cluster.join_token_file: {}", file.display()))?,
+            _ => new_key(),
+        };
+        JoinToken::new(text.trim()).context("cluster.join_token_file")?;
+        write_secret(&path, text.trim().as_bytes())?;
+    }
+    Ok(())
 }
 
 /// Gives the nodes of a hub of an earlier version an authority of their own. The one for clients stays valid until the operator

@@ -29,6 +29,9 @@ pub(super) const OLD_JOIN_TOKEN: &str = "join-token.old";
 /// When the hub got its keys.
 pub(super) const KEY_AGES: &str = "key-ages.json";
 
+/// The files that admit a node to this hub.
+pub(super) const NODE_SECRETS: [&str; 3] = [NODE_AUTHORITIES, JOIN_TOKEN, OLD_JOIN_TOKEN];
+
 /// Files that exist only after a key was renewed, or that a new node does not need. All are secret. They are stored first, so
 /// that an old key stays valid if another node takes over in the meantime.
 const OPTIONAL: [&str; 4] = [renewal::FILE, "blob.key.old", OLD_JOIN_TOKEN, KEY_AGES];
@@ -52,6 +55,10 @@ const FILES: [(&str, bool); 13] = [
 
 fn all_files() -> impl Iterator<Item = (&'static str, bool)> {
     OPTIONAL.into_iter().map(|name| (name, false)).chain(FILES)
+}
+
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
+    all_files().map(|(name, _)| name)
 }
 
 /// The contents of the files, by name.

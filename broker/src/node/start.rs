@@ -27,7 +27,7 @@ use super::links::Links;
 use super::membership::Membership;
 use super::runner::Runner;
 use super::shared_files::SharedFiles;
-use super::{comparison, leader_log, secrets, status, storage, tasks};
+use super::{backup, comparison, leader_log, secrets, status, storage, tasks};
 use crate::config::{ClusterConfig, Config, Leaders, ListenAddr, connection_files};
 use crate::frontends::Listeners;
 use crate::hub::Environment;
@@ -129,7 +129,7 @@ pub(super) async fn start(
     let node_file = NodeFile::open(&config, socket.as_ref(), has_log, has_authority).await?;
     secrets::create(&config.data_dir)?;
     if socket.is_some() {
-        identity::create_join_token(&config, node_file.incarnation == 0)?;
+        secrets::create_join_token(&config, node_file.incarnation == 0)?;
     }
     let cluster = create_cluster(&config, &node_file, store)?;
     let address = match &socket {
@@ -188,6 +188,7 @@ fn create_cluster(
         engine: OnceLock::new(),
         peers: OnceLock::new(),
         forwarded: OnceLock::new(),
+        backups: backup::Sessions::new(),
         changing: Default::default(),
         sharing: Default::default(),
         secrets: watch::Sender::new(Arc::new(secrets::read(&config.data_dir)?)),

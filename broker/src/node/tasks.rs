@@ -21,6 +21,7 @@ use super::{placement, previous_format, status};
 use crate::clock::{self, NodeClock};
 use crate::config::HubOptions;
 use crate::leader::stored_settings;
+use crate::metrics;
 
 /// Interval in which the leader looks after the replicas, and in which the other nodes ask it for the state of the cluster.
 const ROUND: Duration = Duration::from_millis(500);
@@ -48,6 +49,7 @@ pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender
 
 fn load_members(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> anyhow::Result<()> {
     let Some((membership, _)) = cluster.membership()? else { return Ok(()) };
+    metrics::backups::set_latest(membership.latest_backup);
     let current = cluster.remember(&membership)?;
     members.send_if_modified(|known| {
         let changed = **known != current;

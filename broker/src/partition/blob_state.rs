@@ -5,6 +5,7 @@
 //! commits thousands of checkpoints at once, so event processors do not need several of them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -23,11 +24,32 @@ use crate::blob::{BlobError, ReplicatedState};
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, records};
 
+/// Counts the backups that have not read the files of this node yet. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct RunningBackups(Arc<AtomicUsize>);
+
+/// A backup counts until this is dropped.
+pub(crate) struct RunningBackup(RunningBackups);
+
+impl RunningBackups {
+    pub(crate) fn begin(&self) -> RunningBackup {
+        self.0.fetch_add(1, Ordering::SeqCst);
+        RunningBackup(self.clone())
+    }
+}
+
+impl Drop for RunningBackup {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
 /// The containers and small blobs in the partitions of this node.
 pub(crate) struct PartitionBlobs {
     /// The device partitions.
     partitions: Vec<Partition>,
     store: Arc<dyn StateStore>,
+    backups: RunningBackups,
     /// The time of the lease clock at `started`.
     lease_clock: UnixMs,
     started: Instant,
@@ -42,6 +64,7 @@ impl PartitionBlobs {
     pub(crate) fn new(
         partitions: Vec<Partition>,
         store: Arc<dyn StateStore>,
+        backups: RunningBackups,
         now: UnixMs,
     ) -> Result<Arc<Self>, StorageError> {
         let mut latest = None;
@@ -49,7 +72,7 @@ impl PartitionBlobs {
             latest = latest.max(records::lease_clock(&*store, partition.group())?);
         }
         let lease_clock = latest.unwrap_or(now);
-        Ok(Arc::new(Self { partitions, store, lease_clock, started: Instant::now() }))
+        Ok(Arc::new(Self { partitions, store, backups, lease_clock, started: Instant::now() }))
     }
 
     fn partition(&self, container: &str) -> &Partition {
@@ -85,6 +108,10 @@ impl ReplicatedState for PartitionBlobs {
     fn lease_clock(&self) -> UnixMs {
         let passed = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         UnixMs(self.lease_clock.0.saturating_add(passed))
+    }
+
+    fn is_backup_running(&self) -> bool {
+        self.backups.0.load(Ordering::SeqCst) > 0
     }
 
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError> {

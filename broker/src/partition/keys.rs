@@ -75,6 +75,11 @@ fn all_of(group: GroupId, kind: u8) -> KeyRange {
     (key(group, kind, &[]), key(group, kind + 1, &[]))
 }
 
+/// The key range of all kinds except that of the replication engine.
+pub(super) fn all(group: GroupId) -> KeyRange {
+    (key(group, 0x01, &[]), (group.0 + 1).to_be_bytes().to_vec())
+}
+
 /// The counters of an event log. The key of the built-in log has no number.
 pub(super) fn event_log(group: GroupId, stream: Stream) -> Key<EventLog> {
     Key::new(match stream {

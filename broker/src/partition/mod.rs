@@ -5,6 +5,7 @@
 //! applied state from any thread. `keys` defines all keys, and `row` and `event_batch` the format of events. Commands
 //! and records are encoded by `ironhub_api::commands` and `ironhub_api::records`.
 
+pub(crate) mod backup;
 pub(crate) mod blob_state;
 pub mod commands;
 mod event_batch;

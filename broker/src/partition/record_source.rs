@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use ironhub_api::records::Record;
 use ironhub_api::wire::Payload;
-use ironhub_cluster::storage::{Area, StateStore, StateTx, StorageError, Visit};
+use ironhub_cluster::storage::{Area, StateStore, StateTx, StateView, StorageError, Visit};
 
 use super::keys::{Key, KeyRange};
 
@@ -70,6 +70,16 @@ pub(super) trait RecordSource {
 }
 
 impl RecordSource for dyn StateStore + '_ {
+    fn get_bytes(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        self.get(Area::Records, key)
+    }
+
+    fn scan_bytes(&self, (from, to): &KeyRange, visit: Visit<'_>) -> Result<(), StorageError> {
+        self.scan(Area::Records, from, to, visit)
+    }
+}
+
+impl RecordSource for dyn StateView + '_ {
     fn get_bytes(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         self.get(Area::Records, key)
     }

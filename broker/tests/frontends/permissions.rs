@@ -19,7 +19,11 @@ const PERMITTED: &[(&str, &str)] = &[
     ),
     (
         "iothubowner",
-        "GET /certificates
+        "GET/POST /backups
+         DELETE /backups/{}
+         GET /backups/{}/parts/{}
+         POST /backups/{}/stored
+         GET /certificates
          DELETE/GET/PUT /certificates/{}
          GET /cluster
          POST /cluster/nodes/{}/drain

@@ -8,7 +8,7 @@ from hub_process import HubProcess, admin
 from registry import Registry
 from three_nodes import ThreeNodes
 
-__all__ = ["Device", "Hub", "HubFiles", "Module", "admin"]
+__all__ = ["Device", "Hub", "HubFiles", "Module", "OneNodeHub", "ThreeNodeHub", "admin"]
 
 
 class HubFiles:
@@ -49,7 +49,15 @@ class HubFiles:
         return Device(self, self.registry.create(device_id, **fields))
 
 
-class Hub(HubFiles, ThreeNodes if os.environ.get("IRONHUB_SDK_NODES") == "3" else HubProcess):
+class OneNodeHub(HubFiles, HubProcess):
+    pass
+
+
+class ThreeNodeHub(HubFiles, ThreeNodes):
+    pass
+
+
+class Hub(ThreeNodeHub if os.environ.get("IRONHUB_SDK_NODES") == "3" else OneNodeHub):
     """A hub of one node or, with `tests/sdk/run --nodes 3`, of three nodes behind a load balancer."""
 
 

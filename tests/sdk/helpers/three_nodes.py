@@ -84,6 +84,10 @@ class ThreeNodes:
     def ready(self):
         return all([node.ready() for node in self.nodes]) and leader(self.nodes) is not None
 
+    def until_replicated(self):
+        """Waits until all nodes have a vote in all partitions."""
+        until(lambda: all(len(one["replicas"]) == 3 for one in self.leading().status()["partitions"]), "three replicas", 600)
+
     def alive(self):
         return self.ended is None and all(node.alive() for node in self.nodes)
 

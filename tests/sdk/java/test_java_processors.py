@@ -9,7 +9,8 @@ from azure.storage.blob import ContainerClient
 import eventhub
 from java_client import NEEDS_JAVA
 from java_objects import Callback
-from test_checkpoints import PARTITIONS, balanced, caught_up, new_container, send, state
+from processor import caught_up, new_container, state
+from test_checkpoints import PARTITIONS, balanced, send
 from test_checkpoints import processors as python_processors
 from waiting import until
 

@@ -3,6 +3,9 @@
 //! A blob that grows is first stored as files. Then its record is removed, and readers find the files. A blob that
 //! shrinks gets a record first, which hides the files until they are deleted. So readers always find a version, and
 //! after a crash the last acknowledged one.
+//!
+//! While a backup runs, a blob that shrinks keeps its hidden files: the backup has read the state without its record, and
+//! would find no version at all.
 
 use std::sync::Arc;
 
@@ -45,19 +48,23 @@ impl Container {
         let current = self.state.content(&self.id, name.as_str())?;
         let container = self.clone();
         let blob_name = name.clone();
-        let written = blocking(move || {
+        let (written, had_files) = blocking(move || {
             let files = container.folder.create()?;
+            let had_files = files.has_stored(&blob_name)?;
             if let Some((blob, content)) = &current {
                 files.restore(&blob_name, blob, content)?;
             }
             let written = write(files);
-            if written.is_err() && current.is_some() {
+            if written.is_err() && current.is_some() && !container.keeps_files(had_files) {
                 files.discard(&blob_name)?;
             }
-            written
+            Ok((written?, had_files))
         })
         .await?;
-        if !(may_be_small && written.is_small() && self.place(name, &written, stamp).await?) {
+        if !(may_be_small
+            && written.is_small()
+            && self.place(name, &written, had_files, stamp).await?)
+        {
             // Even if there is no record now: a request that was given up may still create one.
             check_outcome(self.change(name, BlobChange::Remove, stamp).await?)?;
         }
@@ -72,7 +79,7 @@ impl Container {
         stamp: Stamp,
     ) -> Result<bool, BlobError> {
         match self.find_file(name).await? {
-            Some(found) if found.is_small() => self.place(name, &found, stamp).await,
+            Some(found) if found.is_small() => self.place(name, &found, true, stamp).await,
             _ => Ok(false),
         }
     }
@@ -96,13 +103,15 @@ impl Container {
         for name in small {
             let _exclusive = self.lock(&name).write().await;
             if self.state.blob(&self.id, name.as_str())?.is_some() {
-                self.discard_files(&name).await?;
+                if !self.keeps_files(true) {
+                    self.discard_files(&name).await?;
+                }
                 continue;
             }
             // The blob may have been deleted or replaced in the meantime.
             let found = self.find_file(&name).await?.filter(Manifest::is_small);
             if let Some(found) = found
-                && !self.place(&name, &found, self.stamp(now)).await?
+                && !self.place(&name, &found, true, self.stamp(now)).await?
             {
                 break;
             }
@@ -116,6 +125,7 @@ impl Container {
         self: &Arc<Self>,
         name: &BlobName,
         found: &Manifest,
+        had_files: bool,
         stamp: Stamp,
     ) -> Result<bool, BlobError> {
         let container = self.clone();
@@ -131,8 +141,15 @@ impl Container {
             Err(BlobRefusal::NoRoom) => return Ok(false),
             outcome => check_outcome(outcome)?,
         }
-        self.discard_files(name).await?;
+        if !self.keeps_files(had_files) {
+            self.discard_files(name).await?;
+        }
         Ok(true)
+    }
+
+    /// Whether a backup needs the files of a blob that has got a record. `had_files` refers to the time before this write.
+    fn keeps_files(&self, had_files: bool) -> bool {
+        had_files && self.state.is_backup_running()
     }
 
     /// Deletes the files of a blob, but not its uncommitted blocks.

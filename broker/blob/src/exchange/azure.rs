@@ -25,7 +25,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const CALL_TIME_MAX: Duration = Duration::from_secs(120);
 
 pub(super) struct AzureContainer {
-    objects: Arc<dyn ObjectStore>,
+    pub(super) objects: Arc<dyn ObjectStore>,
 }
 
 impl AzureContainer {
@@ -35,20 +35,13 @@ impl AzureContainer {
             Some(account) => (account.as_str(), format!("{}/{account}", url.origin)),
             None => (first_label, url.origin.clone()),
         };
-        let client = ObjectClient::new(outbound, CONNECT_TIME_MAX, CALL_TIME_MAX)
-            .map_err(|error| BlobError::Remote(error.to_string()))?;
-        let retries = RetryConfig {
-            max_retries: RETRIES_MAX,
-            retry_timeout: CALL_TIME_MAX,
-            ..RetryConfig::default()
-        };
         let objects = MicrosoftAzureBuilder::new()
             .with_account(account)
             .with_container_name(url.container.as_str())
             .with_endpoint(endpoint)
             .with_config(AzureConfigKey::SasKey, url.query.as_str())
-            .with_http_connector(client)
-            .with_retry(retries)
+            .with_http_connector(client(outbound)?)
+            .with_retry(retries())
             .build()
             .map_err(to_blob_error)?;
         Ok(Self { objects: Arc::new(objects) })
@@ -146,6 +139,15 @@ impl Writer {
         upload.complete().await.map_err(to_blob_error)?;
         Ok(())
     }
+}
+
+pub(super) fn client(outbound: &Outbound) -> Result<ObjectClient, BlobError> {
+    ObjectClient::new(outbound, CONNECT_TIME_MAX, CALL_TIME_MAX)
+        .map_err(|error| BlobError::Remote(error.to_string()))
+}
+
+pub(super) fn retries() -> RetryConfig {
+    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: CALL_TIME_MAX, ..RetryConfig::default() }
 }
 
 fn path(name: &BlobName) -> Result<Path, BlobError> {

@@ -7,6 +7,8 @@
 
 #[cfg_attr(not(feature = "cloud-storage"), path = "azure_absent.rs")]
 mod azure;
+#[cfg(feature = "cloud-storage")]
+pub(crate) mod bucket;
 mod lines;
 mod local;
 #[cfg(test)]

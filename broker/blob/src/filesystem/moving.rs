@@ -14,8 +14,12 @@ use crate::name::BlobName;
 impl FileStore {
     /// Returns whether a blob has any files: its own, or uncommitted blocks.
     pub(crate) fn has_files(&self, name: &BlobName) -> io::Result<bool> {
-        let digest = name.digest();
-        Ok(self.blob_dir(&digest).try_exists()? || self.pending.join(&digest).try_exists()?)
+        Ok(self.has_stored(name)? || self.pending.join(name.digest()).try_exists()?)
+    }
+
+    /// Returns whether a version of the blob is stored as files.
+    pub(crate) fn has_stored(&self, name: &BlobName) -> io::Result<bool> {
+        self.blob_dir(&name.digest()).try_exists()
     }
 
     /// Stores a small blob as files, with all its properties. Uncommitted blocks remain.

@@ -14,7 +14,7 @@ use super::device::{files, messages as device_messages, telemetry};
 use super::errors::{HttpError, RouteError, echo};
 use super::operation::{Access, Matched, Operation};
 use super::service::{
-    bulk, certificates, cluster, configurations, connections, consumer_groups, devices,
+    backups, bulk, certificates, cluster, configurations, connections, consumer_groups, devices,
     diagnostics, digital_twins, feedback, jobs, keys, messages, modules, policies, queries,
     routing, settings, storage, transfers, twins,
 };
@@ -46,6 +46,7 @@ const TABLES: &[&[Operation]] = &[
     cluster::OPERATIONS,
     connections::OPERATIONS,
     diagnostics::OPERATIONS,
+    backups::OPERATIONS,
     edge::OPERATIONS,
     openapi::OPERATIONS,
     NOT_SUPPORTED,

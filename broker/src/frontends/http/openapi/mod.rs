@@ -102,6 +102,8 @@ fn name_after(segment: &str) -> &'static str {
         "policies" | "iothubkeys" | "keys" => "keyName",
         "{}" => "step",
         "consumergroups" => "groupName",
+        "backups" => "backupId",
+        "parts" => "part",
         "nodes" => "node",
         "partitions" => "partition",
         "transfer" => "to",

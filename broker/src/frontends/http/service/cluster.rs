@@ -4,6 +4,8 @@
 use std::future::Future;
 use std::pin::Pin;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
 use serde_json::Value;
@@ -51,6 +53,11 @@ pub enum ClusterCommand {
     },
     /// Store changed keys and certificates for the other nodes. Only on the node that leads.
     ShareFiles,
+    DescribeBackups,
+    BeginBackup,
+    /// Remember that the backup with this id is stored.
+    NoteBackup(u64),
+    CancelBackup(u64),
 }
 
 /// The result of a command.
@@ -62,6 +69,8 @@ pub trait ClusterControl: Send + Sync + 'static {
     fn status(&self) -> Value;
     /// Carries out a command.
     fn carry_out(&self, command: ClusterCommand) -> ClusterReply;
+    /// Returns a part of a running backup, or `None` after the last one.
+    fn read_backup(&self, id: u64, part: u64) -> BoxFuture<'_, Result<Option<Bytes>, HubError>>;
 }
 
 /// The credentials that all operations here need.
@@ -129,7 +138,7 @@ fn partition(call: &Call<'_>) -> Result<u32, HubError> {
     Ok(u32::try_from(number("partition", call.id())?).unwrap_or(u32::MAX))
 }
 
-fn number(what: &str, text: &str) -> Result<u64, HubError> {
+pub(super) fn number(what: &str, text: &str) -> Result<u64, HubError> {
     text.parse()
         .map_err(|_| HubError::InvalidArgument(format!("{what} must be a number, found {text:?}")))
 }

@@ -1,5 +1,6 @@
 //! The HTTPS endpoints for services, one file for each resource.
 
+pub mod backups;
 pub mod bulk;
 pub mod certificates;
 pub mod cluster;

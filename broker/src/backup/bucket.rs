@@ -1,0 +1,140 @@
+//! Backups in a bucket of S3 or a container of Azure Blob Storage.
+
+use std::io::{self, Read, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context;
+use object_store::buffered::{BufReader, BufWriter};
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::runtime::Handle;
+
+use super::location::{Folder, Location, NewFile};
+use crate::blob::open_bucket;
+use crate::outbound::{Networks, Outbound};
+
+/// Bytes per request. S3 permits 10,000 parts, so a backup there can have 312 GiB.
+const PART_BYTES: usize = 32 << 20;
+
+struct Bucket {
+    objects: Arc<dyn ObjectStore>,
+    prefix: Path,
+    /// The URL of the folder, without its token.
+    url: String,
+    runtime: Handle,
+}
+
+/// A URL names a file if the last part of its path in the bucket contains a dot.
+pub(super) fn parse(
+    url: &str,
+    ca_file: Option<PathBuf>,
+    runtime: &Handle,
+) -> anyhow::Result<Location> {
+    let outbound = Outbound::new(Networks::default(), ca_file).context("--outbound-ca-file")?;
+    let (objects, path) = open_bucket(url, &outbound)?;
+    let name = path.rsplit('/').next().filter(|name| name.contains('.')).unwrap_or_default();
+    let prefix = Path::from_url_path(&path[..path.len() - name.len()])?;
+    let address = url.split('?').next().unwrap_or_default();
+    let url = address[..address.len() - name.len()].trim_end_matches('/').to_owned();
+    let bucket = Bucket { objects, prefix, url, runtime: runtime.clone() };
+    Ok(Location { folder: Box::new(bucket), name: (!name.is_empty()).then(|| name.to_owned()) })
+}
+
+impl Bucket {
+    fn path(&self, name: &str) -> Path {
+        self.prefix.clone().join(name)
+    }
+}
+
+impl Folder for Bucket {
+    fn describe(&self, name: &str) -> String {
+        format!("{}/{name}", self.url)
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        let listed = self.runtime.block_on(self.objects.list_with_delimiter(Some(&self.prefix)));
+        let objects = listed.map_err(hide_token)?.objects;
+        Ok(objects.iter().filter_map(|it| it.location.filename().map(str::to_owned)).collect())
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn Read>> {
+        let found =
+            self.runtime.block_on(self.objects.head(&self.path(name))).map_err(hide_token)?;
+        let reader = BufReader::with_capacity(self.objects.clone(), &found, PART_BYTES);
+        Ok(Box::new(Download { reader, runtime: self.runtime.clone() }))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>> {
+        let writer = BufWriter::with_capacity(self.objects.clone(), self.path(name), PART_BYTES);
+        let writer = Some(writer.with_max_concurrency(2));
+        Ok(Box::new(Upload { writer, runtime: self.runtime.clone() }))
+    }
+
+    fn delete(&self, name: &str) -> io::Result<()> {
+        self.runtime.block_on(self.objects.delete(&self.path(name))).map_err(hide_token)
+    }
+}
+
+/// Errors contain the URL of their request, and the output of a scheduled backup goes to a log.
+fn hide_token(error: impl ToString) -> io::Error {
+    let text = error.to_string();
+    let words = text.split(' ').map(|word| match word.split_once('?') {
+        Some((address, _)) if address.contains("://") => address,
+        _ => word,
+    });
+    io::Error::other(words.collect::<Vec<_>>().join(" "))
+}
+
+struct Download {
+    reader: BufReader,
+    runtime: Handle,
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.runtime.block_on(self.reader.read(buffer)).map_err(hide_token)
+    }
+}
+
+struct Upload {
+    /// `None` after the upload has ended.
+    writer: Option<BufWriter>,
+    runtime: Handle,
+}
+
+impl Write for Upload {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let writer = self.writer.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
+        let written = self.runtime.block_on(writer.write(data)).map_err(hide_token);
+        // The writer must not be used after an error.
+        written.inspect_err(|_| self.abort())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl NewFile for Upload {
+    fn finish(mut self: Box<Self>) -> io::Result<()> {
+        let mut writer = self.writer.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        self.runtime.block_on(writer.shutdown()).map_err(hide_token)
+    }
+}
+
+impl Upload {
+    /// S3 keeps the parts of an upload until it is completed or aborted.
+    fn abort(&mut self) {
+        if let Some(mut writer) = self.writer.take() {
+            let _ = self.runtime.block_on(writer.abort());
+        }
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        self.abort();
+    }
+}

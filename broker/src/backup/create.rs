@@ -1,0 +1,176 @@
+//! `ironhub backup create`: reads a backup from the hub, verifies it on the way, and stores it.
+
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use super::location::{self, Location};
+use super::summary::{Summary, Verifier};
+use super::{CreateArgs, envelope, print_result};
+use crate::client::backups::BackupReader;
+use crate::client::{ClientError, RestClient};
+use crate::clock;
+use crate::node::backup::format::{ENTRY_BYTES_MAX, PartReader};
+
+/// Requests for the same step, while the hub cannot be reached or elects a leader.
+const REQUESTS_MAX: u32 = 10;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A backup starts again when another node takes the lead.
+const ATTEMPTS_MAX: u32 = 3;
+
+pub(super) fn run(args: &CreateArgs, runtime: &Runtime) -> anyhow::Result<()> {
+    let rest = args.connection.rest()?;
+    let target = Location::parse(&args.target, &args.shared, runtime)?;
+    ensure!(
+        args.keep.is_none() || target.name.is_none(),
+        "--keep needs a directory, bucket or container; end its name with /"
+    );
+    let mut download = Download::new(&rest, runtime)?;
+    let mut attempt = 1;
+    let (summary, name) = loop {
+        let mut backup = download.begin()?;
+        let hub = format!("{}-{}", rest.account.host, backup.hub);
+        let new_name = location::new_name(&hub, clock::now(), !args.recipient.is_empty());
+        let name = target.name.clone().unwrap_or(new_name);
+        let stored = download.store(&mut backup, args, &target, &name);
+        report(&backup, &stored, runtime);
+        match stored {
+            Err(error) if download.has_ended && attempt < ATTEMPTS_MAX && !target.is_stream() => {
+                eprintln!("warning: {error:#}; starting again");
+                attempt += 1;
+            }
+            stored => break (stored?, name),
+        }
+    };
+    if target.is_stream() {
+        eprintln!("{}", summary.render("created", args.shared.json));
+    } else {
+        print_result(&summary, "created", args.shared.json)?;
+    }
+    match args.keep {
+        Some(keep) if summary.is_complete() => target.delete_old(&name, keep.get())?,
+        Some(_) => eprintln!("warning: older backups are kept, because this one lacks files"),
+        None => {}
+    }
+    Ok(())
+}
+
+/// Tells the hub how a backup has ended.
+fn report(backup: &BackupReader, stored: &anyhow::Result<Summary>, runtime: &Runtime) {
+    match stored {
+        Ok(summary) if summary.is_complete() => {
+            if let Err(error) = runtime.block_on(backup.report_stored()) {
+                eprintln!("warning: the metrics of the hub do not count this backup: {error}");
+            }
+        }
+        Ok(_) => {}
+        // If this fails, the hub ends the backup after some minutes.
+        Err(_) => drop(runtime.block_on(backup.cancel())),
+    }
+}
+
+struct Download<'a> {
+    rest: &'a RestClient,
+    runtime: &'a Runtime,
+    /// SIGINT and SIGTERM. They end the command with an error, so that its partial file is removed.
+    signals: [Signal; 2],
+    /// The hub has ended the latest attempt.
+    has_ended: bool,
+}
+
+impl<'a> Download<'a> {
+    fn new(rest: &'a RestClient, runtime: &'a Runtime) -> anyhow::Result<Self> {
+        let _context = runtime.enter();
+        let signals = [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?];
+        Ok(Self { rest, runtime, signals, has_ended: false })
+    }
+
+    fn begin(&mut self) -> anyhow::Result<BackupReader> {
+        let rest = self.rest;
+        self.has_ended = false;
+        self.request(async || rest.begin_backup().await)?.map_err(explain)
+    }
+
+    /// The file appears only when it is complete.
+    fn store(
+        &mut self,
+        backup: &mut BackupReader,
+        args: &CreateArgs,
+        target: &Location,
+        name: &str,
+    ) -> anyhow::Result<Summary> {
+        let path = target.folder.describe(name);
+        let writing = format!("writing {path}");
+        let file = target.folder.create(name).context(writing.clone())?;
+        let mut file = envelope::wrap(file, &args.recipient).context(writing.clone())?;
+        let parts = PartReader::new(|number| {
+            let part = self.read(backup, number)?;
+            file.write_all(part.as_deref().unwrap_or_default()).context(writing.clone())?;
+            Ok(part)
+        });
+        let mut verifier = Verifier::new(Box::new(parts), path, "backing up")?;
+        while verifier.read()?.is_some() {}
+        let summary = verifier.finish();
+        file.finish().context(writing)?;
+        Ok(summary)
+    }
+
+    fn read(&mut self, backup: &mut BackupReader, number: u64) -> anyhow::Result<Option<Bytes>> {
+        let part = self.request(async || backup.read(number, ENTRY_BYTES_MAX).await)?;
+        self.has_ended = matches!(part, Err(ClientError::Refused { status: 400, .. }));
+        Ok(part?)
+    }
+
+    /// Repeats a request after temporary errors. The outer error is a signal.
+    fn request<T>(
+        &mut self,
+        mut send: impl AsyncFnMut() -> Result<T, ClientError>,
+    ) -> anyhow::Result<Result<T, ClientError>> {
+        let [interrupt, terminate] = &mut self.signals;
+        let sent = async {
+            for _ in 1..REQUESTS_MAX {
+                match send().await {
+                    Err(error) if is_temporary(&error) => tokio::time::sleep(RETRY_DELAY).await,
+                    result => return result,
+                }
+            }
+            send().await
+        };
+        self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _ = interrupt.recv() => bail!("interrupted"),
+                _ = terminate.recv() => bail!("terminated"),
+                result = sent => Ok(result),
+            }
+        })
+    }
+}
+
+fn is_temporary(error: &ClientError) -> bool {
+    match error {
+        ClientError::Refused { status, .. } => matches!(status, 429 | 503),
+        // A node that stops closes connections during their handshake.
+        ClientError::Tls { reason, .. } => !reason.contains("certificate"),
+        ClientError::Connect { .. }
+        | ClientError::BadReply { .. }
+        | ClientError::Timeout { .. } => true,
+        _ => false,
+    }
+}
+
+fn explain(error: ClientError) -> anyhow::Error {
+    match &error {
+        ClientError::Refused { status: 404, .. } => {
+            anyhow::anyhow!("this hub cannot make backups; upgrade all its nodes first")
+        }
+        ClientError::Refused { status: 401, .. } => {
+            anyhow::Error::new(error).context("a backup needs a policy with all permissions")
+        }
+        _ => error.into(),
+    }
+}

@@ -1,0 +1,243 @@
+//! The places of backups: files, directories, buckets and the standard streams. Also the names of backups in a directory.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, BufReader, IsTerminal, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use ironhub_domain::time::UnixMs;
+use tokio::runtime::Runtime;
+
+use super::SharedArgs;
+
+/// The name for standard input and output.
+const STREAM: &str = "-";
+/// The ending of a file that is being written.
+const PARTIAL: &str = ".partial";
+/// Bytes between two syncs of a file. One large sync would delay the log of a hub on the same disk.
+const SYNC_BYTES: usize = 4 << 20;
+
+/// A file that appears only when it is finished.
+pub(super) trait NewFile: Write {
+    /// Makes the file durable, and replaces an earlier one with its name.
+    fn finish(self: Box<Self>) -> io::Result<()>;
+}
+
+/// A directory, or a path in a bucket.
+pub(super) trait Folder {
+    /// The path or URL of a file, without credentials.
+    fn describe(&self, name: &str) -> String;
+    fn list(&self) -> io::Result<Vec<String>>;
+    fn open(&self, name: &str) -> io::Result<Box<dyn Read>>;
+    fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>>;
+    fn delete(&self, name: &str) -> io::Result<()>;
+}
+
+/// The meaning of `FILE|DIR|URL`.
+pub(super) struct Location {
+    pub(super) folder: Box<dyn Folder>,
+    /// `None` if the argument names only the folder.
+    pub(super) name: Option<String>,
+}
+
+impl Location {
+    #[cfg_attr(not(feature = "cloud-storage"), expect(unused_variables, reason = "only for URLs"))]
+    pub(super) fn parse(text: &str, args: &SharedArgs, runtime: &Runtime) -> anyhow::Result<Self> {
+        if let Some((scheme, _)) = text.split_once("://") {
+            ensure!(
+                ["s3", "https", "http"].contains(&scheme),
+                "{scheme}:// is not supported; use a path, s3://BUCKET/, or the SAS URL of a container"
+            );
+            #[cfg(feature = "cloud-storage")]
+            return super::bucket::parse(text, args.outbound_ca_file.clone(), runtime.handle());
+            #[cfg(not(feature = "cloud-storage"))]
+            bail!("this program was built without the feature cloud-storage; use a path");
+        }
+        ensure!(!text.is_empty(), "FILE|DIR|URL must not be empty");
+        let path = Path::new(text);
+        let is_folder = text.ends_with('/') || text != STREAM && path.is_dir();
+        let name = path.file_name().filter(|_| !is_folder);
+        let dir = if name.is_some() { path.parent().unwrap_or(path) } else { path };
+        let name = name.map(|name| name.to_string_lossy().into_owned());
+        Ok(Self { folder: Box::new(Directory(dir.to_owned())), name })
+    }
+
+    pub(super) fn is_stream(&self) -> bool {
+        self.name.as_deref() == Some(STREAM)
+    }
+
+    /// The named file, or the newest backup in the folder.
+    pub(super) fn find_source(&self) -> anyhow::Result<String> {
+        match &self.name {
+            Some(name) => Ok(name.clone()),
+            None => find_newest(&self.list()?).with_context(|| self.folder.describe("")),
+        }
+    }
+
+    /// Deletes backups of the same hub that are older than `newest`, so that `keep` remain with it.
+    pub(super) fn delete_old(&self, newest: &str, keep: usize) -> anyhow::Result<()> {
+        for name in find_old(&self.list()?, newest, keep) {
+            let path = self.folder.describe(name);
+            self.folder.delete(name).with_context(|| format!("deleting the old backup {path}"))?;
+            eprintln!("deleted {path}");
+        }
+        Ok(())
+    }
+
+    fn list(&self) -> anyhow::Result<Vec<String>> {
+        self.folder.list().with_context(|| format!("listing {}", self.folder.describe("")))
+    }
+}
+
+/// Returns `ironhub-HUB-20261225T214502Z.backup`, with `.age` at the end if it is encrypted.
+pub(super) fn new_name(hub: &str, now: UnixMs, is_encrypted: bool) -> String {
+    let time: String = now.iso8601().chars().take(19).filter(char::is_ascii_alphanumeric).collect();
+    format!("ironhub-{hub}-{time}Z.backup{}", if is_encrypted { ".age" } else { "" })
+}
+
+/// Returns the hub in a result of [`new_name`].
+fn hub_of(name: &str) -> Option<&str> {
+    let stem = name.strip_suffix(".age").unwrap_or(name).strip_suffix("Z.backup")?;
+    let (hub, time) = stem.strip_prefix("ironhub-")?.rsplit_once('-')?;
+    (time.len() == 15 && time.bytes().all(|it| it.is_ascii_digit() || it == b'T')).then_some(hub)
+}
+
+fn find_newest(names: &[String]) -> anyhow::Result<String> {
+    let hubs: BTreeSet<&str> = names.iter().filter_map(|name| hub_of(name)).collect();
+    ensure!(hubs.len() < 2, "there are backups of several hubs, {hubs:?}; name one file");
+    let newest = names.iter().filter(|name| hub_of(name).is_some()).max();
+    let Some(newest) = newest else {
+        bail!("no file with a name like ironhub-HUB-TIME.backup found; name the file");
+    };
+    Ok(newest.clone())
+}
+
+/// Includes the partial files of commands that were killed.
+fn find_old<'n>(names: &'n [String], newest: &str, keep: usize) -> Vec<&'n str> {
+    let older = names.iter().map(String::as_str).filter(|name| *name < newest);
+    let own = older.filter(|name| hub_of(name.trim_end_matches(PARTIAL)) == hub_of(newest));
+    let (mut old, mut complete): (Vec<_>, Vec<_>) = own.partition(|name| name.ends_with(PARTIAL));
+    complete.sort_unstable();
+    old.extend(complete.into_iter().rev().skip(keep - 1));
+    old
+}
+
+struct Directory(PathBuf);
+
+impl Directory {
+    /// The parent of a plain file name is an empty path.
+    fn path(&self) -> &Path {
+        if self.0.as_os_str().is_empty() { Path::new(".") } else { &self.0 }
+    }
+}
+
+impl Folder for Directory {
+    fn describe(&self, name: &str) -> String {
+        self.0.join(name).display().to_string()
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        let entries = fs::read_dir(self.path())?;
+        entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn Read>> {
+        if name == STREAM {
+            return Ok(Box::new(io::stdin()));
+        }
+        Ok(Box::new(BufReader::new(File::open(self.0.join(name))?)))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>> {
+        if name == STREAM {
+            if io::stdout().is_terminal() {
+                return Err(io::Error::other("standard output is a terminal; redirect it"));
+            }
+            return Ok(Box::new(io::stdout()));
+        }
+        let path = self.path().join(name);
+        // The rename at the end would replace a device or a named pipe.
+        if fs::metadata(&path).is_ok_and(|it| !it.is_file()) {
+            return Err(io::Error::other("this is not a regular file; use - for standard output"));
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(self.path())?;
+        let partial = self.path().join(format!("{name}{PARTIAL}"));
+        let file = OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(&partial)?;
+        file.try_lock().map_err(|_| io::Error::other("another backup is writing this file"))?;
+        file.set_len(0)?;
+        Ok(Box::new(PartialFile { file, partial, path, unsynced: 0 }))
+    }
+
+    fn delete(&self, name: &str) -> io::Result<()> {
+        fs::remove_file(self.0.join(name))
+    }
+}
+
+impl NewFile for io::Stdout {
+    fn finish(mut self: Box<Self>) -> io::Result<()> {
+        self.flush()
+    }
+}
+
+struct PartialFile {
+    file: File,
+    partial: PathBuf,
+    path: PathBuf,
+    unsynced: usize,
+}
+
+impl Write for PartialFile {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        if self.unsynced >= SYNC_BYTES {
+            self.flush()?;
+        }
+        self.file.write(data).inspect(|written| self.unsynced += written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.unsynced = 0;
+        self.file.sync_data()
+    }
+}
+
+impl NewFile for PartialFile {
+    fn finish(self: Box<Self>) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(&self.partial, &self.path)?;
+        self.path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        // Fails after the file was renamed.
+        let _ = fs::remove_file(&self.partial);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_older_backups_of_the_same_hub_are_deleted() {
+        let name = |hub, day: u64| new_name(hub, UnixMs(day * 86_400_000), day == 2);
+        assert_eq!(name("a-b.test", 2), "ironhub-a-b.test-19700103T000000Z.backup.age");
+        let partial = name("a", 0) + PARTIAL;
+        let mut names =
+            vec![name("a", 3), name("a", 1), name("a", 4), name("a", 2), partial.clone()];
+        names.extend(["ironhub-a-final.backup".to_owned(), "a.txt".to_owned()]);
+        assert_eq!(find_newest(&names).unwrap(), name("a", 4));
+        names.push(name("a-1", 0));
+        assert!(find_newest(&names).is_err() && find_newest(&[]).is_err());
+        assert_eq!(find_old(&names, &name("a", 3), 2), [&partial, &name("a", 1)]);
+        assert_eq!(find_old(&names, &name("a", 3), 3), [&partial]);
+    }
+}

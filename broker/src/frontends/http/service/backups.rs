@@ -1,0 +1,59 @@
+//! `/backups`: backups of the whole hub [choice: Azure IoT Hub has nothing like it]. They contain all keys, so they require
+//! a policy with all permissions. `docs/BACKUP.md` describes the operations.
+
+use http_body_util::Full;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+
+use super::cluster::{ClusterCommand, cluster, number};
+use super::request::{json_reply, no_content};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, Any, Call, Nothing, OBJECT, OWNER, Operation, Path, Subject,
+};
+
+const ACCESS: Access = Access::Policy(OWNER, Path("backups"));
+
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["backups"], "get_backups", ACCESS, |it| {
+        Box::pin(carry_out(it, ClusterCommand::DescribeBackups))
+    })
+    .doc("Get the time of the latest stored backup, and the ids of running ones", OBJECT),
+    Operation::new("POST", &["backups"], "begin_backup", ACCESS, |it| {
+        Box::pin(carry_out(it, ClusterCommand::BeginBackup))
+    })
+    .doc("Begin a backup, and get its id", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new("GET", &["backups/{}/parts/{}"], "read_backup", ACCESS, |it| Box::pin(read(it)))
+        .doc(
+            "Get the next part of a backup, or 204 after the last one",
+            &[(200, Any), (204, Nothing)],
+        ),
+    Operation::new("POST", &["backups/{}/stored"], "note_backup", ACCESS, |it| {
+        Box::pin(change(it, ClusterCommand::NoteBackup))
+    })
+    .doc("Report that a backup is complete and stored", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new("DELETE", &["backups/{}"], "cancel_backup", ACCESS, |it| {
+        Box::pin(change(it, ClusterCommand::CancelBackup))
+    })
+    .doc("Cancel a running backup", OBJECT)
+    .changes(Subject::Hub),
+];
+
+async fn carry_out(call: Call<'_>, command: ClusterCommand) -> Result<Reply, HttpError> {
+    Ok(json_reply(&cluster(&call)?.carry_out(command).await?))
+}
+
+async fn change(call: Call<'_>, command: fn(u64) -> ClusterCommand) -> Result<Reply, HttpError> {
+    let id = number("backup", call.id())?;
+    carry_out(call, command(id)).await
+}
+
+async fn read(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = number("backup", call.id())?;
+    let part = cluster(&call)?.read_backup(id, number("part", call.name())?);
+    let Some(part) = part.await? else { return Ok(no_content()) };
+    let mut reply = Reply::new(Full::new(part));
+    reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    Ok(reply)
+}

@@ -1,0 +1,75 @@
+//! Backups of a running hub, and new data directories from them (docs/BACKUP.md).
+//!
+//! The node that leads takes one view of its state store, which contains all partitions at the same moment. A thread
+//! (`export.rs`) turns this view and the large files of all nodes into a stream of entries (`format.rs`). A client pulls
+//! the stream part by part (`sessions.rs`), and the leader pulls the files of other nodes in the same way.
+
+mod export;
+pub mod format;
+pub mod restore;
+mod sessions;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ironhub_api::wire;
+use ironhub_cluster::GroupId;
+use ironhub_domain::HubError;
+use ironhub_domain::time::UnixMs;
+use serde_json::{Value, json};
+
+use super::cluster::{Cluster, internal_error};
+use super::membership::Membership;
+use crate::clock;
+use crate::partition::reader::hub_error;
+use crate::partition::{Partition, records};
+use export::Export;
+pub(super) use sessions::Sessions;
+
+/// The call with which the leader reads a part of another node's files. The first part starts the session.
+pub(super) const READ_FILES: &str = "v2/read-backup-files";
+
+impl Cluster {
+    /// Starts a backup with everything that was acknowledged before this call. Its id is the time of its start.
+    pub(super) async fn begin_backup(self: &Arc<Self>) -> Result<Value, HubError> {
+        let created = clock::now();
+        self.share_files(&self.partition(GroupId(0))?).await.map_err(internal_error)?;
+        let partitions = self.partitions();
+        futures_util::future::try_join_all(partitions.iter().map(Partition::read_barrier)).await?;
+        let hub = records::hub(&*self.store).map_err(hub_error)?.ok_or(HubError::Busy)?;
+        let export = Export::new(self.clone(), created).map_err(internal_error)?;
+        let id = self.backups.start(created.0, move |output| export.write(output))?;
+        // Tells this hub from others with its host name, and stays the same after a restore.
+        Ok(json!({ "id": id.to_string(), "hub": format!("{:08x}", hub.created.0 as u32) }))
+    }
+
+    /// Remembers that a client has stored the backup with this id.
+    pub(super) async fn note_backup(&self, id: u64) -> Result<Value, HubError> {
+        let created = id.min(clock::now().0);
+        let change = self.change(|hub: &mut Membership| {
+            hub.latest_backup = hub.latest_backup.max(created);
+            Ok::<_, HubError>(true)
+        });
+        change.await?;
+        self.describe_backups()
+    }
+
+    /// The JSON of `GET /backups`.
+    pub(super) fn describe_backups(&self) -> Result<Value, HubError> {
+        let membership = self.membership().map_err(internal_error)?;
+        let latest = membership.map(|(hub, _)| hub.latest_backup).filter(|time| *time > 0);
+        let running: Vec<String> = self.backups.ids().iter().map(u64::to_string).collect();
+        Ok(json!({ "latest": latest.map(|time| UnixMs(time).iso8601()), "running": running }))
+    }
+
+    /// Answers [`READ_FILES`].
+    pub(super) async fn answer_read_files(&self, body: Bytes) -> anyhow::Result<Bytes> {
+        let (id, part): (u64, u64) = wire::decode(body)?;
+        if part == 0 {
+            let dir = self.data_dir.clone();
+            let node = self.node;
+            self.backups.start(id, move |output| export::write_files_only(&dir, node, output))?;
+        }
+        Ok(wire::encode(&self.backups.read(id, part).await?).into())
+    }
+}

@@ -1,0 +1,248 @@
+//! Creates the data directory of a new hub from the entries of a backup.
+//!
+//! The new data is written to `DIR/restoring`. When it is complete and on disk, this directory is renamed to
+//! `DIR/restored`, and its content takes the place of the old data. A node does not start while `DIR/restored` exists.
+//!
+//! The hub gets a new id and a new authority for its nodes, so that it never talks to the nodes of the old one. It has one
+//! node, which others join as they join any hub.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use bytes::Bytes;
+use ironhub_api::commands::COMMANDS_VERSION;
+use ironhub_cluster::log::LogStore;
+use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
+use ironhub_cluster::storage::{Area, Change, StateStore};
+use ironhub_cluster::{GroupId, NodeId};
+use ironhub_domain::limits::PARTITIONS_MAX;
+use ironhub_domain::time::UnixMs;
+use ironhub_peer::Authority;
+
+use super::format::{Entry, Header};
+use crate::blob::backup::BlobRestorer;
+use crate::node::identity::{NODE_FILE, NodeFile};
+use crate::node::membership::{Membership, store_membership};
+use crate::node::shared_files::{self, SharedFiles};
+use crate::node::{data_dir, secrets, storage};
+use crate::partition::{Partition, PartitionMachine, Watermarks, backup};
+
+const RESTORING: &str = "restoring";
+const RESTORED: &str = "restored";
+/// A directory with one of these contains a hub.
+const DATA: [&str; 4] = [NODE_FILE, "log", "state", "blobs"];
+/// Entries of a data directory that are neither [`DATA`] nor shared files.
+const TEMPORARY: [&str; 2] = ["transfers", "listeners.json"];
+/// Interval between checks whether the state store has flushed enough.
+const FLUSH_CHECK: Duration = Duration::from_millis(5);
+
+/// Refuses a data directory in which old and new data may be mixed, or in which a node would create an empty hub instead
+/// of the restored one.
+pub(in crate::node) fn check_complete(dir: &Path) -> anyhow::Result<()> {
+    ensure!(
+        !dir.join(RESTORED).exists() && (has_hub(dir) || !dir.join(RESTORING).exists()),
+        "a restore into {} was interrupted; run `ironhub backup restore` again, with --replace",
+        dir.display()
+    );
+    Ok(())
+}
+
+/// A restore in progress. If it is dropped, the data directory remains as it was.
+pub struct Restore {
+    header: Header,
+    log: Arc<dyn LogStore>,
+    store: Arc<dyn StateStore>,
+    blobs: BlobRestorer,
+    /// Declared after the stores, so that it is deleted after they are closed.
+    staging: Staging,
+}
+
+/// The directory `DIR/restoring`, and the lock of `DIR`.
+struct Staging {
+    dir: PathBuf,
+    new: PathBuf,
+    _lock: File,
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        // Otherwise the next restore removes it.
+        let _ = fs::remove_dir_all(&self.new);
+    }
+}
+
+impl Restore {
+    /// Prepares the restore into `dir`, which may contain a hub only if `replace` is set. If root restores into the
+    /// directory of another user, the process continues as that user.
+    pub fn begin(dir: &Path, header: &Header, replace: bool) -> anyhow::Result<Self> {
+        ensure!(
+            header.commands_version <= COMMANDS_VERSION.into(),
+            "ironhub {} made this backup; restore it with that version or a newer one",
+            header.version
+        );
+        ensure!(
+            (1..=PARTITIONS_MAX).contains(&header.partitions),
+            "the backup is damaged: its number of partitions is invalid"
+        );
+        become_owner(dir).with_context(|| format!("changing to the owner of {}", dir.display()))?;
+        data_dir::open(dir)?;
+        let lock = storage::lock(dir)?;
+        ensure!(
+            replace || !has_hub(dir),
+            "{} already contains a hub; choose an empty --data-dir, or add --replace",
+            dir.display()
+        );
+        let staging = Staging { dir: dir.to_owned(), new: dir.join(RESTORING), _lock: lock };
+        remove_dir(&staging.new)?;
+        fs::create_dir(&staging.new)?;
+        let (log, store) = storage::open(&staging.new)?;
+        let blobs = BlobRestorer::new(&staging.new);
+        Ok(Self { header: header.clone(), log, store, blobs, staging })
+    }
+
+    pub fn apply(&mut self, entry: Entry) -> anyhow::Result<()> {
+        match entry {
+            Entry::Records { rows } => self.write_rows(Area::Records, rows)?,
+            Entry::Events { rows } => self.write_rows(Area::Events, rows)?,
+            Entry::Files { pieces } => {
+                for piece in pieces {
+                    self.blobs.append(&piece.folder, &piece.file, &piece.content)?;
+                }
+            }
+            // The previous node may have failed in the middle of a blob.
+            Entry::FilesOfNode { .. } => self.blobs.discard_partial()?,
+            Entry::Header(_) | Entry::Missing(_) | Entry::End => {}
+        }
+        Ok(())
+    }
+
+    fn write_rows(&self, area: Area, rows: Vec<(Bytes, Bytes)>) -> anyhow::Result<()> {
+        ensure!(
+            rows.iter().all(|(key, _)| backup::is_key_of_hub(key, self.header.partitions)),
+            "the backup is damaged: a row belongs to no partition"
+        );
+        while !self.store.has_room() {
+            std::thread::sleep(FLUSH_CHECK);
+        }
+        let changes =
+            rows.iter().map(|(key, value)| Change::Put(area, key.to_vec(), value.to_vec()));
+        Ok(self.store.write(&changes.collect::<Vec<_>>())?)
+    }
+
+    /// Makes the written data the hub in the data directory. Returns the directory to which an earlier hub was moved.
+    pub async fn finish(mut self, now: UnixMs) -> anyhow::Result<Option<PathBuf>> {
+        let new = &self.staging.new;
+        self.blobs.discard_partial()?;
+        backup::skip_lost_offsets(&*self.store, self.header.partitions)?;
+        SharedFiles::load(&*self.store)?.write(new)?;
+        secrets::write_authorities(new, &[Authority::generate()?])?;
+        self.create_replicas().await.context("starting the restored partitions")?;
+        self.store.flush()?;
+        let Self { log, store, staging, .. } = self;
+        drop((log, store));
+        staging.install(now)
+    }
+
+    /// Starts the Raft groups with the restored rows as their first state, and stores the list of nodes.
+    async fn create_replicas(&self) -> anyhow::Result<()> {
+        let Header { partitions, created, clock, .. } = &self.header;
+        let mut node_file = NodeFile::of_restored_hub(*partitions, UnixMs(*created));
+        let mut config = NodeConfig::single(NodeId(node_file.node_id));
+        config.engine.hub = node_file.hub()?;
+        let watermarks = Watermarks::new(*partitions);
+        let groups = (0..=*partitions).map(GroupId);
+        let machines =
+            groups.clone().map(|group| (group, PartitionMachine::new(group, watermarks.clone())));
+        let node =
+            Node::start(config, self.log.clone(), self.store.clone(), machines.collect(), NoPeers)?;
+        for group in groups {
+            Partition::new(node.partition(group)).led().await?;
+        }
+        // The node announces its address when it starts.
+        let mut membership =
+            Membership::of_founder(node_file.node_id, String::new(), String::new());
+        membership.clock = serde_json::from_str(clock)?;
+        membership.latest_backup = *created;
+        store_membership(&Partition::new(node.partition(GroupId(0))), &membership, None).await?;
+        node.stop();
+        if let Some(failure) = node.failure() {
+            bail!("{failure}");
+        }
+        node_file.remember(&self.staging.new, &membership)
+    }
+}
+
+impl Staging {
+    /// Moves the old data aside, and the new data into its place.
+    fn install(self, now: UnixMs) -> anyhow::Result<Option<PathBuf>> {
+        let dir = &self.dir;
+        let restored = dir.join(RESTORED);
+        sync_file_system(dir)?;
+        if restored.exists() {
+            // It must exist until the data directory is consistent again.
+            fs::read_dir(&restored)?.try_for_each(|entry| remove(&entry?.path()))?;
+        }
+        fs::rename(&self.new, &restored)?;
+        sync_file_system(dir)?;
+        let old = dir.join(format!("replaced-{}", now.0));
+        let names = DATA.into_iter().chain(TEMPORARY).chain(shared_files::names());
+        for name in names.filter(|name| dir.join(name).exists()) {
+            fs::create_dir_all(&old)?;
+            fs::rename(dir.join(name), old.join(name))?;
+        }
+        for entry in fs::read_dir(&restored)? {
+            let entry = entry?;
+            fs::rename(entry.path(), dir.join(entry.file_name()))?;
+        }
+        sync_file_system(dir)?;
+        fs::remove_dir(&restored)?;
+        sync_file_system(dir)?;
+        Ok(old.exists().then_some(old))
+    }
+}
+
+fn has_hub(dir: &Path) -> bool {
+    DATA.iter().any(|name| dir.join(name).exists())
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+}
+
+fn remove_dir(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// One call instead of one for each of perhaps millions of files.
+fn sync_file_system(dir: &Path) -> io::Result<()> {
+    let dir = File::open(dir)?;
+    // SAFETY: the descriptor is open.
+    let status = unsafe { libc::syncfs(dir.as_raw_fd()) };
+    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Files of root would keep the service from starting. A directory that does not exist yet gets the owner of its parent.
+fn become_owner(dir: &Path) -> io::Result<()> {
+    let dir = std::path::absolute(dir)?;
+    let Some(owner) = dir.ancestors().find_map(|path| fs::metadata(path).ok()) else {
+        return Ok(());
+    };
+    // SAFETY: the calls have no preconditions.
+    let has_failed = unsafe {
+        libc::geteuid() == 0
+            && owner.uid() != 0
+            && (libc::setgroups(0, std::ptr::null()) != 0
+                || libc::setgid(owner.gid()) != 0
+                || libc::setuid(owner.uid()) != 0)
+    };
+    if has_failed { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
