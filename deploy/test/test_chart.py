@@ -68,6 +68,8 @@ def pods(document):
             selector = document["spec"]["selector"]["matchLabels"]
             assert selector.items() <= template["metadata"]["labels"].items()
         yield template["spec"]
+    elif document["kind"] == "CronJob":
+        yield document["spec"]["jobTemplate"]["spec"]["template"]["spec"]
 
 
 def check_restricted(pod):
@@ -88,6 +90,21 @@ def check_services(objects):
     for service in (o for o in objects if o["kind"] == "Service"):
         assert service["spec"]["selector"].items() <= template["metadata"]["labels"].items()
         assert {port["targetPort"] for port in service["spec"]["ports"]} <= ports
+
+
+def test_a_restore_fills_the_volume_of_the_first_node_before_any_node_starts():
+    values = ["-f", HERE / "values" / "backup.yaml", "--set", "settings.events.retention_hours=72"]
+    objects = render(*values, "--set", "restore.enabled=true,restore.identitySecret=key")
+    for document in objects:
+        validate(document, KUBERNETES[-1])
+        for pod in pods(document):
+            check_restricted(pod)
+    assert [o["metadata"]["name"] for o in objects if o["kind"] in ("StatefulSet", "Job", "CronJob")] == ["hub-restore"]
+    claim = only(objects, "PersistentVolumeClaim")
+    template = only(render(*values), "StatefulSet")["spec"]["volumeClaimTemplates"][0]
+    assert claim["metadata"]["name"] == f"{template['metadata']['name']}-hub-1"
+    assert (claim["spec"], claim["metadata"]["labels"]) == (template["spec"], template["metadata"]["labels"])
+    assert claim["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep"
 
 
 def test_no_value_changes_immutable_fields():

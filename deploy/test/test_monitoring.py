@@ -147,6 +147,7 @@ FIRING = [
     ("IronhubOldKeyValid", [
         ('ironhub_keys_renewal_start_timestamp_seconds{key="node-ca"}', "-8640000x60", "0x60"),
         ("ironhub_partitions_leading", "32x60", "32x60")]),
+    ("IronhubBackupOld", [("ironhub_backups_latest_timestamp_seconds", "-259200x60", "-86400x60")]),
     ("IronhubConnectionsRefused", [('ironhub_connections_refused_total{reason="full"}', "0+600x60", "0x60")]),
     ("IronhubLoginsRefused", [('ironhub_connects_refused_total{error="unauthorized"}', "0+60x60", "0+1x60"),
                               ("ironhub_connects_total", "0+60x60", "0+60x60")]),

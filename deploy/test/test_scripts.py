@@ -39,6 +39,7 @@ def run(hub, folder, container):
     def local(text):
         for known, replacement in here.items():
             text = text.replace(known, replacement)
+        text = re.sub(r"^/var/(?=backups/)|(?<= )/var/(?=lib/)", f"{folder.parent}/", text)
         return re.sub(r"/tmp/(?=(hub|events|settings)\b)", f"{folder}/", text)
 
     environment = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HUB_SERVICE_HOST": "127.0.0.1"}
@@ -73,6 +74,17 @@ def test_the_settings_job_changes_the_hub(hub, tmp_path):
     assert status == 0, output
     shown = subprocess.run([BINARY, "hub", "show", "--data-dir", hub.data], capture_output=True, text=True).stdout
     assert re.search(r"retention_hours\D+72\b", shown) and re.search(r"max_delivery_count\D+7\b", shown), shown
+
+
+def test_the_restore_job_reads_the_backup_of_the_cron_job(hub, tmp_path):
+    values = ["--set", "backup.schedule=@daily,backup.existingClaim=backups"]
+    backup = only(render(*values), "CronJob")["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]
+    restore = pod(render(*values, "--set", "restore.enabled=true"), "-restore")
+    for container in (backup, restore):
+        (tmp_path / container["name"]).mkdir()
+        status, output = run(hub, tmp_path / container["name"], container)
+        assert status == 0, output
+    assert (tmp_path / "lib/ironhub/data/hub.env").read_text() == (hub.data / "hub.env").read_text()
 
 
 def test_invalid_settings_are_an_error(hub, tmp_path):

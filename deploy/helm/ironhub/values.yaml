@@ -158,6 +158,33 @@ monitoring:
   # prometheus`
   labels: {}
 
+backup:
+  # Schedule of a CronJob that backs the hub up, such as `17 3 * * *`; see the [backup guide](../../../docs/BACKUP.md).
+  # Empty: no backups
+  schedule: ""
+  # Volume claim that stores the backups
+  existingClaim: ""
+  # Bucket that stores the backups instead, such as `s3://backups/ironhub/`
+  url: ""
+  # Secret with variables for the jobs: `AWS_ACCESS_KEY_ID` and others for S3, or `IRONHUB_BACKUP_TARGET` with the SAS
+  # URL of a container
+  existingSecret: ""
+  # Public keys of age for which backups are encrypted. Empty: no encryption
+  recipients: []
+  # Number of backups that remain. 0: all
+  keep: 7
+  # Longest time for a backup
+  deadlineSeconds: 43200
+
+restore:
+  # Instead of starting the nodes, restore a backup from the place in `backup` to the volume of the first node. Upgrade
+  # with `false` when the job has completed
+  enabled: false
+  # Name of the backup. Empty: the newest one
+  file: ""
+  # Secret whose key `identity` contains the private key of age, for an encrypted backup
+  identitySecret: ""
+
 loadTest:
   # Create a job that sends telemetry to the hub after each installation and upgrade, and prints a report
   enabled: false

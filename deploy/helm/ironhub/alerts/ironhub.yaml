@@ -138,6 +138,13 @@ groups:
           summary: The old {{ $labels.key }} of {{ $labels.job }} is still valid {{ $value | humanizeDuration }} after its renewal
           description: Somebody who has the old key can use it.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubOldKeyValid.md
+      - alert: IronhubBackupOld
+        expr: time() - max by (job) (ironhub_backups_latest_timestamp_seconds != 0) > 2 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The newest complete backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubBackupOld.md
       - alert: IronhubConnectionsRefused
         expr: sum by (job, reason) (rate(ironhub_connections_refused_total{reason!="stopping"}[5m])) > 1
         for: 10m

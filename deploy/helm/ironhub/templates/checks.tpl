@@ -10,6 +10,22 @@
 {{- if and .persistence.enabled (lt (include "ironhub.bytes" .persistence.size | int64) 268435456) -}}
 {{- fail (printf "persistence.size: must be at least 256Mi, found %s" .persistence.size) -}}
 {{- end -}}
+{{- if and (or .backup.schedule .restore.enabled) (not (or .backup.existingClaim .backup.url .backup.existingSecret)) -}}
+{{- fail "backup: set existingClaim, url, or existingSecret with the key IRONHUB_BACKUP_TARGET" -}}
+{{- end -}}
+{{- if and .backup.existingClaim .backup.url -}}
+{{- fail "backup: set either existingClaim or url" -}}
+{{- end -}}
+{{- if and .restore.enabled (not .persistence.enabled) -}}
+{{- fail "restore.enabled: requires persistence.enabled: true" -}}
+{{- end -}}
+{{- if and .restore.enabled (lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "ironhub.name" $)) -}}
+{{- fail "restore.enabled: this hub exists; uninstall it and delete its volumes first, or restore into another release" -}}
+{{- end -}}
+{{- $restore := lookup "batch/v1" "Job" $.Release.Namespace (printf "%s-restore" (include "ironhub.name" $)) -}}
+{{- if and $restore (not .restore.enabled) (not ($restore.status).succeeded) -}}
+{{- fail "restore.enabled: the restore job has not succeeded, so the nodes would create an empty hub; read its log, or delete the job" -}}
+{{- end -}}
 {{- if and (eq .tls.source "secret") (not .tls.secretName) -}}
 {{- fail "tls.secretName: required with tls.source: secret" -}}
 {{- end -}}

@@ -1,5 +1,5 @@
 {{- $hook := dict "helm.sh/hook" "post-install,post-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation" "helm.sh/hook-output-log-policy" "hook-failed" }}
-{{- if .Values.settings }}
+{{- if and .Values.settings (not .Values.restore.enabled) }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -21,7 +21,7 @@ spec:
       {{- include "ironhub.clientPod" (list . "settings" (include "ironhub.applySettings" .) (list (include "ironhub.settings" . | trim))) | nindent 6 }}
 {{- end }}
 {{- with .Values.loadTest }}
-{{- if .enabled }}
+{{- if and .enabled (not $.Values.restore.enabled) }}
 ---
 apiVersion: batch/v1
 kind: Job

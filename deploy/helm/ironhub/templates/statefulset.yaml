@@ -1,5 +1,6 @@
 {{- include "ironhub.check" . }}
 {{- $name := include "ironhub.name" . }}
+{{- if not .Values.restore.enabled }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -164,3 +165,4 @@ spec:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+{{- end }}

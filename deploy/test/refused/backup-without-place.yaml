@@ -1,0 +1,2 @@
+# backup: set existingClaim, url, or existingSecret
+backup: {schedule: "17 3 * * *"}
