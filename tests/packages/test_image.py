@@ -42,7 +42,8 @@ def start(podman, image):
 
 def test_image_becomes_healthy_and_keeps_its_data_in_the_volume(podman, files, arch):
     [path] = files.glob(f"ironhub-*-{arch}-image.tar.gz")
-    run(*podman, "load", "--input", path)
+    # The Podman of Debian 12 cannot read the compressed file.
+    run("bash", "-o", "pipefail", "-c", 'gunzip --stdout "$0" | "$@" load', path, *podman)
     image = run(*podman, "images", "--quiet")
     [details] = json.loads(run(*podman, "image", "inspect", image))
     assert (details["Architecture"], details["User"]) == (DEBIAN_ARCH[arch], "1000:1000")
