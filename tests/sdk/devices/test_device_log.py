@@ -10,6 +10,7 @@ import ssl
 import subprocess
 import time
 
+import paho.mqtt.client as paho
 import pytest
 import uamqp
 from uamqp import authentication
@@ -17,7 +18,7 @@ from uamqp import authentication
 import sas
 from adapters import GatewayHub, Stream, proto
 from certificates import Certificate
-from mqtt import Mqtt
+from mqtt import Mqtt, packet, text
 from raw_device import RawDevice
 from test_matrix_x509 import register
 from three_nodes import NODES
@@ -120,6 +121,21 @@ async def wrong_subscription(device):
     await client.disconnect()
 
 
+def mqtt_over_websocket(device, token):
+    client = paho.Client(device.id, transport="websockets", reconnect_on_failure=False)
+    client.ws_set_options(path="/$iothub/websocket")
+    client.tls_set(device.hub.ca)
+    client.username_pw_set(device.user, token)
+    client.connect("localhost", 443)
+    until(lambda: client.loop(), "the hub closes the connection")
+
+
+async def too_many_filters(device):
+    client = await Mqtt.connect(device)
+    client.send(packet(0x82, b"\x00\x01" + (text("topic") + b"\x01") * 65))
+    await client.until_closed()
+
+
 async def oversized_transfer(device):
     """SDKs check the size themselves, so this needs a client that does not."""
     client = await RawDevice.connect(device)
@@ -155,9 +171,11 @@ MISTAKES = [
     ("mqtt", "wrong_thumbprint", "thumbprint", lambda it: with_certificate(it, "selfSigned", it.id)),
     ("mqtt", "wrong_common_name", '"x"', lambda it: with_certificate(it, "certificateAuthority", "x")),
     ("mqtt", "certificate_not_trusted", "not trusted", lambda it: with_certificate(it, "certificateAuthority", it.id)),
+    ("mqtt", "limit_exceeded", "too many topic filters", lambda it: asyncio.run(too_many_filters(it))),
     ("mqtt", "replaced", "second connection", lambda it: asyncio.run(second_connection(it))),
     ("mqtt", "keep_alive_timeout", "keep-alive", lambda it: asyncio.run(silence(it))),
     (None, "unknown_topic", "commands/#", lambda it: asyncio.run(wrong_subscription(it))),
+    ("mqtt-ws", "token_expired", "expired", lambda it: mqtt_over_websocket(it, expired(it))),
     ("amqp", "wrong_key", "wrong key", lambda it: amqp(it, it.token(WRONG_KEY))),
     ("amqp", "token_expired", "expired", lambda it: amqp(it, expired(it))),
     ("amqp", "token_malformed", "not a SAS token", lambda it: amqp(it, it.primary)),

@@ -78,6 +78,11 @@ class Device:
         """Registers a module of this device and returns it."""
         return Module(self.hub, self.hub.registry.create_module(self.id, module_id))
 
+    def logged_causes(self):
+        """Returns the causes in the device log, with their protocols."""
+        entries = self.hub.registry.request("GET", f"/devices/{self.id}/log").json["entries"]
+        return {(entry["cause"], entry["protocol"]) for entry in entries}
+
     @property
     def connection_string(self):
         return f"HostName={self.hub.hostname};DeviceId={self.id};SharedAccessKey={self.primary}"
