@@ -97,8 +97,8 @@ def test_service_recovers_from_a_crash_and_from_a_backup(machine, arch):
 
     machine.run("systemctl enable --now ironhub-backup.timer; systemctl start ironhub-backup.service")
     assert "ironhub-backup.service" in machine.run("systemctl list-timers")
-    machine.run(f"systemctl stop ironhub; rm -r {DATA}\n"
-                f"ironhub backup restore /var/backups/ironhub/* --data-dir {DATA}\n"
+    machine.run(f"systemctl stop ironhub\n"
+                f"ironhub backup restore /var/backups/ironhub --data-dir {DATA} --replace\n"
                 "systemctl start ironhub")
     check_hub(machine, credentials)
     assert machine.run("find /var/lib/ironhub ! -user ironhub") == ""

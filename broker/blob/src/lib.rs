@@ -44,7 +44,7 @@ pub use bearer::CredentialCheck;
 pub use containers::ContainerName;
 pub use error::BlobError;
 #[cfg(feature = "cloud-storage")]
-pub use exchange::bucket::open_bucket;
+pub use exchange::bucket::Bucket;
 pub use exchange::{BlobReader, BlobWriter, Lines, SasContainer};
 pub use name::{BlobName, NameError};
 pub use remote::RemoteStorage;

@@ -11,7 +11,7 @@ use super::{ClientError, RestClient, blobs};
 
 /// A running backup. All parts use one connection, so that a distant hub is not slowed down by handshakes.
 pub struct BackupReader {
-    /// Hexadecimal digits that tell the hub from others with the same host name.
+    /// Hexadecimal digits that tell the hub from others with the same host name, also from its restored copies.
     pub hub: String,
     rest: RestClient,
     path: String,

@@ -27,6 +27,13 @@ impl UnixMs {
             .unwrap_or_else(|| NEVER_ISO8601.to_owned())
     }
 
+    /// Formats the time as `20261225T214502Z`.
+    pub fn file_name_time(self) -> String {
+        let seconds =
+            self.iso8601().chars().take(19).filter(char::is_ascii_alphanumeric).collect::<String>();
+        seconds + "Z"
+    }
+
     /// The text of a time in the registry's JSON: with seven fractional digits. Zero becomes [`NEVER_ISO8601`].
     pub fn registry_time(self) -> String {
         match self {

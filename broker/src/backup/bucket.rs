@@ -2,24 +2,34 @@
 
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use anyhow::Context;
+use object_store::ObjectStoreExt;
 use object_store::buffered::{BufReader, BufWriter};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
 
 use super::location::{Folder, Location, NewFile};
-use crate::blob::open_bucket;
+use crate::blob::Bucket;
 use crate::outbound::{Networks, Outbound};
 
-/// Bytes per request. S3 permits 10,000 parts, so a backup there can have 312 GiB.
+/// Bytes per request of an upload. S3 permits 10,000 parts, so a backup there can have 312 GiB.
 const PART_BYTES: usize = 32 << 20;
+/// Bytes per request of a download. The outbound client refuses much larger responses.
+const RANGE_BYTES: usize = 4 << 20;
+/// Words in an error, and the usual solution.
+const HINTS: [(&str, &str); 3] = [
+    ("certificate", "; if the storage has its own certificate authority, add --outbound-ca-file"),
+    ("169.254.169.254", "; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+    (
+        "403 Forbidden",
+        "; the credentials must permit to read, write, list and delete in the whole bucket or container",
+    ),
+];
 
-struct Bucket {
-    objects: Arc<dyn ObjectStore>,
+struct BucketFolder {
+    bucket: Bucket,
     prefix: Path,
     /// The URL of the folder, without its token.
     url: String,
@@ -33,58 +43,70 @@ pub(super) fn parse(
     runtime: &Handle,
 ) -> anyhow::Result<Location> {
     let outbound = Outbound::new(Networks::default(), ca_file).context("--outbound-ca-file")?;
-    let (objects, path) = open_bucket(url, &outbound)?;
+    let (bucket, path) = Bucket::open(url, &outbound)?;
     let name = path.rsplit('/').next().filter(|name| name.contains('.')).unwrap_or_default();
     let prefix = Path::from_url_path(&path[..path.len() - name.len()])?;
     let address = url.split('?').next().unwrap_or_default();
     let url = address[..address.len() - name.len()].trim_end_matches('/').to_owned();
-    let bucket = Bucket { objects, prefix, url, runtime: runtime.clone() };
-    Ok(Location { folder: Box::new(bucket), name: (!name.is_empty()).then(|| name.to_owned()) })
+    let folder = BucketFolder { bucket, prefix, url, runtime: runtime.clone() };
+    Ok(Location { folder: Box::new(folder), name: (!name.is_empty()).then(|| name.to_owned()) })
 }
 
-impl Bucket {
+impl BucketFolder {
     fn path(&self, name: &str) -> Path {
         self.prefix.clone().join(name)
     }
 }
 
-impl Folder for Bucket {
+impl Folder for BucketFolder {
     fn describe(&self, name: &str) -> String {
         format!("{}/{name}", self.url)
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let listed = self.runtime.block_on(self.objects.list_with_delimiter(Some(&self.prefix)));
-        let objects = listed.map_err(hide_token)?.objects;
+        let listed =
+            self.runtime.block_on(self.bucket.objects.list_with_delimiter(Some(&self.prefix)));
+        let objects = listed.map_err(explain)?.objects;
         Ok(objects.iter().filter_map(|it| it.location.filename().map(str::to_owned)).collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read>> {
         let found =
-            self.runtime.block_on(self.objects.head(&self.path(name))).map_err(hide_token)?;
-        let reader = BufReader::with_capacity(self.objects.clone(), &found, PART_BYTES);
+            self.runtime.block_on(self.bucket.objects.head(&self.path(name))).map_err(explain)?;
+        let reader = BufReader::with_capacity(self.bucket.objects.clone(), &found, RANGE_BYTES);
         Ok(Box::new(Download { reader, runtime: self.runtime.clone() }))
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>> {
-        let writer = BufWriter::with_capacity(self.objects.clone(), self.path(name), PART_BYTES);
+        let writer =
+            BufWriter::with_capacity(self.bucket.objects.clone(), self.path(name), PART_BYTES);
         let writer = Some(writer.with_max_concurrency(2));
         Ok(Box::new(Upload { writer, runtime: self.runtime.clone() }))
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        self.runtime.block_on(self.objects.delete(&self.path(name))).map_err(hide_token)
+        self.runtime.block_on(self.bucket.delete(&self.path(name))).map_err(explain)
     }
 }
 
-/// Errors contain the URL of their request, and the output of a scheduled backup goes to a log.
-fn hide_token(error: impl ToString) -> io::Error {
-    let text = error.to_string();
+/// Adds the cause and a hint. Removes tokens, because the output of a scheduled backup goes to a log.
+fn explain(error: impl Into<anyhow::Error>) -> io::Error {
+    let error = error.into();
+    let mut text = error.to_string();
+    let cause = error.root_cause().to_string();
+    if !text.contains(&cause) {
+        text = format!("{text}: {cause}");
+    }
+    if let Some((start, xml)) = text.split_once("<?xml") {
+        let code = xml.split("<Code>").nth(1).and_then(|rest| rest.split('<').next());
+        text = format!("{start}{}", code.unwrap_or_default());
+    }
+    let hint = HINTS.iter().find(|(words, _)| text.contains(words)).map_or("", |(_, hint)| hint);
     let words = text.split(' ').map(|word| match word.split_once('?') {
         Some((address, _)) if address.contains("://") => address,
         _ => word,
     });
-    io::Error::other(words.collect::<Vec<_>>().join(" "))
+    io::Error::other(words.collect::<Vec<_>>().join(" ") + hint)
 }
 
 struct Download {
@@ -94,7 +116,7 @@ struct Download {
 
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.runtime.block_on(self.reader.read(buffer)).map_err(hide_token)
+        self.runtime.block_on(self.reader.read(buffer)).map_err(explain)
     }
 }
 
@@ -107,7 +129,7 @@ struct Upload {
 impl Write for Upload {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         let writer = self.writer.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        let written = self.runtime.block_on(writer.write(data)).map_err(hide_token);
+        let written = self.runtime.block_on(writer.write(data)).map_err(explain);
         // The writer must not be used after an error.
         written.inspect_err(|_| self.abort())
     }
@@ -120,7 +142,7 @@ impl Write for Upload {
 impl NewFile for Upload {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
         let mut writer = self.writer.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        self.runtime.block_on(writer.shutdown()).map_err(hide_token)
+        self.runtime.block_on(writer.shutdown()).map_err(explain)
     }
 }
 

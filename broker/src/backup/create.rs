@@ -3,14 +3,16 @@
 use std::io::Write;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use bytes::Bytes;
+use ironhub_cli::CommandError;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::envelope::{self, Recipient};
 use super::location::{self, Location};
 use super::summary::{Summary, Verifier};
-use super::{CreateArgs, envelope, print_result};
+use super::{CreateArgs, print_result, usage};
 use crate::client::backups::BackupReader;
 use crate::client::{ClientError, RestClient};
 use crate::clock;
@@ -23,12 +25,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const ATTEMPTS_MAX: u32 = 3;
 
 pub(super) fn run(args: &CreateArgs, runtime: &Runtime) -> anyhow::Result<()> {
-    let rest = args.connection.rest()?;
+    let rest = args.connection.rest().map_err(CommandError::from)?;
     let target = Location::parse(&args.target, &args.shared, runtime)?;
-    ensure!(
-        args.keep.is_none() || target.name.is_none(),
-        "--keep needs a directory, bucket or container; end its name with /"
-    );
+    if args.keep.is_some() && target.name.is_some() {
+        return Err(usage("--keep needs a directory, bucket or container; end its name with /"));
+    }
+    // The error does not repeat the value, which may be a private key.
+    let recipients = args.recipient.iter().map(|text| envelope::parse_recipient(text));
+    let recipients: Vec<Recipient> = recipients.collect::<Option<_>>().ok_or_else(|| {
+        usage("--recipient must be a public key of age; `age-keygen -y KEY_FILE` prints it")
+    })?;
     let mut download = Download::new(&rest, runtime)?;
     let mut attempt = 1;
     let (summary, name) = loop {
@@ -36,7 +42,7 @@ pub(super) fn run(args: &CreateArgs, runtime: &Runtime) -> anyhow::Result<()> {
         let hub = format!("{}-{}", rest.account.host, backup.hub);
         let new_name = location::new_name(&hub, clock::now(), !args.recipient.is_empty());
         let name = target.name.clone().unwrap_or(new_name);
-        let stored = download.store(&mut backup, args, &target, &name);
+        let stored = download.store(&mut backup, &recipients, &target, &name);
         report(&backup, &stored, runtime);
         match stored {
             Err(error) if download.has_ended && attempt < ATTEMPTS_MAX && !target.is_stream() => {
@@ -99,14 +105,14 @@ impl<'a> Download<'a> {
     fn store(
         &mut self,
         backup: &mut BackupReader,
-        args: &CreateArgs,
+        recipients: &[Recipient],
         target: &Location,
         name: &str,
     ) -> anyhow::Result<Summary> {
         let path = target.folder.describe(name);
         let writing = format!("writing {path}");
         let file = target.folder.create(name).context(writing.clone())?;
-        let mut file = envelope::wrap(file, &args.recipient).context(writing.clone())?;
+        let mut file = envelope::wrap(file, recipients).context(writing.clone())?;
         let parts = PartReader::new(|number| {
             let part = self.read(backup, number)?;
             file.write_all(part.as_deref().unwrap_or_default()).context(writing.clone())?;

@@ -2,7 +2,6 @@
 
 use std::io::{self, Cursor, Read};
 use std::path::Path;
-use std::str::FromStr;
 
 use age::stream::StreamWriter;
 use anyhow::Context;
@@ -14,36 +13,21 @@ const AGE_MAGIC: &[u8] = b"age-";
 const LZ4_MAGIC: &[u8] = &[0x04, 0x22, 0x4d, 0x18];
 
 /// A public key of age.
-#[derive(Clone)]
-pub(super) enum Recipient {
-    #[expect(deprecated, reason = "`age-keygen` of Debian 12 and 13 makes only these keys")]
-    X25519(age::x25519::Recipient),
-    PostQuantum(Box<age::pq::Recipient>),
-}
+pub(super) type Recipient = Box<dyn age::Recipient>;
 
-impl std::fmt::Debug for Recipient {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("Recipient")
+#[expect(deprecated, reason = "`age-keygen` of Debian 12 and 13 makes only X25519 keys")]
+pub(super) fn parse_recipient(text: &str) -> Option<Recipient> {
+    match text.parse::<age::x25519::Recipient>() {
+        Ok(key) => Some(Box::new(key)),
+        Err(_) => Some(Box::new(text.parse::<age::pq::Recipient>().ok()?)),
     }
 }
 
-impl FromStr for Recipient {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let key = text.parse().map(Self::X25519);
-        key.or_else(|_| text.parse().map(|key| Self::PostQuantum(Box::new(key))))
-            .map_err(|_| "must be a public key of age; `age-keygen -y KEY_FILE` prints it")
-    }
-}
-
-impl Recipient {
-    fn key(&self) -> &dyn age::Recipient {
-        match self {
-            Self::X25519(key) => key,
-            Self::PostQuantum(key) => &**key,
-        }
-    }
+/// Whether a file begins like the result of [`wrap`], or is empty.
+pub(super) fn may_be_backup(file: impl Read) -> io::Result<bool> {
+    let mut start = Vec::new();
+    file.take(LZ4_MAGIC.len() as u64).read_to_end(&mut start)?;
+    Ok([AGE_MAGIC, LZ4_MAGIC, &[]].contains(&start.as_slice()))
 }
 
 /// Compresses what is written to the file, and encrypts it if there are recipients.
@@ -52,7 +36,7 @@ pub(super) fn wrap(
     recipients: &[Recipient],
 ) -> anyhow::Result<Box<dyn NewFile>> {
     if !recipients.is_empty() {
-        let encryptor = age::Encryptor::with_recipients(recipients.iter().map(Recipient::key))?;
+        let encryptor = age::Encryptor::with_recipients(recipients.iter().map(AsRef::as_ref))?;
         file = Box::new(encryptor.wrap_output(file)?);
     }
     let frame = FrameInfo::new().block_size(BlockSize::Max256KB).content_checksum(true);

@@ -1,16 +1,16 @@
 //! The places of backups: files, directories, buckets and the standard streams. Also the names of backups in a directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, IsTerminal, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use ironhub_domain::time::UnixMs;
 use tokio::runtime::Runtime;
 
-use super::SharedArgs;
+use super::{SharedArgs, envelope, usage};
 
 /// The name for standard input and output.
 const STREAM: &str = "-";
@@ -45,17 +45,17 @@ pub(super) struct Location {
 impl Location {
     #[cfg_attr(not(feature = "cloud-storage"), expect(unused_variables, reason = "only for URLs"))]
     pub(super) fn parse(text: &str, args: &SharedArgs, runtime: &Runtime) -> anyhow::Result<Self> {
-        if let Some((scheme, _)) = text.split_once("://") {
-            ensure!(
-                ["s3", "https", "http"].contains(&scheme),
-                "{scheme}:// is not supported; use a path, s3://BUCKET/, or the SAS URL of a container"
-            );
+        if ["s3://", "https://", "http://"].iter().any(|scheme| text.starts_with(scheme)) {
             #[cfg(feature = "cloud-storage")]
             return super::bucket::parse(text, args.outbound_ca_file.clone(), runtime.handle());
             #[cfg(not(feature = "cloud-storage"))]
             bail!("this program was built without the feature cloud-storage; use a path");
         }
-        ensure!(!text.is_empty(), "FILE|DIR|URL must not be empty");
+        if text.is_empty() || text.split('/').next().is_some_and(|first| first.ends_with(':')) {
+            return Err(usage(
+                "FILE|DIR|URL must be a path, s3://BUCKET/, or the SAS URL of a container",
+            ));
+        }
         let path = Path::new(text);
         let is_folder = text.ends_with('/') || text != STREAM && path.is_dir();
         let name = path.file_name().filter(|_| !is_folder);
@@ -93,8 +93,11 @@ impl Location {
 
 /// Returns `ironhub-HUB-20261225T214502Z.backup`, with `.age` at the end if it is encrypted.
 pub(super) fn new_name(hub: &str, now: UnixMs, is_encrypted: bool) -> String {
-    let time: String = now.iso8601().chars().take(19).filter(char::is_ascii_alphanumeric).collect();
-    format!("ironhub-{hub}-{time}Z.backup{}", if is_encrypted { ".age" } else { "" })
+    format!(
+        "ironhub-{hub}-{}.backup{}",
+        now.file_name_time(),
+        if is_encrypted { ".age" } else { "" }
+    )
 }
 
 /// Returns the hub in a result of [`new_name`].
@@ -105,13 +108,16 @@ fn hub_of(name: &str) -> Option<&str> {
 }
 
 fn find_newest(names: &[String]) -> anyhow::Result<String> {
-    let hubs: BTreeSet<&str> = names.iter().filter_map(|name| hub_of(name)).collect();
-    ensure!(hubs.len() < 2, "there are backups of several hubs, {hubs:?}; name one file");
-    let newest = names.iter().filter(|name| hub_of(name).is_some()).max();
-    let Some(newest) = newest else {
-        bail!("no file with a name like ironhub-HUB-TIME.backup found; name the file");
-    };
-    Ok(newest.clone())
+    let sorted: BTreeSet<&String> = names.iter().collect();
+    let newest: BTreeMap<&str, &String> =
+        sorted.into_iter().filter_map(|name| Some((hub_of(name)?, name))).collect();
+    match newest.into_values().collect::<Vec<_>>()[..] {
+        [] => bail!("no file with a name like ironhub-HOST-ID-TIME.backup found; name the file"),
+        [newest] => Ok(newest.clone()),
+        ref several => {
+            bail!("there are backups of several hubs; name one of their newest files: {several:?}")
+        }
+    }
 }
 
 /// Includes the partial files of commands that were killed.
@@ -145,6 +151,9 @@ impl Folder for Directory {
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read>> {
         if name == STREAM {
+            if io::stdin().is_terminal() {
+                return Err(io::Error::other("standard input is a terminal; redirect it"));
+            }
             return Ok(Box::new(io::stdin()));
         }
         Ok(Box::new(BufReader::new(File::open(self.0.join(name))?)))
@@ -161,6 +170,11 @@ impl Folder for Directory {
         // The rename at the end would replace a device or a named pipe.
         if fs::metadata(&path).is_ok_and(|it| !it.is_file()) {
             return Err(io::Error::other("this is not a regular file; use - for standard output"));
+        }
+        if path.exists() && !envelope::may_be_backup(File::open(&path)?)? {
+            return Err(io::Error::other(
+                "this file exists and is not a backup; choose another name",
+            ));
         }
         DirBuilder::new().recursive(true).mode(0o700).create(self.path())?;
         let partial = self.path().join(format!("{name}{PARTIAL}"));

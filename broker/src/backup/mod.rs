@@ -17,13 +17,12 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use ironhub_cli::connection::{ConnectionArgs, ConnectionError};
-use ironhub_cli::{EXIT_REFUSED, EXIT_USAGE, complain};
+use ironhub_cli::connection::ConnectionArgs;
+use ironhub_cli::{CommandError, EXIT_REFUSED, complain};
 use tokio::runtime::Runtime;
 
 use crate::clock;
 use crate::node::backup::restore::Restore;
-use envelope::Recipient;
 use location::Location;
 use summary::{Summary, Verifier};
 
@@ -87,7 +86,7 @@ struct CreateArgs {
     target: String,
     /// Encrypt for this public key of age (age1...); can be repeated
     #[arg(long, env = "IRONHUB_BACKUP_RECIPIENT", value_name = "KEY", value_delimiter = ',')]
-    recipient: Vec<Recipient>,
+    recipient: Vec<String>,
     /// Delete older backups of this hub in the directory, so that this number remains [default: delete none]
     #[arg(long, env = "IRONHUB_BACKUP_KEEP", value_name = "NUMBER")]
     keep: Option<NonZeroUsize>,
@@ -136,7 +135,12 @@ struct SharedArgs {
 pub fn run(args: &BackupArgs) -> ExitCode {
     let Err(error) = try_run(&args.command) else { return ExitCode::SUCCESS };
     complain(&format!("{error:#}"));
-    ExitCode::from(if error.is::<ConnectionError>() { EXIT_USAGE } else { EXIT_REFUSED })
+    ExitCode::from(error.downcast_ref().map_or(EXIT_REFUSED, CommandError::exit_code))
+}
+
+/// The error for an invalid argument.
+fn usage(text: impl Into<String>) -> anyhow::Error {
+    CommandError::Usage(text.into()).into()
 }
 
 fn try_run(command: &Command) -> anyhow::Result<()> {

@@ -9,7 +9,7 @@ use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
 use crate::blob::backup::MANIFEST;
-use crate::node::backup::format::{Decoder, Entry, Header, Missing};
+use crate::node::backup::format::{BackupEntry, Decoder, Header, Missing};
 
 /// Interval between two lines about the progress if there is no terminal, for the logs of scheduled backups.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ impl<'a> Verifier<'a> {
     ) -> anyhow::Result<Self> {
         let started = Instant::now();
         let mut decoder = Decoder::new(content)?;
-        let Some(Entry::Header(header)) = decoder.read()? else {
+        let Some(BackupEntry::Header(header)) = decoder.read()? else {
             bail!("the backup is damaged: it has no header");
         };
         let style = ProgressStyle::with_template("{msg} [{bar:30}] {bytes} {bytes_per_sec} {eta}")?;
@@ -60,26 +60,26 @@ impl<'a> Verifier<'a> {
     }
 
     /// Returns the next entry, or `None` at the end of an intact backup.
-    pub(super) fn read(&mut self) -> anyhow::Result<Option<Entry>> {
+    pub(super) fn read(&mut self) -> anyhow::Result<Option<BackupEntry>> {
         let Some(entry) = self.decoder.read()? else { return Ok(None) };
         let summary = &mut self.summary;
         match &entry {
-            Entry::FilesOfNode { bytes } => self.bar.inc_length(*bytes),
-            Entry::Files { pieces } => {
+            BackupEntry::FilesOfNode { bytes } => self.bar.inc_length(*bytes),
+            BackupEntry::Files { pieces } => {
                 summary.files += pieces.iter().filter(|it| it.file == MANIFEST).count() as u64;
                 summary.bytes += pieces.iter().map(|it| it.content.len() as u64).sum::<u64>();
             }
-            Entry::Records { rows } | Entry::Events { rows } => {
+            BackupEntry::Records { rows } | BackupEntry::Events { rows } => {
                 let sizes = rows.iter().map(|(key, value)| (key.len() + value.len()) as u64);
                 summary.bytes += sizes.sum::<u64>();
             }
-            Entry::Missing(missing) => {
+            BackupEntry::Missing(missing) => {
                 self.bar.suspend(|| eprintln!("warning: {}", describe(missing)));
                 if summary.missing.len() < MISSING_LISTED_MAX {
                     summary.missing.push(missing.clone());
                 }
             }
-            Entry::Header(_) | Entry::End => {}
+            BackupEntry::Header(_) | BackupEntry::End => {}
         }
         self.show_progress();
         Ok(Some(entry))
@@ -115,6 +115,10 @@ fn describe(Missing { node, file, reason }: &Missing) -> String {
     }
 }
 
+fn count(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", HumanCount(number), if number == 1 { "" } else { "s" })
+}
+
 impl Summary {
     /// Whether the backup has the files of all nodes.
     pub(super) fn is_complete(&self) -> bool {
@@ -129,13 +133,14 @@ impl Summary {
         let Header { hostname, created, partitions, devices, events, .. } = &self.header;
         format!(
             "{verb} {} in {:.1} s\n\
-             hub {hostname} at {}: {} devices, {} events, {} large files, {partitions} partitions, {} uncompressed{}",
+             hub {hostname} at {}: {}, {}, {}, {}, {} uncompressed{}",
             self.location,
             self.started.elapsed().as_secs_f64(),
             UnixMs(*created).iso8601(),
-            HumanCount(*devices),
-            HumanCount(*events),
-            HumanCount(self.files),
+            count(*devices, "device"),
+            count(*events, "event"),
+            count(self.files, "large file"),
+            count((*partitions).into(), "partition"),
             HumanBytes(self.bytes),
             if self.is_complete() { "" } else { "; some files are missing" },
         )

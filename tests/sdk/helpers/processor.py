@@ -31,7 +31,7 @@ class Processor:
     def on_event(self, context, event):
         if event is not None:
             self.first_numbers.setdefault(context.partition_id, event.sequence_number)
-            self.bodies.append(event.body_as_str())
+            self.bodies.append(b"".join(event.body).decode(errors="replace"))
             context.update_checkpoint(event)
 
     def close(self):

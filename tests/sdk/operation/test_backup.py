@@ -266,6 +266,7 @@ def test_only_an_intact_backup_replaces_a_stopped_hub(hubs, tmp_path):
         assert (hub.data / secret).read_bytes() not in content, "a backup admits no node to the old hub"
     assert (hub.data / "ca.key").read_bytes() in content
     hub.device("newer")
+    assert "not a backup" in backup(hub, "create", hub.ca, expect=1).stderr
     assert "another ironhub process" in backup(hub, "restore", file, "--replace", expect=1).stderr
     hub.stop()
     assert "--replace" in backup(hub, "restore", file, expect=1).stderr
@@ -284,9 +285,10 @@ def test_only_an_intact_backup_replaces_a_stopped_hub(hubs, tmp_path):
     assert hub.start().registry.get("newer").status == 200
 
 
-def test_backups_in_azure_blob_storage_and_s3(hubs, azurite, s3, monkeypatch):  # noqa: F811
+def test_backups_in_azure_blob_storage_in_s3_and_in_a_hub(hubs, azurite, s3, monkeypatch):  # noqa: F811
     hub = hubs(OneNodeHub, "hub", *PARTITIONS).start()
-    hub.device("sensor")
+    # Uploads and downloads of this backup have several parts.
+    upload_client(hub.device("sensor"), "noise").upload_blob(os.urandom(34 << 20))
     old = f"daily/{old_name(hub)}"
     blobs = ContainerClient(f"{azurite}/{ACCOUNT}", "backups", credential={"account_name": ACCOUNT, "account_key": KEY})
     blobs.create_container()
@@ -297,13 +299,20 @@ def test_backups_in_azure_blob_storage_and_s3(hubs, azurite, s3, monkeypatch):  
         monkeypatch.setenv(f"AWS_{name}", value)
     bucket = boto3.resource("s3", endpoint_url=s3).create_bucket(Bucket="backups")
     bucket.put_object(Key=old, Body=b"")
+    own = container(hub, new_container(hub, "backups"))
+    own.upload_blob(old, b"")
+    own_url = cli(hub, "storage", "sas", "--container", "backups").stdout.strip().replace("?", "/daily?")
+    monkeypatch.delenv("SSL_CERT_FILE", raising=False)
+    assert "--outbound-ca-file" in backup(hub, "verify", own_url, expect=1).stderr
+    monkeypatch.setenv("IRONHUB_OUTBOUND_CA_FILE", hub.ca)
     for place, list_names in [
         (f"{azurite}/{ACCOUNT}/backups/daily/?{token}", blobs.list_blob_names),
         ("s3://backups/daily", lambda: [it.key for it in bucket.objects.all()]),
+        (own_url, own.list_blob_names),
     ]:
         created = backup(hub, "create", place, "--keep", "1")
         [name] = list_names()
         assert name != old and name in created.stdout and "sig=" not in created.stdout + created.stderr
         assert json.loads(backup(hub, "verify", place, "--json").stdout)["devices"] == 1
-    refused = backup(hub, "create", f"{azurite}/{ACCOUNT}/other?{token}", expect=1)
-    assert "sig=" not in refused.stderr
+    refused = backup(hub, "verify", f"{azurite}/{ACCOUNT}/other?{token}", expect=1)
+    assert "sig=" not in refused.stderr and "<" not in refused.stderr, refused.stderr

@@ -2,31 +2,55 @@
 
 use std::sync::Arc;
 
-use ironhub_net::outbound::Outbound;
-use object_store::ObjectStore;
+use ironhub_client::percent;
+use ironhub_net::outbound::{ObjectClient, Outbound};
 use object_store::aws::AmazonS3Builder;
+use object_store::client::{HttpRequestBody, HttpService};
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
 
 use super::azure::{AzureContainer, client, retries};
 use super::url::ContainerUrl;
 
-/// Opens `s3://BUCKET[/PATH]` with the credentials of the variables `AWS_*`, or a URL of Azure Blob Storage with a SAS
-/// token. Returns the bucket or container, and the path in it. Makes no connection.
-pub fn open_bucket(
-    url: &str,
-    outbound: &Outbound,
-) -> anyhow::Result<(Arc<dyn ObjectStore>, String)> {
-    let outbound = &outbound.to_any_address();
-    if let Some(address) = url.strip_prefix("s3://") {
-        let (bucket, path) = address.split_once('/').unwrap_or((address, ""));
-        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retries());
-        return Ok((
-            Arc::new(builder.with_http_connector(client(outbound)?).build()?),
-            path.into(),
-        ));
+/// A bucket of S3, or a container of Azure Blob Storage.
+pub struct Bucket {
+    /// The objects in it.
+    pub objects: Arc<dyn ObjectStore>,
+    /// The SAS URL of a container.
+    container: Option<String>,
+    client: ObjectClient,
+}
+
+impl Bucket {
+    /// Opens `s3://BUCKET[/PATH]` with the credentials of the variables `AWS_*`, or a URL of Azure Blob Storage with a SAS
+    /// token. Also returns the path in the bucket. Makes no connection.
+    pub fn open(url: &str, outbound: &Outbound) -> anyhow::Result<(Self, String)> {
+        let outbound = &outbound.to_any_address();
+        let client = client(outbound)?;
+        if let Some(address) = url.strip_prefix("s3://") {
+            let (bucket, path) = address.split_once('/').unwrap_or((address, ""));
+            let builder =
+                AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retries());
+            let objects = Arc::new(builder.with_http_connector(client.clone()).build()?);
+            return Ok((Self { objects, container: None, client }, path.into()));
+        }
+        let (container, path) = split_container(url);
+        let objects = AzureContainer::open(&ContainerUrl::parse(&container)?, outbound)?.objects;
+        Ok((Self { objects, container: Some(container), client }, path))
     }
-    let (container, path) = split_container(url);
-    let container = AzureContainer::open(&ContainerUrl::parse(&container)?, outbound)?;
-    Ok((container.objects, path))
+
+    /// Deletes an object. For a container, `object_store` would send a batch request, which other hubs do not support.
+    pub async fn delete(&self, path: &Path) -> anyhow::Result<()> {
+        let Some((container, token)) = self.container.as_ref().and_then(|url| url.split_once('?'))
+        else {
+            return Ok(self.objects.delete(path).await?);
+        };
+        let blob: Vec<String> = path.parts().map(|part| percent::encode(part.as_ref())).collect();
+        let request = http::Request::delete(format!("{container}/{}?{token}", blob.join("/")));
+        let status = self.client.call(request.body(HttpRequestBody::empty())?).await?.status();
+        anyhow::ensure!(status.is_success(), "the storage answered with {status}");
+        Ok(())
+    }
 }
 
 /// Splits a SAS URL into the URL of its container and the path in it.

@@ -17,7 +17,7 @@ use ironhub_domain::document::DocumentKind;
 use ironhub_domain::time::UnixMs;
 
 use super::READ_FILES;
-use super::format::{Decoder, ENTRY_BYTES, Entry, Header, Missing, PartReader, Piece};
+use super::format::{BackupEntry, Decoder, ENTRY_BYTES, Header, Missing, PartReader, Piece};
 use super::sessions::Output;
 use crate::blob::backup::BlobFiles;
 use crate::leader::stored_settings;
@@ -56,7 +56,7 @@ impl Export {
         let Self { cluster, running, view, membership, created } = self;
         let (settings, _) = stored_settings::load(&*cluster.store)?.context("no settings")?;
         let totals = backup::measure(&*view, cluster.partitions)?;
-        output.send(&Entry::Header(Header {
+        output.send(&BackupEntry::Header(Header {
             version: env!("CARGO_PKG_VERSION").into(),
             commands_version: COMMANDS_VERSION.into(),
             hostname: settings.hostname,
@@ -72,13 +72,17 @@ impl Export {
         for node in membership.nodes.into_keys().filter(|node| *node != cluster.node.0) {
             if let Err(error) = copy_files(&cluster, NodeId(node), output) {
                 let reason = format!("{error:#}");
-                output.send(&Entry::Missing(Missing { node, file: String::new(), reason }))?;
+                output.send(&BackupEntry::Missing(Missing {
+                    node,
+                    file: String::new(),
+                    reason,
+                }))?;
             }
         }
         for area in [Area::Records, Area::Events] {
             write_rows(&*view, area, cluster.partitions, output)?;
         }
-        output.send(&Entry::End)
+        output.send(&BackupEntry::End)
     }
 }
 
@@ -113,10 +117,10 @@ fn write_rows(
     output.send(&rows_entry(area, rows))
 }
 
-fn rows_entry(area: Area, rows: Vec<(Bytes, Bytes)>) -> Entry {
+fn rows_entry(area: Area, rows: Vec<(Bytes, Bytes)>) -> BackupEntry {
     match area {
-        Area::Records => Entry::Records { rows },
-        Area::Events => Entry::Events { rows },
+        Area::Records => BackupEntry::Records { rows },
+        Area::Events => BackupEntry::Events { rows },
     }
 }
 
@@ -127,19 +131,19 @@ pub(super) fn write_files_only(
     output: &mut Output,
 ) -> anyhow::Result<()> {
     write_files(dir, node, output)?;
-    output.send(&Entry::End)
+    output.send(&BackupEntry::End)
 }
 
 /// Writes the large blobs of this node. A blob that cannot be read is listed as missing.
 fn write_files(dir: &Path, node: NodeId, output: &mut Output) -> anyhow::Result<()> {
     let files = BlobFiles::new(dir);
-    output.send(&Entry::FilesOfNode { bytes: files.measure()? })?;
+    output.send(&BackupEntry::FilesOfNode { bytes: files.measure()? })?;
     let mut batch = FileBatch { output, pieces: Vec::new(), bytes: 0 };
     files.visit_folders(|folder| match batch.add_blob(&files, folder) {
         Err(error) if !batch.output.is_closed() => {
             let file = files.describe(folder);
             let reason = format!("{error:#}");
-            batch.output.send(&Entry::Missing(Missing { node: node.0, file, reason }))
+            batch.output.send(&BackupEntry::Missing(Missing { node: node.0, file, reason }))
         }
         added => added,
     })?;
@@ -177,7 +181,7 @@ impl FileBatch<'_> {
 
     fn flush(&mut self) -> anyhow::Result<()> {
         self.bytes = 0;
-        self.output.send(&Entry::Files { pieces: std::mem::take(&mut self.pieces) })
+        self.output.send(&BackupEntry::Files { pieces: std::mem::take(&mut self.pieces) })
     }
 }
 

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The checksum is the SHA-256 of the previous checksum and the entry, so a reader notices damaged, missing and reordered
-//! frames before it uses them. The first entry is a [`Header`], and the last one [`Entry::End`].
+//! frames before it uses them. The first entry is a [`Header`], and the last one [`BackupEntry::End`].
 
 use std::io::{self, ErrorKind, Read};
 
@@ -23,7 +23,7 @@ pub const ENTRY_BYTES_MAX: usize = 64 << 20;
 
 /// A part of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entry {
+pub enum BackupEntry {
     Header(Header),
     /// The files of a node follow, with about this number of bytes.
     FilesOfNode {
@@ -80,7 +80,7 @@ pub struct Missing {
     pub reason: String,
 }
 
-choice!(Entry {
+choice!(BackupEntry {
     1 Header(header),
     2 FilesOfNode { 1 bytes },
     3 Files { 1 pieces },
@@ -113,7 +113,7 @@ impl Chain {
 pub(super) struct Encoder(Chain);
 
 impl Encoder {
-    pub(super) fn encode(&mut self, entry: &Entry) -> Bytes {
+    pub(super) fn encode(&mut self, entry: &BackupEntry) -> Bytes {
         let magic: &[u8] = if self.0.0.is_none() { MAGIC } else { &[] };
         let entry = wire::encode(entry);
         let length = (entry.len() as u32).to_be_bytes();
@@ -135,8 +135,8 @@ impl<R: Read> Decoder<R> {
         Ok(Self { source, chain: Chain::default() })
     }
 
-    /// Returns `None` instead of [`Entry::End`], after it has checked that nothing follows.
-    pub fn read(&mut self) -> anyhow::Result<Option<Entry>> {
+    /// Returns `None` instead of [`BackupEntry::End`], after it has checked that nothing follows.
+    pub fn read(&mut self) -> anyhow::Result<Option<BackupEntry>> {
         let mut length = [0; 4];
         self.source.read_exact(&mut length).map_err(explain)?;
         let length = u32::from_be_bytes(length) as usize;
@@ -146,8 +146,8 @@ impl<R: Read> Decoder<R> {
         let checksum = frame.split_off(length);
         ensure!(self.chain.advance(&frame) == checksum, "the backup is damaged: wrong checksum");
         match wire::decode(frame.into()).context("the backup needs a newer version of ironhub")? {
-            Entry::End if self.source.read(&mut [0]).map_err(explain)? == 0 => Ok(None),
-            Entry::End => bail!("the backup is damaged: data follows its end"),
+            BackupEntry::End if self.source.read(&mut [0]).map_err(explain)? == 0 => Ok(None),
+            BackupEntry::End => bail!("the backup is damaged: data follows its end"),
             entry => Ok(Some(entry)),
         }
     }
@@ -199,7 +199,7 @@ impl<F: FnMut(u64) -> anyhow::Result<Option<Bytes>>> Read for PartReader<F> {
 mod tests {
     use super::*;
 
-    fn decode(bytes: &[u8]) -> anyhow::Result<Vec<Entry>> {
+    fn decode(bytes: &[u8]) -> anyhow::Result<Vec<BackupEntry>> {
         let mut decoder = Decoder::new(bytes)?;
         std::iter::from_fn(|| decoder.read().transpose()).collect()
     }
@@ -207,10 +207,10 @@ mod tests {
     #[test]
     fn every_change_of_a_backup_is_noticed() {
         let entries = [
-            Entry::Header(Header { partitions: 4, ..Header::default() }),
-            Entry::Records { rows: vec![("key".into(), Bytes::new())] },
-            Entry::Events { rows: vec![("key".into(), "value".into())] },
-            Entry::End,
+            BackupEntry::Header(Header { partitions: 4, ..Header::default() }),
+            BackupEntry::Records { rows: vec![("key".into(), Bytes::new())] },
+            BackupEntry::Events { rows: vec![("key".into(), "value".into())] },
+            BackupEntry::End,
         ];
         let mut encoder = Encoder::default();
         let frames = entries.each_ref().map(|entry| encoder.encode(entry));

@@ -21,8 +21,7 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, internal_error};
 use super::membership::Membership;
 use crate::clock;
-use crate::partition::reader::hub_error;
-use crate::partition::{Partition, records};
+use crate::partition::Partition;
 use export::Export;
 pub(super) use sessions::Sessions;
 
@@ -36,11 +35,9 @@ impl Cluster {
         self.share_files(&self.partition(GroupId(0))?).await.map_err(internal_error)?;
         let partitions = self.partitions();
         futures_util::future::try_join_all(partitions.iter().map(Partition::read_barrier)).await?;
-        let hub = records::hub(&*self.store).map_err(hub_error)?.ok_or(HubError::Busy)?;
         let export = Export::new(self.clone(), created).map_err(internal_error)?;
         let id = self.backups.start(created.0, move |output| export.write(output))?;
-        // Tells this hub from others with its host name, and stays the same after a restore.
-        Ok(json!({ "id": id.to_string(), "hub": format!("{:08x}", hub.created.0 as u32) }))
+        Ok(json!({ "id": id.to_string(), "hub": hex::encode(&self.hub.0[..4]) }))
     }
 
     /// Remembers that a client has stored the backup with this id.

@@ -25,7 +25,7 @@ use ironhub_domain::limits::PARTITIONS_MAX;
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::Authority;
 
-use super::format::{Entry, Header};
+use super::format::{BackupEntry, Header};
 use crate::blob::backup::BlobRestorer;
 use crate::node::identity::{NODE_FILE, NodeFile};
 use crate::node::membership::{Membership, store_membership};
@@ -90,14 +90,20 @@ impl Restore {
             (1..=PARTITIONS_MAX).contains(&header.partitions),
             "the backup is damaged: its number of partitions is invalid"
         );
+        ensure!(
+            has_hub(dir) || !has_hub(&dir.join("data")),
+            "{0} is not a data directory, but contains one; use --data-dir {0}/data",
+            dir.display()
+        );
+        if let Some(name) = find_own_entries(dir).next().filter(|_| !replace) {
+            bail!(
+                "{} already contains {name} of a hub; choose an empty --data-dir, or add --replace",
+                dir.display()
+            );
+        }
         become_owner(dir).with_context(|| format!("changing to the owner of {}", dir.display()))?;
         data_dir::open(dir)?;
         let lock = storage::lock(dir)?;
-        ensure!(
-            replace || !has_hub(dir),
-            "{} already contains a hub; choose an empty --data-dir, or add --replace",
-            dir.display()
-        );
         let staging = Staging { dir: dir.to_owned(), new: dir.join(RESTORING), _lock: lock };
         remove_dir(&staging.new)?;
         fs::create_dir(&staging.new)?;
@@ -106,18 +112,18 @@ impl Restore {
         Ok(Self { header: header.clone(), log, store, blobs, staging })
     }
 
-    pub fn apply(&mut self, entry: Entry) -> anyhow::Result<()> {
+    pub fn apply(&mut self, entry: BackupEntry) -> anyhow::Result<()> {
         match entry {
-            Entry::Records { rows } => self.write_rows(Area::Records, rows)?,
-            Entry::Events { rows } => self.write_rows(Area::Events, rows)?,
-            Entry::Files { pieces } => {
+            BackupEntry::Records { rows } => self.write_rows(Area::Records, rows)?,
+            BackupEntry::Events { rows } => self.write_rows(Area::Events, rows)?,
+            BackupEntry::Files { pieces } => {
                 for piece in pieces {
                     self.blobs.append(&piece.folder, &piece.file, &piece.content)?;
                 }
             }
             // The previous node may have failed in the middle of a blob.
-            Entry::FilesOfNode { .. } => self.blobs.discard_partial()?,
-            Entry::Header(_) | Entry::Missing(_) | Entry::End => {}
+            BackupEntry::FilesOfNode { .. } => self.blobs.discard_partial()?,
+            BackupEntry::Header(_) | BackupEntry::Missing(_) | BackupEntry::End => {}
         }
         Ok(())
     }
@@ -190,9 +196,11 @@ impl Staging {
         }
         fs::rename(&self.new, &restored)?;
         sync_file_system(dir)?;
-        let old = dir.join(format!("replaced-{}", now.0));
-        let names = DATA.into_iter().chain(TEMPORARY).chain(shared_files::names());
-        for name in names.filter(|name| dir.join(name).exists()) {
+        let mut old = dir.join(format!("replaced-{}", now.file_name_time()));
+        while old.exists() {
+            old.as_mut_os_string().push("+");
+        }
+        for name in find_own_entries(dir) {
             fs::create_dir_all(&old)?;
             fs::rename(dir.join(name), old.join(name))?;
         }
@@ -205,6 +213,12 @@ impl Staging {
         sync_file_system(dir)?;
         Ok(old.exists().then_some(old))
     }
+}
+
+/// The entries of a directory that a hub would use. Others, such as a configuration file, are left alone.
+fn find_own_entries(dir: &Path) -> impl Iterator<Item = &'static str> {
+    let names = DATA.into_iter().chain(TEMPORARY).chain(shared_files::names());
+    names.filter(|name| dir.join(name).exists())
 }
 
 fn has_hub(dir: &Path) -> bool {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::format::{Encoder, Entry};
+use super::format::{BackupEntry, Encoder};
 use crate::node::cluster::refuse;
 
 /// Each backup keeps deleted rows on the disk until it ends.
@@ -37,7 +37,7 @@ pub(super) struct Output {
 
 impl Output {
     /// Waits for the reader. Fails if it is gone.
-    pub(super) fn send(&mut self, entry: &Entry) -> anyhow::Result<()> {
+    pub(super) fn send(&mut self, entry: &BackupEntry) -> anyhow::Result<()> {
         self.parts.blocking_send(Ok(self.encoder.encode(entry))).ok().context("nobody reads it")
     }
 
@@ -84,7 +84,8 @@ impl Sessions {
         }
         if sessions.len() >= SESSIONS_MAX {
             return refuse(format!(
-                "{SESSIONS_MAX} backups are running; try again when one has ended"
+                "{SESSIONS_MAX} backups are running; try again in {} s, when those of killed clients have ended",
+                IDLE_WHEN_FULL.as_secs()
             ));
         }
         while sessions.contains_key(&id) {
@@ -171,7 +172,7 @@ mod tests {
     use super::*;
 
     fn write_forever(output: &mut Output) -> anyhow::Result<()> {
-        (0..).try_for_each(|bytes| output.send(&Entry::FilesOfNode { bytes }))
+        (0..).try_for_each(|bytes| output.send(&BackupEntry::FilesOfNode { bytes }))
     }
 
     #[tokio::test]

@@ -34,7 +34,7 @@ fn build_schema() -> Schema {
     schema.add_root::<TransferJob>("body of an import or export document");
     schema.add_root::<StoredConfiguration>("body of a configuration document");
     schema.add_root::<Continuation>("continuation token");
-    schema.add_root::<crate::node::backup::format::Entry>("entry of a backup");
+    schema.add_root::<crate::node::backup::format::BackupEntry>("entry of a backup");
     describe_calls(&mut schema);
     schema
 }
