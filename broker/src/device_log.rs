@@ -1,11 +1,11 @@
 //! The device log of this node ([`ironhub_domain::device_log`]). Like metrics, it belongs to the process: all layers write to
-//! it, and it remains when another node takes the lead. Accepted messages never touch it.
+//! it, and it remains when another node takes the lead. Stored messages never touch it.
 
 use std::sync::LazyLock;
 
 use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
-use ironhub_domain::device_log::{DeviceLog, Entry, Selection, Warning};
+use ironhub_domain::device_log::{DeviceLog, Entry, Selection, Warning, may_be_secret};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_wire::mqtt::percent;
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::clock;
 use crate::metrics::device::count_problem;
 
-pub(crate) use ironhub_domain::device_log::{Cause, Client, Event, Protocol, Report};
+pub(crate) use ironhub_domain::device_log::{Cause, Client, Event, Protocol, Report, Standing};
 
 static LOG: LazyLock<Mutex<DeviceLog>> = LazyLock::new(Mutex::default);
 
@@ -21,20 +21,23 @@ static LOG: LazyLock<Mutex<DeviceLog>> = LazyLock::new(Mutex::default);
 /// [`Router::record_claim`](crate::router::Router::record_claim).
 #[cold]
 pub(crate) fn record(report: Report) {
-    add(report, true);
+    add(report, Standing::LoggedIn);
 }
 
 /// Records a connection that ended before its client named a device.
 pub(crate) fn record_unidentified(client: Client, cause: Cause, detail: &str) {
-    add(Report::new(Event::ConnectionRefused, cause, detail).with_client(client), false);
+    add(
+        Report::new(Event::ConnectionRefused, cause, detail).with_client(client),
+        Standing::Unknown,
+    );
 }
 
-/// `is_registered` is whether the device of the report is in the registry.
-pub(crate) fn add(report: Report, is_registered: bool) {
+/// Counts a report, stores it, and writes its warning.
+pub(crate) fn add(report: Report, standing: Standing) {
     if report.cause.is_problem() {
         count_problem(report.cause);
     }
-    let warning = LOG.lock().add(report, is_registered, clock::now());
+    let warning = LOG.lock().add(report, standing, clock::now());
     if let Some(Warning { entry: Entry { report, count, .. }, suppressed }) = warning {
         tracing::warn!(
             device = report.identity.as_ref().map(tracing::field::display),
@@ -72,8 +75,11 @@ pub(crate) fn close_cause(reason: CloseReason) -> Cause {
     }
 }
 
-/// Reads `DEVICE` or `DEVICE/MODULE`. Ignores an invalid module id.
+/// Reads `DEVICE` or `DEVICE/MODULE`. Ignores an invalid module id, and a secret in place of the name.
 pub(crate) fn parse_identity(name: &str) -> Option<IdentityId> {
+    if may_be_secret(name) {
+        return None;
+    }
     let mut ids = name.split('/');
     let device = DeviceId::new(ids.next()?).ok()?;
     Some(IdentityId { device, module: ids.next().and_then(|id| ModuleId::new(id).ok()) })

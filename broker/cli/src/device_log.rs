@@ -101,20 +101,26 @@ async fn follow(args: &LogArgs, rest: &RestClient) -> Result<(), CommandError> {
     hint("Waiting for new entries. Press Ctrl-C to stop.");
     let older = list(&log, "entries").iter().rev().skip(args.limit.into());
     let mut known: HashSet<String> = older.map(Value::to_string).collect();
+    // While a node is missing, entries that were too old for a full response take the place of its entries.
+    let mut oldest = String::new();
+    let mut noted = String::new();
     loop {
-        for entry in list(&log, "entries").iter().filter(|it| !known.contains(&it.to_string())) {
+        let entries = list(&log, "entries");
+        let recent = entries.iter().filter(|it| text(&it["time"]) >= oldest);
+        for entry in recent.filter(|it| !known.contains(&it.to_string())) {
             if args.json { println(&entry.to_string()) } else { print_entry(entry) }?;
         }
+        if entries.len() == usize::from(TOP_MAX) {
+            oldest = oldest.max(text(&entries[0]["time"]));
+        }
         let unidentified = list(&log, "unidentified");
-        unidentified
-            .iter()
-            .filter(|it| !known.contains(&it.to_string()))
-            .for_each(note_unidentified);
+        unidentified.iter().filter(|it| text(&it["time"]) > noted).for_each(note_unidentified);
+        noted = unidentified.iter().map(|it| text(&it["time"])).fold(noted, String::max);
         // The entries of a missing node may return.
         if list(&log, "missingNodes").is_empty() || known.len() > 10 * usize::from(TOP_MAX) {
             known.clear();
         }
-        known.extend(list(&log, "entries").iter().chain(unidentified).map(Value::to_string));
+        known.extend(entries.iter().map(Value::to_string));
         log = read_again(args, rest).await?;
     }
 }

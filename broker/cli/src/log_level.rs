@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use serde_json::Value;
 
 use super::connection::ConnectionArgs;
 use super::device_log::{list, note_missing_nodes};
@@ -45,7 +46,7 @@ pub struct LogLevelArgs {
     pub connection: ConnectionArgs,
 }
 
-/// Runs the command. Nodes that do not answer keep their level, and are named on standard error.
+/// Runs the command. Nodes that do not answer keep their level, and make a change fail.
 pub async fn run(args: &LogLevelArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     let seconds = if args.keep { 0 } else { args.duration.as_secs() };
@@ -56,9 +57,19 @@ pub async fn run(args: &LogLevelArgs) -> Result<(), CommandError> {
     };
     note_missing_nodes(&levels);
     if args.json {
-        return print_json(&levels);
+        print_json(&levels)?;
+    } else {
+        print_table(&levels)?;
     }
-    let rows = list(&levels, "nodes").iter().map(|node| {
+    if (args.filter.is_some() || args.reset) && !list(&levels, "missingNodes").is_empty() {
+        let why = "the level has changed only on the nodes that answered; repeat the command when all are running";
+        return Err(CommandError::Refused(why.into()));
+    }
+    Ok(())
+}
+
+fn print_table(levels: &Value) -> Result<(), CommandError> {
+    let rows = list(levels, "nodes").iter().map(|node| {
         let until = node["until"].as_str().unwrap_or("-");
         vec![node["node"].to_string(), escape(&text(&node["filter"])), escape(until)]
     });

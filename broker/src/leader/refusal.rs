@@ -14,7 +14,7 @@ use super::Leader;
 use ironhub_api::views::Credentials;
 
 use crate::clock;
-use crate::device_log::{self, Cause, Event, Report};
+use crate::device_log::{self, Cause, Event, Report, Standing};
 use crate::partition::records;
 
 /// Minimum duration of a refused login. It is much longer than reading the records and checking the keys, so the
@@ -96,6 +96,6 @@ impl Leader {
     pub(crate) fn record_claim(&self, report: Report) {
         let identity = report.identity.as_ref();
         let is_registered = identity.is_some_and(|it| self.is_registered(&it.device));
-        device_log::add(report, is_registered);
+        device_log::add(report, if is_registered { Standing::Claimed } else { Standing::Unknown });
     }
 }

@@ -56,7 +56,8 @@ pub(super) async fn change_log_level(
         LogLevelChange::None => {}
         LogLevelChange::Reset => call.reset = true,
         LogLevelChange::Set { filter, seconds } => {
-            call.filter = log_level::complete(&filter).or_else(refuse)?;
+            log_level::check(&filter).or_else(refuse)?;
+            call.filter = filter;
             call.seconds = seconds;
         }
     }

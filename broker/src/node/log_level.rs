@@ -55,9 +55,9 @@ pub(super) fn parse(filter: &str) -> Result<EnvFilter, String> {
     EnvFilter::builder().parse(format!("{filter}{h2}")).map_err(|error| error.to_string())
 }
 
-/// Checks the filter of an operator, and adds `info` if it has no level for all other modules. The library would take a
-/// misspelled level for the name of a module, and turn the rest of the log off.
-pub(super) fn complete(filter: &str) -> Result<String, String> {
+/// Checks the filter of an operator. The library would take a misspelled level for the name of a module, and turn the rest
+/// of the log off.
+pub(super) fn check(filter: &str) -> Result<(), String> {
     if filter.len() > FILTER_BYTES_MAX {
         return Err(format!("the filter must have at most {FILTER_BYTES_MAX} bytes"));
     }
@@ -69,9 +69,13 @@ pub(super) fn complete(filter: &str) -> Result<String, String> {
             ));
         }
     }
+    parse(filter).map(drop)
+}
+
+/// Adds a filter to the `default` of the node, unless it has a level for all other modules.
+fn complete(filter: &str, default: &str) -> String {
     let has_default = filter.split(',').any(|directive| !directive.contains('='));
-    let filter = if has_default { filter.to_owned() } else { format!("info,{filter}") };
-    parse(&filter).map(|_| filter)
+    if has_default { filter.to_owned() } else { format!("{default},{filter}") }
 }
 
 impl LogLevel {
@@ -81,6 +85,7 @@ impl LogLevel {
         filter: &str,
         duration: Option<Duration>,
     ) -> Result<(), String> {
+        let filter = &complete(filter, &self.default);
         let parsed = parse(filter)?;
         let mut state = self.state.lock();
         if let Some(duration) = duration {
@@ -132,20 +137,21 @@ impl LogLevel {
 
 #[cfg(test)]
 mod tests {
-    use super::complete;
+    use super::{check, complete};
 
     #[test]
     fn a_filter_never_turns_the_log_off_by_mistake() {
         for (filter, expected) in [
             ("debug", Some("debug")),
             ("warn,ironhub=trace", Some("warn,ironhub=trace")),
-            ("ironhub::frontends=debug", Some("info,ironhub::frontends=debug")),
+            ("ironhub::frontends=debug", Some("error,ironhub::frontends=debug")),
             ("verbose", None),
             ("ironhub=loud", None),
             ("ironhub=", None),
             ("", None),
         ] {
-            assert_eq!(complete(filter).ok().as_deref(), expected, "{filter}");
+            let completed = check(filter).map(|()| complete(filter, "error"));
+            assert_eq!(completed.ok().as_deref(), expected, "{filter}");
         }
     }
 }

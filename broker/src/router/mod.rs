@@ -173,7 +173,20 @@ impl Router {
 
     /// Writes a report to the device log whose identity the client has not proved.
     pub(crate) fn record_claim(&self, report: Report) {
-        self.leader.record_claim(report);
+        self.run_after_reply(|router| router.leader.record_claim(report));
+    }
+
+    /// Delays work for the device log that reads the registry, so that the time of a refusal does not reveal whether a
+    /// device exists. Drops the work if too much is waiting.
+    pub(crate) fn run_after_reply(&self, work: impl FnOnce(&Self) + Send + 'static) {
+        static WAITING: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1024);
+        let Ok(permit) = WAITING.try_acquire() else { return };
+        let router = self.clone();
+        tokio::spawn(async move {
+            tokio::task::yield_now().await;
+            work(&router);
+            drop(permit);
+        });
     }
 
     /// Whether a credential is still valid for `identity`: it is registered, and the device is enabled. `credential`

@@ -28,6 +28,7 @@ from waiting import LIMIT, until
 
 HUB = GatewayHub
 WRONG_KEY = base64.b64encode(b"another key of thirty-two bytes!").decode()
+KEY_WITH_SLASH = "abcdefghijklmnopqrst/vwxyzABCDEFGHIJKLMNOPQ="
 TOO_LARGE = "x" * 300_000
 
 
@@ -41,22 +42,22 @@ def mosquitto(device, *more, body="hello", **changes):
                    timeout=LIMIT, check=False)
 
 
-def amqp(device, token=None, address="messages/events", transport="amqp", body="hello"):
+def amqp(device, token=None, address="messages/events", transport="amqp", body="hello", audience=None):
     """Sends one message with the AMQP library of the C SDK."""
     url = f"amqps://localhost/devices/{device.id}"
     auth = authentication.SASTokenAuth(
-        f"localhost/devices/{device.id}", url, token or device.token(), expires_at=time.time() + 3600,
+        audience or f"localhost/devices/{device.id}", url, token or device.token(), expires_at=time.time() + 3600,
         verify=device.hub.ca, transport_type=TRANSPORTS[transport], retry_policy=authentication.TokenRetryPolicy(0))
     client = uamqp.SendClient(f"{url}/{address}", auth=auth, error_policy=uamqp.errors.ErrorPolicy(max_retries=0))
     with pytest.raises(uamqp.errors.AMQPError):
         client.send_message(uamqp.Message(body), close_on_done=True)
 
 
-def https(device, token=None, path="messages/events", body="hello"):
+def https(device, token=None, path="messages/events", body="hello", method="POST"):
     connection = http.client.HTTPSConnection("localhost", context=ssl.create_default_context(cafile=device.hub.ca))
     with contextlib.closing(connection):
         headers = {} if token == "" else {"Authorization": token or device.token()}
-        connection.request("POST", f"/devices/{device.id}/{path}?api-version=2021-04-12", body, headers)
+        connection.request(method, f"/devices/{device.id}/{path}?api-version=2021-04-12", body, headers)
         assert connection.getresponse().status >= 400
 
 
@@ -157,6 +158,8 @@ MISTAKES = [
     ("mqtt", "permission_missing", "DeviceConnect", lambda it: mosquitto(it, P=policy_token(it, "service"))),
     ("mqtt", "client_id_mismatch", '"sensor"', lambda it: mosquitto(it, i="sensor")),
     ("mqtt", "invalid_user_name", "user name", lambda it: mosquitto(it, u=it.id)),
+    ("mqtt", "invalid_user_name", "not HOST/ID", lambda it: mosquitto(it, u=KEY_WITH_SLASH)),
+    ("mqtt", "invalid_user_name", "not HOST/ID", lambda it: mosquitto(it, u=f"HostName=a.b;SharedAccessKey={KEY_WITH_SLASH}")),
     ("mqtt", "mqtt_version", "MQTT 5", lambda it: mosquitto(it, V="mqttv5")),
     ("mqtt", "qos_2", "QoS 2", lambda it: mosquitto(it, q=2)),
     ("mqtt", "unknown_topic", "sensors/hall", lambda it: mosquitto(it, t="sensors/hall")),
@@ -179,6 +182,7 @@ MISTAKES = [
     ("amqp", "wrong_key", "wrong key", lambda it: amqp(it, it.token(WRONG_KEY))),
     ("amqp", "token_expired", "expired", lambda it: amqp(it, expired(it))),
     ("amqp", "token_malformed", "not a SAS token", lambda it: amqp(it, it.primary)),
+    ("amqp", "permission_missing", "do not permit", lambda it: amqp(it, policy_token(it, "service"))),
     ("amqp", "disabled", "disabled", lambda it: amqp(disable(it))),
     ("amqp", "unknown_device", "not registered", lambda it: amqp(delete(it))),
     ("amqp", "unknown_address", "/telemetry", lambda it: amqp(it, address="telemetry")),
@@ -221,6 +225,27 @@ def test_repeats_are_counted_and_people_see_cause_and_fix(hub, device):
     shown = cli(hub, "device", "show", device.id).stdout
     assert "wrong key" in shown and "3 times" in shown and rest[-1] in shown
     assert json.loads(cli(hub, "device", "show", device.id, "--json").stdout)["problems"][0]["cause"] == "wrong_key"
+
+
+def test_errors_of_services_are_not_in_the_log_of_a_device(hub, device):
+    https(device, sas.token("localhost", WRONG_KEY, "iothubowner"), path="modules", body=None, method="GET")
+    https(device, policy_token(device, "service"), path="moduls")
+    https(device, policy_token(device, "device"), path="messages/event")
+    assert [(entry["cause"], entry["count"]) for entry in problems(hub, device.id)] == [("unknown_address", 1)]
+
+
+def test_an_encoded_id_has_one_entry(hub):
+    device = hub.device("a:b")
+    amqp(device, device.token(WRONG_KEY), audience="localhost/devices/a%3Ab")
+    assert [entry["cause"] for entry in problems(hub, "a:b")] == ["wrong_key"]
+    assert log(hub, "a%3Ab") == []
+
+
+def test_a_client_that_leaves_port_443_after_the_handshake_is_in_the_log(hub):
+    host = NODES[0] if hasattr(hub, "nodes") else "127.0.0.1"
+    with socket.create_connection((host, 443), source_address=("127.9.2.1", 0)) as plain:
+        ssl.create_default_context(cafile=hub.ca).wrap_socket(plain, server_hostname="localhost").close()
+    assert [entry["cause"] for entry in problems(hub, "--address", "127.9.2.1")] == ["handshake_aborted"]
 
 
 def test_a_message_without_a_route_is_in_the_log(hub, device):

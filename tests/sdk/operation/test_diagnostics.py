@@ -56,7 +56,7 @@ def levels(hub, *arguments):
 def test_the_log_level_changes_on_all_nodes_and_returns(hub):
     before = levels(hub)
     assert "not a log level" in cli(hub, "log-level", "verbose", expect=1).stderr
-    assert levels(hub, "ironhub::frontends::mqtt=debug", "--keep") == {"info,ironhub::frontends::mqtt=debug"}
+    assert levels(hub, "ironhub::frontends::mqtt=debug", "--keep") == {f"{it},ironhub::frontends::mqtt=debug" for it in before}
     mosquitto(hub.device("loud"))
     assert levels(hub, "--reset") == before
     mosquitto(hub.device("quiet"))

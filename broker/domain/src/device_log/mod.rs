@@ -1,7 +1,7 @@
 //! The device log: the recent connects, disconnects and refusals that a node has seen (docs/TROUBLESHOOTING.md).
 //!
-//! The log has three pools with separate limits, so that one kind of entry cannot push out another: problems of registered
-//! devices, problems of all other clients, and routine connects and disconnects. Repeats are counted in one entry.
+//! The log has four pools with separate limits, so that one kind of entry cannot push out another: problems for each
+//! [`Standing`], and routine connects and disconnects. Repeats are counted in one entry.
 
 mod cause;
 mod client;
@@ -22,9 +22,12 @@ use pool::Pool;
 pub use cause::Cause;
 pub use client::{Client, Protocol};
 pub use diagnosis::diagnose_login;
+pub use text::may_be_secret;
 
-/// Maximum number of problems of all registered devices together. An entry needs up to 600 bytes.
-const PROBLEMS_MAX: usize = 10_000;
+/// Maximum number of problems of all devices that have logged in. An entry needs up to 600 bytes.
+const PROBLEMS_MAX: usize = 5_000;
+/// Maximum number of problems of clients that only claim to be a registered device.
+const CLAIMS_MAX: usize = 5_000;
 /// Maximum number of problems of clients that name no registered device.
 const STRANGERS_MAX: usize = 2_000;
 /// Maximum number of connects and disconnects of devices without problems. Small, because every hub reaches it.
@@ -66,6 +69,17 @@ impl Event {
     }
 }
 
+/// Whether the identity in a report is proved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// The client has proved it.
+    LoggedIn,
+    /// Its device is registered, but anybody who knows the id can cause such a report.
+    Claimed,
+    /// The report has no identity, or its device is not registered.
+    Unknown,
+}
+
 /// Something that happened to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
@@ -100,14 +114,19 @@ impl Report {
         }
     }
 
+    fn device(&self) -> Option<&DeviceId> {
+        self.identity.as_ref().map(|identity| &identity.device)
+    }
+
     fn address(&self) -> Option<IpAddr> {
         self.client.map(|client| client.address.ip().to_canonical())
     }
 
-    /// Ignores the port and the detail, which differ from attempt to attempt.
+    /// Ignores the port and the detail, which differ from attempt to attempt, and the names of unknown modules.
     fn repeats(&self, other: &Self) -> bool {
         (self.event, self.cause) == (other.event, other.cause)
-            && self.identity == other.identity
+            && self.device() == other.device()
+            && (self.identity == other.identity || self.cause == Cause::UnknownModule)
             && self.address() == other.address()
             && self.client.map(|it| it.protocol) == other.client.map(|it| it.protocol)
     }
@@ -165,7 +184,7 @@ impl Selection {
     fn contains(&self, report: &Report) -> bool {
         match self {
             Self::Problems => report.cause.is_problem(),
-            Self::Device(device) => report.identity.as_ref().is_some_and(|it| it.device == *device),
+            Self::Device(device) => report.device() == Some(device),
             Self::Address(address) => report.address() == Some(address.to_canonical()),
             Self::Unidentified => report.identity.is_none(),
         }
@@ -215,6 +234,7 @@ fn is_recent(time: UnixMs, now: UnixMs) -> bool {
 /// The entries of a node.
 pub struct DeviceLog {
     problems: Pool<DeviceId>,
+    claims: Pool<DeviceId>,
     routine: Pool<DeviceId>,
     strangers: Pool<Option<IpAddr>>,
     device_warnings: WarningLimit,
@@ -226,6 +246,7 @@ impl Default for DeviceLog {
     fn default() -> Self {
         Self {
             problems: Pool::new(PROBLEMS_MAX, PER_DEVICE_MAX),
+            claims: Pool::new(CLAIMS_MAX, PER_DEVICE_MAX),
             routine: Pool::new(ROUTINE_MAX, PER_DEVICE_MAX),
             strangers: Pool::new(STRANGERS_MAX, PER_ADDRESS_MAX),
             device_warnings: WarningLimit::default(),
@@ -236,26 +257,37 @@ impl Default for DeviceLog {
 }
 
 impl DeviceLog {
-    /// Adds a report. `is_registered` is whether the device that it names is in the registry.
-    pub fn add(&mut self, report: Report, is_registered: bool, now: UnixMs) -> Option<Warning> {
+    /// Adds a report. Returns the warning that is due for it.
+    pub fn add(&mut self, report: Report, standing: Standing, now: UnixMs) -> Option<Warning> {
         self.sequence += 1;
         let sequence = self.sequence;
         let entry = Entry { report, count: 1, first: now, last: now, sequence, warned: None };
-        let identity = entry.report.identity.as_ref().filter(|_| is_registered);
-        let Some(device) = identity.map(|identity| identity.device.clone()) else {
+        let Some(device) = entry.report.device().filter(|_| standing != Standing::Unknown).cloned()
+        else {
             let entry = self.strangers.add(entry.report.address(), entry)?;
             return self.stranger_warnings.admit(entry, now);
         };
         // A connect after a problem shows that the problem is solved, so it must stay as long as the problem.
-        let is_routine = !entry.report.cause.is_problem() && !self.problems.contains(&device);
-        let pool = if is_routine { &mut self.routine } else { &mut self.problems };
+        let pool = match (entry.report.cause.is_problem(), standing) {
+            (true, Standing::LoggedIn) => &mut self.problems,
+            (true, _) => &mut self.claims,
+            (false, _) if self.problems.contains(&device) => &mut self.problems,
+            (false, _) if self.claims.contains(&device) => &mut self.claims,
+            (false, _) => &mut self.routine,
+        };
         self.device_warnings.admit(pool.add(device, entry)?, now)
     }
 
     /// Returns the newest `max` entries of a selection, oldest first.
     pub fn read(&self, selection: &Selection, max: usize) -> Vec<Entry> {
-        let all = self.problems.iter().chain(self.routine.iter()).chain(self.strangers.iter());
-        let mut entries: Vec<&Entry> = all.filter(|it| selection.contains(&it.report)).collect();
+        let pools = [&self.problems, &self.claims, &self.routine].into_iter();
+        let mut entries: Vec<&Entry> = match selection {
+            Selection::Device(device) => pools.flat_map(|pool| pool.get(device)).collect(),
+            Selection::Unidentified => Vec::new(),
+            Selection::Problems | Selection::Address(_) => pools.flat_map(Pool::iter).collect(),
+        };
+        entries.extend(self.strangers.iter());
+        entries.retain(|entry| selection.contains(&entry.report));
         entries.sort_unstable_by_key(|entry| entry.sequence);
         let skipped = entries.len().saturating_sub(max);
         entries.into_iter().skip(skipped).cloned().collect()

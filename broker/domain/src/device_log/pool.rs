@@ -32,6 +32,10 @@ impl<K: Clone + Eq + Hash> Pool<K> {
         self.entries.values().flatten()
     }
 
+    pub(super) fn get(&self, key: &K) -> &[Entry] {
+        self.entries.get(key).map_or(&[], Vec::as_slice)
+    }
+
     /// Adds an entry, or counts it in the entry that it repeats. Returns the stored entry.
     pub(super) fn add(&mut self, key: K, mut entry: Entry) -> Option<&mut Entry> {
         let entries = self.entries.entry(key.clone()).or_default();

@@ -1,6 +1,8 @@
 use core::net::{Ipv4Addr, SocketAddr};
 
+use super::Standing::{Claimed, LoggedIn, Unknown};
 use super::*;
+use crate::ids::ModuleId;
 
 const NOW: UnixMs = UnixMs(1_000_000);
 
@@ -23,11 +25,11 @@ fn causes(log: &DeviceLog, device: &str) -> Vec<Cause> {
 #[test]
 fn repeats_are_counted_and_move_to_the_end() {
     let mut log = DeviceLog::default();
-    log.add(report("d", 1, Cause::WrongKey), true, NOW);
-    log.add(report("d", 1, Cause::Qos2), true, NOW);
+    log.add(report("d", 1, Cause::WrongKey), LoggedIn, NOW);
+    log.add(report("d", 1, Cause::Qos2), LoggedIn, NOW);
     let mut again = report("d", 1, Cause::WrongKey);
     again.client.as_mut().unwrap().address.set_port(4001);
-    log.add(again, true, UnixMs(NOW.0 + 5));
+    log.add(again, LoggedIn, UnixMs(NOW.0 + 5));
     assert_eq!(causes(&log, "d"), [Cause::Qos2, Cause::WrongKey]);
     let newest = &log.read(&Selection::Problems, 1)[0];
     assert_eq!((newest.count, newest.first, newest.last), (2, NOW, UnixMs(NOW.0 + 5)));
@@ -36,13 +38,13 @@ fn repeats_are_counted_and_move_to_the_end() {
 #[test]
 fn floods_are_bounded_and_do_not_push_out_the_problems_of_a_registered_device() {
     let mut log = DeviceLog::default();
-    log.add(report("d", 1, Cause::Qos2), true, NOW);
-    log.add(report("d", 1, Cause::Connected), true, NOW);
+    log.add(report("d", 1, Cause::Qos2), LoggedIn, NOW);
+    log.add(report("d", 1, Cause::Connected), LoggedIn, NOW);
     for n in 0..2 * PROBLEMS_MAX as u32 {
-        log.add(report(&format!("unknown{n}"), n, Cause::UnknownDevice), false, NOW);
-        log.add(report(&format!("unknown{n}"), 1, Cause::UnknownDevice), false, NOW);
-        log.add(report(&format!("healthy{n}"), n, Cause::Connected), true, NOW);
-        log.add(report("d", n, Cause::WrongKey), true, NOW);
+        log.add(report(&format!("unknown{n}"), n, Cause::UnknownDevice), Unknown, NOW);
+        log.add(report(&format!("unknown{n}"), 1, Cause::UnknownDevice), Unknown, NOW);
+        log.add(report(&format!("healthy{n}"), n, Cause::Connected), LoggedIn, NOW);
+        log.add(report("d", n, Cause::WrongKey), LoggedIn, NOW);
     }
     let mut expected = vec![Cause::Qos2, Cause::Connected];
     expected.extend([Cause::WrongKey; 5]);
@@ -52,14 +54,33 @@ fn floods_are_bounded_and_do_not_push_out_the_problems_of_a_registered_device() 
 }
 
 #[test]
+fn clients_without_credentials_do_not_push_out_the_problems_after_a_login() {
+    let mut log = DeviceLog::default();
+    log.add(report("d", 1, Cause::Qos2), LoggedIn, NOW);
+    for module in ["a", "b"] {
+        let identity = IdentityId::module(id("d"), ModuleId::new(module).unwrap());
+        log.add(report("d", 2, Cause::UnknownModule).with_identity(identity), Claimed, NOW);
+    }
+    assert_eq!(causes(&log, "d"), [Cause::Qos2, Cause::UnknownModule]);
+    for cause in Cause::ALL.iter().filter(|cause| cause.is_problem()) {
+        log.add(report("d", 2, *cause), Claimed, NOW);
+    }
+    for n in 0..PROBLEMS_MAX + CLAIMS_MAX {
+        log.add(report(&format!("d{n}"), 2, Cause::WrongKey), Claimed, NOW);
+    }
+    assert_eq!(causes(&log, "d"), [Cause::Qos2]);
+    assert_eq!(log.claims.iter().count(), CLAIMS_MAX);
+}
+
+#[test]
 fn the_oldest_problems_make_room() {
     let mut log = DeviceLog::default();
     for cause in Cause::ALL.iter().filter(|cause| cause.is_problem()) {
-        log.add(report("d", 1, *cause), true, NOW);
+        log.add(report("d", 1, *cause), LoggedIn, NOW);
     }
     assert_eq!(causes(&log, "d"), Cause::ALL[Cause::ALL.len() - PER_DEVICE_MAX..]);
     for n in 0..PROBLEMS_MAX {
-        log.add(report(&format!("d{n}"), 1, Cause::WrongKey), true, NOW);
+        log.add(report(&format!("d{n}"), 1, Cause::WrongKey), LoggedIn, NOW);
     }
     assert_eq!(log.problems.iter().count(), PROBLEMS_MAX);
     assert!(!log.problems.contains(&id("d")));
@@ -69,8 +90,8 @@ fn the_oldest_problems_make_room() {
 #[test]
 fn unknown_devices_are_found_by_id_and_by_both_forms_of_their_address() {
     let mut log = DeviceLog::default();
-    log.add(report("ghost", 7, Cause::UnknownDevice), false, NOW);
-    log.add(report("ghost", 8, Cause::TlsFailed).with_identity(None), false, NOW);
+    log.add(report("ghost", 7, Cause::UnknownDevice), Unknown, NOW);
+    log.add(report("ghost", 8, Cause::TlsFailed).with_identity(None), Unknown, NOW);
     assert_eq!(causes(&log, "ghost"), [Cause::UnknownDevice]);
     for address in ["0.0.0.7", "::ffff:0.0.0.7"] {
         assert_eq!(log.read(&Selection::Address(address.parse().unwrap()), 9).len(), 1);
@@ -81,14 +102,15 @@ fn unknown_devices_are_found_by_id_and_by_both_forms_of_their_address() {
 #[test]
 fn warnings_are_limited_for_each_entry_and_in_total() {
     let mut log = DeviceLog::default();
-    assert!(log.add(report("d", 1, Cause::Connected), true, NOW).is_none());
-    let strangers = (0..100).filter_map(|n| log.add(report("x", n, Cause::TlsFailed), false, NOW));
+    assert!(log.add(report("d", 1, Cause::Connected), LoggedIn, NOW).is_none());
+    let strangers =
+        (0..100).filter_map(|n| log.add(report("x", n, Cause::TlsFailed), Unknown, NOW));
     assert_eq!(strangers.count(), WARNINGS_MAX as usize);
-    let repeats = (0..100).filter_map(|_| log.add(report("d", 1, Cause::WrongKey), true, NOW));
+    let repeats = (0..100).filter_map(|_| log.add(report("d", 1, Cause::WrongKey), LoggedIn, NOW));
     assert_eq!(repeats.count(), 1);
     let later = UnixMs(NOW.0 + WARNING_PERIOD_MS);
-    assert_eq!(log.add(report("d", 1, Cause::WrongKey), true, later).unwrap().entry.count, 101);
-    assert_eq!(log.add(report("x", 0, Cause::TlsFailed), false, later).unwrap().suppressed, 80);
+    assert_eq!(log.add(report("d", 1, Cause::WrongKey), LoggedIn, later).unwrap().entry.count, 101);
+    assert_eq!(log.add(report("x", 0, Cause::TlsFailed), Unknown, later).unwrap().suppressed, 80);
 }
 
 #[test]

@@ -7,6 +7,17 @@ pub(super) const DETAIL_BYTES_MAX: usize = 320;
 const SECRET_MARKERS: [&str; 5] =
     ["sig=", "sig%3d", "sharedaccesskey", "sharedaccesssignature=", "password="];
 
+/// Length of the shortest key in base64.
+const KEY_CHARS_MIN: usize = 24;
+
+/// Whether an id or user name looks like a token, a connection string or a key with its padding.
+pub fn may_be_secret(name: &str) -> bool {
+    let lower = name.trim().to_ascii_lowercase();
+    let is_base64 = lower.chars().all(|c| c.is_ascii_alphanumeric() || "+/=".contains(c));
+    (is_base64 && lower.len() >= KEY_CHARS_MIN && lower.ends_with('='))
+        || SECRET_MARKERS.iter().any(|marker| lower.contains(marker))
+}
+
 /// Cuts the text at its first secret and at the maximum length, and escapes everything but printable ASCII.
 pub(super) fn sanitize(text: &str) -> Box<str> {
     let head = &text[..text.floor_char_boundary(2 * DETAIL_BYTES_MAX)];

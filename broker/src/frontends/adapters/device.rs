@@ -51,7 +51,7 @@ struct Held {
     backoff: Backoff,
 }
 
-type Answered = (Replies, Answer);
+type Answered = (Event, Replies, Answer);
 
 /// An attached device.
 pub(super) struct Device {
@@ -125,8 +125,8 @@ impl Device {
         // The actor has received all requests. The session ends after them, and a newer one can start.
         drop(session);
         let answers = async {
-            while let Some((replies, answer)) = pending.next().await {
-                respond(&name, &outbox, replies, answer).await;
+            while let Some((event, replies, answer)) = pending.next().await {
+                respond(&name, &outbox, event, replies, answer).await;
             }
             // Only if the hub has ended the session.
             requests.close();
@@ -171,8 +171,8 @@ impl Device {
                     }
                     FromHub::Closed(reason) => return Some(operation::detach_reason(reason)),
                 },
-                Some((replies, answer)) = self.pending.next(), if !self.pending.is_empty() => {
-                    self.on_answer(replies, answer).await;
+                Some((event, replies, answer)) = self.pending.next(), if !self.pending.is_empty() => {
+                    self.on_answer(event, replies, answer).await;
                 }
                 queued = receive(&mut self.next, &mut self.requests), if takes => match queued {
                     Some(queued) => self.take(queued).await,
@@ -236,8 +236,11 @@ impl Device {
 
     /// Sends a request to the actor, or keeps it if the actor is busy.
     async fn call(&mut self, call: Call, replies: Replies, backoff: Option<Backoff>) {
+        let event = super::replies::refusal_event(matches!(call, Call::Telemetry(_)));
         let (refusal, call) = match self.start(call) {
-            Ok(pending) => return self.pending.push(Box::pin(async { (replies, pending.await) })),
+            Ok(pending) => {
+                return self.pending.push(Box::pin(async move { (event, replies, pending.await) }));
+            }
             Err(refused) => refused,
         };
         if let (Refusal::Hub(HubError::Busy), Some(call)) = (&refusal, call)
@@ -245,7 +248,7 @@ impl Device {
         {
             self.held = Some(Held { replies, call, backoff });
         } else {
-            respond(&self.name, &self.outbox, replies, Err(refusal)).await;
+            respond(&self.name, &self.outbox, event, replies, Err(refusal)).await;
         }
     }
 
@@ -301,12 +304,12 @@ impl Device {
         }
     }
 
-    async fn on_answer(&mut self, replies: Replies, answer: Answer) {
+    async fn on_answer(&mut self, event: Event, replies: Replies, answer: Answer) {
         if let Ok(Some(response::Result::Renewed(renewed))) = &answer {
             let expiry = u64::try_from(renewed.expires_ms).ok().filter(|expiry| *expiry != 0);
             self.expires = deadline(expiry.map(UnixMs), &self.context);
         }
-        respond(&self.name, &self.outbox, replies, answer).await;
+        respond(&self.name, &self.outbox, event, replies, answer).await;
     }
 
     /// Lets the actor send as many messages as the window has room for.

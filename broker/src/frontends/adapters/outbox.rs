@@ -16,9 +16,10 @@ use tonic::Status;
 
 use super::errors::Refusal;
 use super::metrics;
-use crate::device_log::{self, Client, Report, parse_identity};
+use crate::device_log::{self, Client, Report, Standing, parse_identity};
 use crate::net::admission::Held;
 use crate::net::{Login, Peer};
+use crate::router::Router;
 
 /// Events that wait for the adapter. More wait in the tasks of their devices.
 const EVENTS_MAX: usize = 64;
@@ -58,6 +59,12 @@ pub(super) struct Outbox {
 struct Stall {
     began: Cell<bool>,
     noticed: Notify,
+}
+
+/// Writes a report of an adapter to the device log. The adapter has logged in, so it counts like the device.
+pub(super) fn record(report: Report, router: &Router) {
+    let is_registered = report.identity.as_ref().is_some_and(|it| router.is_registered(&it.device));
+    device_log::add(report, if is_registered { Standing::LoggedIn } else { Standing::Unknown });
 }
 
 /// Creates the queue of a stream of this connection. `record_claim` writes to the device log.
@@ -107,8 +114,18 @@ impl Outbox {
 
     /// Sends the response to a request, unless its id is 0.
     pub(super) async fn respond(&self, device: &str, id: u64, answer: Answer) {
+        self.respond_as(device_log::Event::RequestRefused, device, id, answer).await;
+    }
+
+    /// Like [`Self::respond`], with the event that a refusal has in the device log.
+    pub(super) async fn respond_as(
+        &self,
+        event: device_log::Event,
+        device: &str,
+        id: u64,
+        answer: Answer,
+    ) {
         if let Err(refusal) = &answer {
-            let event = device_log::Event::RequestRefused;
             self.record(device, Report::new(event, refusal.cause(), &refusal.to_string()));
         }
         self.respond_without_record(device, id, answer).await;

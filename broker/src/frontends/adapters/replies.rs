@@ -9,18 +9,30 @@ use super::device::Queued;
 use super::errors::Refusal;
 use super::outbox::{Answer, Outbox};
 use super::weight::Weight;
+use crate::device_log::Event;
 use crate::frontends::session::poll_reply;
 use crate::router::request::Pending;
+
+/// The event in the device log if a request is refused.
+pub(super) fn refusal_event(is_telemetry: bool) -> Event {
+    if is_telemetry { Event::MessageRefused } else { Event::RequestRefused }
+}
 
 /// The ids of requests that get the same response. Their share of the limits ends when the response is on its way.
 pub(super) type Replies = Vec<(u64, Option<Weight>)>;
 
-pub(super) async fn respond(name: &str, outbox: &Outbox, replies: Replies, answer: Answer) {
+pub(super) async fn respond(
+    name: &str,
+    outbox: &Outbox,
+    event: Event,
+    replies: Replies,
+    answer: Answer,
+) {
     match answer {
         Ok(None) => outbox.confirm(name, replies.iter().map(|(id, _)| *id).collect()).await,
         answer => {
             for (id, _) in &replies {
-                outbox.respond(name, *id, answer.clone()).await;
+                outbox.respond_as(event, name, *id, answer.clone()).await;
             }
         }
     }

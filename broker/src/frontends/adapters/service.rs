@@ -67,7 +67,7 @@ impl Gateway for AdapterService {
     ) -> Result<Response<EventStream>, Status> {
         let login = self.log_in(&request).await?;
         let router = self.context.router.clone();
-        let (outbox, events) = outbox::channel(&self.peer, move |it| router.record_claim(it));
+        let (outbox, events) = outbox::channel(&self.peer, move |it| outbox::record(it, &router));
         let connection = self.peer.login.clone();
         let logins = self.logins.clone();
         let stream = AdapterStream::new(self.context.clone(), login, connection, outbox, logins);

@@ -200,6 +200,7 @@ impl AdapterStream {
             // Without the name, which could be much longer than the rest of the request.
             return self.outbox.respond("", id, Err(error.into())).await;
         }
+        let event = replies::refusal_event(matches!(operation, Some(Operation::Telemetry(_))));
         let accepted = match operation {
             None => Err(Refusal::UnknownOperation),
             Some(operation) => {
@@ -215,7 +216,7 @@ impl AdapterStream {
             }
         };
         if let Err(refusal) = accepted {
-            self.outbox.respond(&device, id, Err(refusal)).await;
+            self.outbox.respond_as(event, &device, id, Err(refusal)).await;
         }
     }
 

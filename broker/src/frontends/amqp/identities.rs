@@ -57,6 +57,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         {
             self.token_due = None;
             if self.login.complete(identity.into()).is_err() {
+                self.record_too_many(identity.clone());
                 let text = format!("too many connections of {identity}");
                 return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
             }

@@ -9,6 +9,7 @@ use super::connection::{ClientConnection, CloseCause};
 use super::faults;
 use super::requests::{Request, Response};
 use super::socket::SocketEnd;
+use crate::clock;
 use crate::device_log::{self, Cause, Event, Report, find_identity, parse_identity};
 
 /// The report about an AMQP error that the hub or the client has sent.
@@ -60,23 +61,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             Some((name, _)) => (name, Cause::WrongHostName),
             None => (user.split('@').next().unwrap_or(user), Cause::InvalidUserName),
         };
-        let router = &self.context.options.router;
-        if let Some(identity) = parse_identity(name)
-            && (user.contains('@') || router.is_registered(&identity.device))
-        {
-            let report =
-                Report::new(Event::ConnectionRefused, cause, &format!("user name {user:?}"));
-            self.record_claim(report, Some(identity));
-        }
+        let Some(identity) = parse_identity(name) else { return };
+        // Without `@`, it is usually the name of a policy.
+        let is_device = user.contains('@');
+        let report = Report::new(Event::ConnectionRefused, cause, &format!("user name {user:?}"));
+        let report = report.with_identity(identity.clone()).with_client(self.devices.client);
+        self.context.options.router.run_after_reply(move |router| {
+            if is_device || router.is_registered(&identity.device) {
+                router.record_claim(report);
+            }
+        });
     }
 
     /// Records a refused link, unless it is that of a service.
     pub(super) fn record_link(&self, address: &str, error: &Error) {
         let named = find_identity(address);
         let own = self.devices.first_open().or_else(|| self.grants.first_identity());
+        let is_unauthorized = error.condition == condition::UNAUTHORIZED_ACCESS;
         let cause = match (&named, own) {
             (None, None) => return,
-            (Some(named), Some(own)) if named != own && self.grants.len() <= 1 => {
+            // The valid tokens are those of policies.
+            (Some(_), None) if is_unauthorized && self.grants.any(clock::now()) => {
+                Cause::PermissionMissing
+            }
+            (Some(named), Some(own))
+                if is_unauthorized && named != own && self.grants.len() <= 1 =>
+            {
                 Cause::WrongTokenResource
             }
             _ => report_error(Event::RequestRefused, error).cause,

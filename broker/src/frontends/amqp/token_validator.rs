@@ -142,9 +142,10 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
     let PresentedToken { audience, token, .. } = presented;
     let mut refused =
         HubError::Unauthorized("token does not identify a device or policy".to_owned());
-    // One wrong guess among several is no problem. If all fail, they are repeated for the device log.
+    // One wrong guess among several is no problem. If all fail, the most likely one is repeated for the device log.
     let guesses = identities.iter().filter(|_| identities.len() > 1).map(|it| (it, None));
-    for (identity, client) in guesses.chain(identities.iter().map(|it| (it, Some(client)))) {
+    let likely = std::iter::once_with(|| find_likely(&identities, &router)).flatten();
+    for (identity, client) in guesses.chain(likely.map(|it| (it, Some(client)))) {
         let credentials = Credentials { client, ..Credentials::token(token.clone()) };
         match router.call(AuthenticateClient { identity: identity.clone(), credentials }).await {
             Ok(connected) => {
@@ -154,12 +155,18 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
                 let gateway = connected.gateway;
                 return Ok(ValidToken { audience, token, bearer, credential, gateway, expires });
             }
-            // The token has a valid signature, so it belongs to no other identity.
-            Err(error @ HubError::DeviceDisabled(_)) if client.is_some() => return Err(error),
+            // The token has a valid signature for the disabled device, so it belongs to no other identity.
+            Err(_) if matches!(refused, HubError::DeviceDisabled(_)) => {}
             Err(error) => refused = error,
         }
     }
     Err(refused)
+}
+
+/// The last reading of an id whose device is registered, or else the last one.
+fn find_likely<'a>(identities: &'a [IdentityId], router: &Router) -> Option<&'a IdentityId> {
+    let mut candidates = identities.iter().filter(|_| identities.len() > 1);
+    candidates.rfind(|it| router.is_registered(&it.device)).or(identities.last())
 }
 
 /// The status code for a refused token (device-protocols.md 3.3). An unknown device has the same one as a wrong key. Only

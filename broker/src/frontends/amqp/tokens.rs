@@ -144,6 +144,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         login.map_err(|error| {
             if let Bearer::Identity(identity) = &token.bearer {
                 self.record_too_many(identity.clone());
+            } else if let Some(identity) = crate::device_log::find_identity(&token.audience) {
+                self.record_too_many(identity);
             }
             Response::error(token_validator::status(&error), None, &error.to_string())
         })?;

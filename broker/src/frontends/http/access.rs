@@ -14,7 +14,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::JobId;
 
 use super::HttpContext;
-use super::authorize::{authenticate_identity, authorize};
+use super::authorize::{authenticate_identity, authenticate_possible_device, authorize};
 use super::errors::HttpError;
 use super::operation::Matched;
 
@@ -183,7 +183,7 @@ async fn admit_device(
     context: &HttpContext,
 ) -> Result<Sender, HttpError> {
     let device = IdentityId::device(matched.identity()?.device);
-    match authenticate_identity(&device, head, context).await {
+    match authenticate_possible_device(&device, head, context).await {
         // The permission DeviceConnect of a policy is not sufficient: it does not give access to the registry.
         Ok(connected) if connected.auth.scope == AuthScope::Device => {
             Ok(Sender::of_identity(device, connected))

@@ -47,10 +47,35 @@ pub(super) async fn authenticate_identity(
     head: &Parts,
     context: &HttpContext,
 ) -> Result<Connected, HttpError> {
-    let credentials = read_credentials(head).map_err(|(cause, why)| {
-        reports::record_login(identity, cause, why, head, context);
+    authenticate(identity, true, head, context).await
+}
+
+/// Like [`authenticate_identity`], for operations that services also use. A refused token of a policy is then the problem
+/// of a service, and does not belong in the log of the device.
+pub(super) async fn authenticate_possible_device(
+    identity: &IdentityId,
+    head: &Parts,
+    context: &HttpContext,
+) -> Result<Connected, HttpError> {
+    let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+    let token = token.and_then(|token| SasToken::parse(token).ok());
+    let is_device = token.is_none_or(|token| token.key_name().is_none_or(str::is_empty));
+    authenticate(identity, is_device, head, context).await
+}
+
+async fn authenticate(
+    identity: &IdentityId,
+    is_recorded: bool,
+    head: &Parts,
+    context: &HttpContext,
+) -> Result<Connected, HttpError> {
+    let mut credentials = read_credentials(head).map_err(|(cause, why)| {
+        if is_recorded {
+            reports::record_login(identity, cause, why, head, context);
+        }
         HubError::Unauthorized(why.into())
     })?;
+    credentials.client = credentials.client.filter(|_| is_recorded);
     // Clients without valid credentials must not learn whether a device exists, but SDKs distinguish an unknown device
     // from an invalid token (device-protocols.md 4.5).
     let authenticate = Authenticate { identity: identity.clone(), credentials };
@@ -82,6 +107,12 @@ fn read_credentials(head: &Parts) -> Result<Credentials, (Cause, &'static str)> 
 /// Whether the token was signed with the key of a shared access policy.
 pub fn is_of_policy(headers: &HeaderMap, router: &Router, now: UnixMs) -> bool {
     principal(headers, router.hub_host(), &router.policies(), now).is_ok()
+}
+
+/// Whether the token is valid, and its policy permits more than devices need.
+pub(super) fn is_of_service(headers: &HeaderMap, router: &Router, now: UnixMs) -> bool {
+    let principal = principal(headers, router.hub_host(), &router.policies(), now);
+    principal.is_ok_and(|principal| principal.permissions != Permissions::DEVICE_CONNECT)
 }
 
 /// Returns the name of the policy with whose key the token was signed, if it is valid.

@@ -20,6 +20,7 @@ pub(super) struct Activity(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     requests: usize,
+    has_begun: bool,
     /// End of the last request, or start of the connection.
     idle_since: Instant,
 }
@@ -30,12 +31,24 @@ pub(super) struct InProgress(Activity);
 
 impl Activity {
     pub(super) fn new() -> Self {
-        Self(Arc::new(Mutex::new(State { requests: 0, idle_since: Instant::now() })))
+        Self(Arc::new(Mutex::new(State {
+            requests: 0,
+            has_begun: false,
+            idle_since: Instant::now(),
+        })))
     }
 
     pub(super) fn begin_request(&self) -> InProgress {
-        self.0.lock().requests += 1;
+        let mut state = self.0.lock();
+        state.requests += 1;
+        state.has_begun = true;
         InProgress(self.clone())
+    }
+
+    /// Whether the connection is younger than `time` and has had no request.
+    pub(super) fn is_new(&self, time: Duration) -> bool {
+        let state = self.0.lock();
+        !state.has_begun && state.idle_since.elapsed() < time
     }
 
     /// Returns after the connection was idle for `time`.

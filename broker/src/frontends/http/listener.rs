@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use tracing::debug;
 
 use crate::blob;
 use crate::clock;
+use crate::device_log::{self, Cause, Protocol};
 use crate::net::header_case::{HEAD_BYTES_MAX, HeaderCase, HeaderCaseStream};
 use crate::net::{Abort, Peer};
 
@@ -165,6 +167,12 @@ where
         debug!(%peer, "HTTP connection aborted: its credentials were revoked");
         peer.raw_socket.discard_unsent();
         return None;
+    }
+    // Node.js checks the certificate after the handshake.
+    let is_unused = activity.is_new(HEAD_TIME_MAX) && sent.load(Ordering::Relaxed) == 0;
+    if is_unused && peer.protocol == Protocol::Https && !*draining.borrow() {
+        let detail = "the connection ended before its first request";
+        device_log::record_unidentified(peer.client(), Cause::HandshakeAborted, detail);
     }
     if let Some(Err(error)) = outcome {
         debug!(%peer, %error, "HTTP connection ended");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ironhub_api::requests::device::Authenticate;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::is_same_host;
+use ironhub_domain::device_log::may_be_secret;
 use ironhub_domain::ids::{DeviceId, ModuleId};
 use ironhub_wire::mqtt::decode::decode;
 use ironhub_wire::mqtt::encode::{self, ConnackCode};
@@ -85,7 +86,10 @@ impl Refusal {
 
     /// Names both ids, but not the whole user name, which may be a misplaced secret.
     fn mismatch(user: &str, client_id: &str) -> Self {
-        let named = reports::name_in_user_name(user).unwrap_or_default();
+        let Some(named) = reports::name_in_user_name(user) else {
+            return Self::invalid_name("the user name is not HOST/ID/?api-version=VERSION");
+        };
+        let client_id = if may_be_secret(client_id) { "[secret removed]" } else { client_id };
         let why = format!("client id {client_id:?}, user name with {named:?}");
         Self::not_authorized(LogCause::ClientIdMismatch, why)
     }
@@ -131,8 +135,9 @@ where
             Ok(Box::new(Session::new(stream, &peer, read_buffer, write_buffer, parts)))
         }
         Err(refusal) => {
-            reports::record_refusal(&refusal, frame.as_ref(), peer.client(), &context.router);
             send_refusal(stream, &refusal).await;
+            // After the reply, whose time must not reveal whether the device exists.
+            reports::record_refusal(&refusal, frame.as_ref(), peer.client(), &context.router);
             Err(refusal)
         }
     }

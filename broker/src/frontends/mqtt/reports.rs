@@ -1,6 +1,7 @@
 //! Writes refusals and the end of sessions to the device log. MQTT 3.1.1 cannot tell clients a reason, so the log is the only
 //! place where people find it. The leader writes the logins with wrong credentials.
 
+use ironhub_domain::device_log::may_be_secret;
 use ironhub_domain::ids::IdentityId;
 use ironhub_wire::mqtt::decode::decode;
 use ironhub_wire::mqtt::framer::{Frame, FrameError};
@@ -8,7 +9,7 @@ use ironhub_wire::mqtt::packet::{Packet, UnsupportedVersion};
 
 use super::connect::Refusal;
 use super::errors::Cause as CloseCause;
-use crate::device_log::{self, Cause, Client, Event, Protocol, Report, parse_identity};
+use crate::device_log::{self, Cause, Client, Event, Protocol, Report, Standing, parse_identity};
 use crate::router::Router;
 
 /// Records a refused connection. `connect` is its first packet, if that has arrived.
@@ -38,10 +39,13 @@ pub(super) fn record_refusal(
         (connect.into_iter().flat_map(claimed_identities))
             .partition(|identity| router.is_registered(&identity.device));
     if registered.is_empty() {
-        return device_log::add(report.with_identity(unknown.into_iter().next()), false);
+        return device_log::add(
+            report.with_identity(unknown.into_iter().next()),
+            Standing::Unknown,
+        );
     }
     for identity in registered {
-        device_log::record(report.clone().with_identity(identity));
+        device_log::add(report.clone().with_identity(identity), Standing::Claimed);
     }
 }
 
@@ -66,9 +70,15 @@ fn claimed_identities(frame: &Frame) -> Vec<IdentityId> {
     identities
 }
 
-/// The text between the host and the query of a user name.
+/// The text between the host and the query of a user name. `None` if it could be a part of a key, which can contain slashes.
 pub(super) fn name_in_user_name(user: &str) -> Option<&str> {
-    let (_, rest) = user.split_once('/')?;
+    let (host, rest) = user.split_once('/')?;
+    let is_host = host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c));
+    // Base64 has no dots and no hyphens.
+    let is_no_key = host == "localhost" || user.contains(['.', '-']);
+    if !is_host || !is_no_key || may_be_secret(user) {
+        return None;
+    }
     let name = rest.split("/?").next()?.split("/api-version=").next()?;
     Some(name.trim_end_matches('/'))
 }
@@ -132,6 +142,19 @@ pub(super) fn record_subscription(filter: &str, identity: IdentityId) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_part_of_a_key_is_taken_for_a_name() {
+        for (user, name) in [
+            ("hub/dev1/m/?api-version=2021-04-12", Some("dev1/m")),
+            ("hub.example:8883/dev1", Some("dev1")),
+            ("HostName=hub.example;DeviceId=dev1;SharedAccessKey=abc/def=", None),
+            ("hub.example/SharedAccessKey=abc/def=", None),
+            ("abcdefghijklmnop/rstuvwxyz012345", None),
+        ] {
+            assert_eq!(name_in_user_name(user), name, "{user}");
+        }
+    }
 
     #[test]
     fn the_client_id_of_mqtt_5_follows_the_properties() {

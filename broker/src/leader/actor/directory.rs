@@ -1,6 +1,6 @@
 //! The active devices of a partition.
 
-use std::collections::HashMap;
+use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -117,16 +117,18 @@ impl Directory {
 
     /// The first `max` ids after `after` of the devices that may have a session.
     pub(crate) fn ids_in_use(&self, after: Option<&DeviceId>, max: usize) -> Vec<DeviceId> {
-        let mut ids: Vec<DeviceId> = (self.active.lock().slots.iter())
-            .filter(|(id, slot)| slot.is_needed() && Some(*id) > after)
-            .map(|(id, _)| id.clone())
-            .collect();
-        if ids.len() > max {
-            ids.select_nth_unstable(max);
-            ids.truncate(max);
+        let active = self.active.lock();
+        let mut first = BinaryHeap::new();
+        for (id, slot) in &active.slots {
+            let is_early = first.len() < max || first.peek().is_some_and(|last| id < *last);
+            if is_early && Some(id) > after && slot.is_needed() {
+                first.push(id);
+                if first.len() > max {
+                    first.pop();
+                }
+            }
         }
-        ids.sort_unstable();
-        ids
+        first.into_sorted_vec().into_iter().cloned().collect()
     }
 
     /// The number of active devices.

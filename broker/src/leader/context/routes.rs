@@ -1,6 +1,9 @@
 //! Routing of messages and events to the logs of endpoints. The destinations are determined before a command is
 //! proposed, so a slow endpoint never delays an acknowledgement.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use ironhub_cluster::partition::limits::COMMAND_BYTES_MAX;
 use ironhub_domain::event::{AppProperty, D2cMessage, MessageSource, Origin};
@@ -68,7 +71,7 @@ impl Routes {
     ) -> Vec<RoutedMessage> {
         let view = MessageView::new(message, Some(origin), now, twin);
         let destinations = self.table.destinations(origin.source, &view);
-        if destinations.iter().next().is_none() {
+        if destinations.iter().next().is_none() && is_drop_due(origin, Cause::NoRoute, now) {
             let id = message.system.message_id.as_ref();
             let detail = id.map(|id| format!("message id {id:?}")).unwrap_or_default();
             record_drop(origin, Cause::NoRoute, &detail);
@@ -86,7 +89,9 @@ impl Routes {
             );
             if is_enriched && message.counted_size() > D2C_MESSAGE_BYTES_MAX {
                 meters::enriched_too_large();
-                record_drop(origin, Cause::TooLarge, "with its enrichments");
+                if is_drop_due(origin, Cause::TooLarge, now) {
+                    record_drop(origin, Cause::TooLarge, "with its enrichments");
+                }
                 continue;
             }
             copies.push(RoutedMessage { stream, message });
@@ -157,13 +162,24 @@ impl Routes {
     }
 }
 
+/// Whether a dropped message is the first telemetry of its sender with this cause in this second. Dropping can be
+/// intended, so the other messages must not wait for the lock of the device log. Senders that share a slot are only
+/// recorded more often.
+fn is_drop_due(origin: &Origin, cause: Cause, now: UnixMs) -> bool {
+    static RECENT: [AtomicU64; 1024] = [const { AtomicU64::new(0) }; 1024];
+    if origin.source != MessageSource::Telemetry {
+        return false;
+    }
+    let mut hasher = DefaultHasher::new();
+    (&origin.device, &origin.module, cause as u8).hash(&mut hasher);
+    let sender = hasher.finish();
+    let mark = sender ^ (now.0 / 1000);
+    RECENT[sender as usize % RECENT.len()].swap(mark, Ordering::Relaxed) != mark
+}
+
 /// Writes dropped telemetry to the device log. The device has received an acknowledgement and cannot know.
 #[cold]
 fn record_drop(origin: &Origin, cause: Cause, detail: &str) {
-    if origin.source == MessageSource::Telemetry {
-        let identity = IdentityId { device: origin.device.clone(), module: origin.module.clone() };
-        device_log::record(
-            Report::new(Event::MessageRefused, cause, detail).with_identity(identity),
-        );
-    }
+    let identity = IdentityId { device: origin.device.clone(), module: origin.module.clone() };
+    device_log::record(Report::new(Event::MessageRefused, cause, detail).with_identity(identity));
 }

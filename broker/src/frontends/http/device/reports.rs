@@ -3,8 +3,10 @@
 use http::request::Parts;
 use ironhub_domain::ids::IdentityId;
 
+use crate::clock;
 use crate::device_log::{self, Cause, Client, Event, Protocol, Report};
 use crate::frontends::http::HttpContext;
+use crate::frontends::http::authorize::is_of_service;
 use crate::frontends::http::body::BodyError;
 use crate::frontends::http::errors::HttpError;
 use crate::frontends::http::operation::Matched;
@@ -34,9 +36,11 @@ pub(crate) fn record_error(matched: &Matched, head: &Parts, error: &HttpError) {
     device_log::record(report.with_identity(matched.identity().ok()));
 }
 
-/// Records a request without an operation, if its path names a device.
+/// Records a request without an operation, if its path names a device and its sender is no service.
 pub(crate) fn record_unknown_path(head: &Parts, error: &HttpError, context: &HttpContext) {
-    if let Some(identity) = device_log::find_identity(head.uri.path()) {
+    if let Some(identity) = device_log::find_identity(head.uri.path())
+        && !is_of_service(&head.headers, &context.router, clock::now())
+    {
         let report = describe(Event::RequestRefused, head, error);
         context.router.record_claim(report.with_identity(identity));
     }

@@ -117,9 +117,10 @@ fn entries(log: &Value) -> &[Value] {
 /// Selects the newest of `others` that follow the last entry of a device, from its addresses if any are known.
 fn select_related(own: &[Value], others: &[Value]) -> Vec<Value> {
     let since = own.last().and_then(|entry| entry["time"].as_str());
+    let has_address = own.iter().any(|entry| entry["address"].is_string());
     let mut related: Vec<Value> = (others.iter().rev())
         .filter(|other| other["time"].as_str() > since)
-        .filter(|other| own.is_empty() || own.iter().any(|it| it["address"] == other["address"]))
+        .filter(|other| !has_address || own.iter().any(|it| it["address"] == other["address"]))
         .take(UNIDENTIFIED_MAX)
         .cloned()
         .collect();
