@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, Parser, Subcommand};
 use ironhub::backup::BackupArgs;
 use ironhub::config::ServeArgs;
@@ -59,8 +60,19 @@ enum Command {
     Manual(ironhub_cli::manual::ManualCommand),
 }
 
+/// Other programs accept options before the command, so the error says where they belong.
+fn parse_arguments() -> Cli {
+    Cli::try_parse().unwrap_or_else(|mut error| {
+        if std::env::args_os().nth(1).is_some_and(|it| it.as_encoded_bytes().starts_with(b"--")) {
+            let tip = "options follow the command, as in `ironhub device list --profile NAME`";
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        }
+        error.exit()
+    })
+}
+
 fn main() -> ExitCode {
-    match Cli::parse().command {
+    match parse_arguments().command {
         Command::Serve(args) => match ironhub::node::run(*args) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {

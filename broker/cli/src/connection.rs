@@ -21,7 +21,7 @@ pub use device::{DeviceAddresses, DeviceConnection};
 pub use profiles::Profiles;
 pub use selection::{HubOptions, Origin, Selection};
 
-use super::hub_files::SERVICE_VARIABLE;
+use super::hub_files::{DATA_DIR_VARIABLE, SERVICE_VARIABLE};
 use selection::PROFILE_VARIABLE;
 
 const HTTPS_PORT: u16 = 443;
@@ -86,6 +86,21 @@ pub enum ConnectionError {
         "both {PROFILE_VARIABLE} and {SERVICE_VARIABLE} are set: unset one of them, or select the hub with a flag"
     )]
     Ambiguous,
+    /// The connection string and the data directory in the variables are of different hubs.
+    #[error(
+        "{SERVICE_VARIABLE} is of another hub than {DATA_DIR_VARIABLE} ({}): unset one of them, or switch to the hub \
+         of the directory with: eval \"$(ironhub env)\"", .0.display()
+    )]
+    Contradiction(PathBuf),
+    /// A variable that selects a hub is empty, which is usually a mistake in a script.
+    #[error("{variable} is empty: give it a value, or unset it to use profile {profile:?}")]
+    EmptyVariable { variable: String, profile: String },
+    /// The command needs the files of a hub that only a connection string describes.
+    #[error(
+        "the hub selected by {0} has no data directory, which this command needs: run it on the hub's machine with \
+         --data-dir DIR"
+    )]
+    NotLocal(Origin),
     /// A profile is missing, or the file of the profiles cannot be read or written.
     #[error("{0}")]
     Profiles(String),
@@ -117,6 +132,8 @@ pub struct HubConnection {
     pub devices: DeviceAddresses,
     /// Trusted certificate authorities.
     pub trust: Trust,
+    /// Id of the hub in the selected data directory.
+    pub hub_id: Option<String>,
 }
 
 impl HubConnection {
@@ -146,7 +163,7 @@ impl HubConnection {
             ..DeviceAddresses::of(&service.host, None, Some(&files))
         };
         let storage = options.storage_connection_string.clone().or(files.storage);
-        Ok(Self { service, event_hub, storage, https, amqps, devices, trust })
+        Ok(Self { service, event_hub, storage, https, amqps, devices, trust, hub_id: files.hub_id })
     }
 
     /// Returns a client for the HTTPS endpoint.
@@ -155,6 +172,7 @@ impl HubConnection {
             account: self.service.clone(),
             address: self.https.clone(),
             trust: self.trust.clone(),
+            hub_id: self.hub_id.clone(),
         }
     }
 }
@@ -190,25 +208,33 @@ impl ConnectionArgs {
 }
 
 impl LocalArgs {
-    /// Selects the hub. The variable with a connection string is ignored, because it does not say where the files are.
+    /// Selects the hub of a command that describes a node. A variable that says where its files are beats the connection
+    /// string, so that `ironhub env` can replace an old one.
     pub fn select(&self) -> Result<Selection, ConnectionError> {
-        let Self { data_dir, profile } = self.clone();
-        let variables = HubOptions { connection_string: None, ..HubOptions::from_environment() };
-        Selection::find_with(HubOptions { data_dir, profile, ..HubOptions::default() }, variables)
+        let mut variables = HubOptions::from_environment();
+        if variables.data_dir.is_some() || variables.profile.is_some() {
+            variables.connection_string = None;
+        }
+        let mut selection = Selection::find_with(self.options(), variables)?;
+        if selection.origin == Origin::Variables && selection.is_local() {
+            selection.options.connection_string = None;
+        }
+        Ok(selection)
     }
 
-    /// Returns the data directory of the selected hub.
+    /// Returns the data directory of the hub that other commands connect to.
     pub fn dir(&self) -> Result<PathBuf, ConnectionError> {
-        let selection = self.select()?;
-        match &selection.origin {
-            Origin::Profile(name) if selection.options.data_dir.is_none() => {
-                Err(ConnectionError::Profiles(format!(
-                    "profile {name:?} has no data directory, which this command needs: run it on the hub's \
-                     machine with --data-dir DIR"
-                )))
-            }
-            _ => Ok(selection.dir().to_owned()),
+        let selection = Selection::find(self.options())?;
+        let HubOptions { connection_string, data_dir, .. } = &selection.options;
+        if connection_string.is_some() && data_dir.is_none() && !selection.is_local() {
+            return Err(ConnectionError::NotLocal(selection.origin));
         }
+        Ok(selection.dir().to_owned())
+    }
+
+    fn options(&self) -> HubOptions {
+        let Self { data_dir, profile } = self.clone();
+        HubOptions { data_dir, profile, ..HubOptions::default() }
     }
 }
 

@@ -271,7 +271,12 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
     };
     let rest = new.connection.rest()?;
     let list = RoutingList::Endpoints;
+    let existed = rest.routing_part(list, &new.name).await.is_ok();
     let mut endpoint = rest.put_routing_part(list, &new.name, &body).await?;
+    if existed {
+        let also = if secret.is_some() { " and its secret" } else { "" };
+        eprintln!("replaced the existing endpoint {}{also}", new.name);
+    }
     if new.json {
         if let Some(secret) = secret {
             endpoint["secret"] = secret.into();

@@ -1,10 +1,11 @@
-//! `ironhub env`: prints the connection strings of `hub.env` as shell variables.
+//! `ironhub env`: prints the connection strings of `hub.env` and its directory as shell variables.
 
 use std::fs;
+use std::path::{Path, absolute};
 
 use super::CommandError;
 use super::connection::LocalArgs;
-use super::hub_files::{EVENT_HUB_VARIABLE, SERVICE_VARIABLE, STORAGE_VARIABLE};
+use super::hub_files::{DATA_DIR_VARIABLE, EVENT_HUB_VARIABLE, SERVICE_VARIABLE, STORAGE_VARIABLE};
 use super::output::println;
 
 /// Examples for the help text.
@@ -25,29 +26,32 @@ pub fn run(args: &LocalArgs) -> Result<(), CommandError> {
             (STORAGE_VARIABLE, &options.storage_connection_string),
         ] {
             // An empty value replaces that of another hub.
-            println(
-                exports(&format!("{name}={}", value.as_deref().unwrap_or_default())).trim_end(),
-            )?;
+            println(&export(name, value.as_deref().unwrap_or_default()))?;
         }
-        return Ok(());
+        if !selection.is_local() {
+            return println(&format!("unset {DATA_DIR_VARIABLE}"));
+        }
+    } else {
+        print_file(&selection.dir().join("hub.env"))?;
     }
-    let path = selection.dir().join("hub.env");
-    let text = fs::read_to_string(&path).map_err(|error| {
+    // Connection strings contain neither the ports, nor the certificate authority, nor the id of the hub.
+    println(&export(DATA_DIR_VARIABLE, &absolute(selection.dir())?.to_string_lossy()))
+}
+
+fn print_file(path: &Path) -> Result<(), CommandError> {
+    let text = fs::read_to_string(path).map_err(|error| {
         let path = path.display();
         CommandError::Usage(format!(
             "cannot read {path}: {error}; set the hub's data directory with --data-dir DIR"
         ))
     })?;
-    println(exports(&text).trim_end())?;
-    Ok(())
+    let mut variables = text.lines().filter_map(|line| line.split_once('='));
+    variables.try_for_each(|(name, value)| println(&export(name, value)))
 }
 
-/// Returns an `export` command for each variable. The values are quoted, because they contain semicolons.
-fn exports(text: &str) -> String {
-    let variables = text.lines().filter_map(|line| line.split_once('='));
-    variables
-        .map(|(name, value)| format!("export {name}='{}'\n", value.replace('\'', r"'\''")))
-        .collect()
+/// Returns an `export` command. The value is quoted, because connection strings contain semicolons.
+fn export(name: &str, value: &str) -> String {
+    format!("export {name}='{}'", value.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
@@ -56,7 +60,6 @@ mod tests {
 
     #[test]
     fn values_are_quoted_for_the_shell() {
-        let text = "A=HostName=h;Key=a'b=\nB=x\n";
-        assert_eq!(exports(text), "export A='HostName=h;Key=a'\\''b='\nexport B='x'\n");
+        assert_eq!(export("A", "HostName=h;Key=a'b="), "export A='HostName=h;Key=a'\\''b='");
     }
 }

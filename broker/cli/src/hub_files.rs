@@ -1,4 +1,4 @@
-//! Reads the files in the data directory of a hub on the same machine (design.md 8): `hub.env`, `ca.pem` and
+//! Reads the files in the data directory of a hub on the same machine (design.md 8): `hub.env`, `ca.pem`, `node.json` and
 //! `listeners.json`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,6 +8,8 @@ use serde_json::Value;
 
 use super::connection::ConnectionError;
 
+/// Variable with the data directory.
+pub const DATA_DIR_VARIABLE: &str = "IRONHUB_DATA_DIR";
 /// Variable with the service connection string, in `hub.env` and in the environment.
 pub const SERVICE_VARIABLE: &str = "IRONHUB_SERVICE_CONNECTION_STRING";
 /// Variable with the Event Hubs-compatible connection string.
@@ -27,6 +29,8 @@ pub struct HubFiles {
     pub storage: Option<String>,
     /// Certificate authority of the hub, if the file exists.
     pub ca_file: Option<PathBuf>,
+    /// Id of the hub. A directory that contains only the files for clients has none.
+    pub hub_id: Option<String>,
     /// Address of the HTTPS listener.
     pub https: Option<SocketAddr>,
     /// Address of the AMQP listener.
@@ -48,13 +52,13 @@ impl HubFiles {
         };
         let ca_file = Some(dir.join("ca.pem")).filter(|path| path.exists());
         // This file exists only while the hub runs. Without it, the default ports are used.
-        let listeners = std::fs::read(dir.join("listeners.json")).unwrap_or_default();
-        let listeners: Value = serde_json::from_slice(&listeners).unwrap_or_default();
+        let listeners = read_json(&dir.join("listeners.json"));
         Ok(Some(Self {
             service: variable(&env, SERVICE_VARIABLE),
             event_hub: variable(&env, EVENT_HUB_VARIABLE),
             storage: variable(&env, STORAGE_VARIABLE),
             ca_file,
+            hub_id: read_json(&dir.join("node.json"))["hub"].as_str().map(str::to_owned),
             https: listener(&listeners, "https"),
             amqps: listener(&listeners, "amqps"),
             mqtts: listener(&listeners, "mqtts"),
@@ -65,9 +69,12 @@ impl HubFiles {
 
 /// Address of the admin listener of a node on this machine.
 pub fn admin_address(dir: &Path) -> Option<String> {
-    let listeners = std::fs::read(dir.join("listeners.json")).ok()?;
-    let listeners: Value = serde_json::from_slice(&listeners).ok()?;
-    Some(listener(&listeners, "admin")?.to_string())
+    Some(listener(&read_json(&dir.join("listeners.json")), "admin")?.to_string())
+}
+
+/// Returns `Null` if the file is missing or invalid.
+fn read_json(path: &Path) -> Value {
+    serde_json::from_slice(&std::fs::read(path).unwrap_or_default()).unwrap_or_default()
 }
 
 fn variable(env: &str, name: &str) -> Option<String> {

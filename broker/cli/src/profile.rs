@@ -124,7 +124,7 @@ fn create(args: &CreateArgs) -> Result<(), CommandError> {
     })?;
     let hub = HubConnection::of(&selection)?;
     // The profile refers to the files instead of copying them, so that it still works after keys are renewed.
-    let data_dir = selection.files()?.map(|_| absolute(selection.dir())).transpose()?;
+    let data_dir = selection.is_local().then(|| absolute(selection.dir())).transpose()?;
     let is_default_ca = hub.trust.ca_file == Some(selection.dir().join("ca.pem"));
     let ca_file = hub.trust.ca_file.filter(|_| !(is_default_ca && data_dir.is_some()));
     let ca_file = ca_file.map(find_ca_file).transpose()?;
@@ -186,7 +186,7 @@ fn show(args: &ShowArgs) -> Result<(), CommandError> {
         "host": hub.service.host,
         "address": hub.https.connect_to,
         "policy": hub.service.policy,
-        "dataDir": selection.files()?.map(|_| selection.dir().to_string_lossy()),
+        "dataDir": selection.is_local().then(|| selection.dir().to_string_lossy()),
         "caFile": hub.trust.ca_file.as_ref().map(|file| file.to_string_lossy()),
         "admin": selection.admin(),
     });

@@ -51,6 +51,15 @@ pub enum ClientError {
         /// Error message of the hub.
         message: String,
     },
+    /// The hub has another id than the one in the request.
+    #[error(
+        "the hub at {address} is not the hub of the selected data directory: one of them was restored from a backup or \
+         recovered. Start the hub of this directory, or select the directory of the running hub with --data-dir DIR"
+    )]
+    OtherHub {
+        /// Address of the hub.
+        address: String,
+    },
     /// A header contains characters that HTTP does not support.
     #[error(
         "the {part} of the HTTP header {name:?} contains an unsupported character; \

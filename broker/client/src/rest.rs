@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderName, HeaderValue, IF_MATCH};
-use hyper::{HeaderMap, Method, Request, Response};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -19,6 +19,8 @@ use super::tls::{self, Address, Trust};
 
 /// API version of all requests. The hub accepts any version.
 pub(super) const API_VERSION: &str = "2021-04-12";
+/// Header with the id of the hub that a request is meant for. Other hubs refuse the request with status 421.
+pub const HUB_ID_HEADER: &str = "ironhub-hub-id";
 /// Time limit for a complete response.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of a response: a full page of devices whose fields have the maximum length.
@@ -87,9 +89,23 @@ pub struct RestClient {
     pub address: Address,
     /// Trusted certificate authorities.
     pub trust: Trust,
+    /// Id of the hub, if it is known. Only the id tells a hub from a restored copy, which has the same name and keys.
+    pub hub_id: Option<String>,
 }
 
 impl RestClient {
+    /// Fails if another hub answers at this address. For protocols that do not send the id of the hub, which report all
+    /// other problems themselves.
+    pub async fn check_hub_id(&self) -> Result<(), ClientError> {
+        if self.hub_id.is_none() {
+            return Ok(());
+        }
+        match self.call(Call::new(Method::GET, "/statistics/service")).await {
+            Err(error @ ClientError::OtherHub { .. }) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     pub(super) async fn call(&self, call: Call) -> Result<ApiResponse, ClientError> {
         let waited = RESPONSE_TIMEOUT + call.wait_time;
         let request = self.request(call)?;
@@ -110,6 +126,9 @@ impl RestClient {
             .uri(format!("{path}{separator}api-version={API_VERSION}"))
             .header(HOST, host)
             .header(AUTHORIZATION, token);
+        if let Some(id) = &self.hub_id {
+            request = request.header(HUB_ID_HEADER, id);
+        }
         for (name, value) in call.headers {
             let header_name = HeaderName::try_from(&name)
                 .map_err(|_| ClientError::Header { name: name.clone(), part: "name" })?;
@@ -153,6 +172,9 @@ impl RestClient {
                 );
             }
             text.extend_from_slice(&data);
+        }
+        if head.status == StatusCode::MISDIRECTED_REQUEST && self.hub_id.is_some() {
+            return Err(ClientError::OtherHub { address: self.address.connect_to.clone() });
         }
         if !head.status.is_success() {
             let name = head.headers.get("iothub-errorcode").and_then(|value| value.to_str().ok());

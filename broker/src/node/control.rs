@@ -22,6 +22,10 @@ const RESPONSE_TIME: Duration = Duration::from_millis(100);
 pub(super) struct Control(pub(super) Arc<Cluster>);
 
 impl ClusterControl for Control {
+    fn hub_id(&self) -> String {
+        hex::encode(self.0.hub.0)
+    }
+
     fn status(&self) -> Value {
         self.0.current_status()
     }

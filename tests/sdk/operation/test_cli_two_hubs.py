@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import stat
 import subprocess
 
@@ -12,20 +13,30 @@ from hub_process import HubProcess
 from waiting import until
 
 pytestmark = pytest.mark.one_node("the choice of a hub does not depend on its nodes")
+LISTENERS = [f"--{name}-listen=127.0.0.1:0" for name in ("mqtt", "mqtts", "amqps", "https", "admin")]
+
+
+def start(process):
+    """Starts a hub that does not use the default ports."""
+    process.admin = lambda path: (0, "")
+    process.start(wait=False)
+    listing = [os.environ["IRONHUB_BIN"], "device", "list", "--data-dir", process.data]
+    until(lambda: subprocess.run(listing, capture_output=True, check=False).returncode == 0, process.tail)
+
+
+def evaluate(exports):
+    """Returns the variables that the output of `ironhub env` sets."""
+    return dict(shlex.split(line)[1].split("=", 1) for line in exports.splitlines())
 
 
 @pytest.fixture(scope="module")
 def other(tmp_path_factory):
     """A hub with the same host name on other ports."""
     root = tmp_path_factory.mktemp("other")
-    listeners = [f"--{name}-listen=127.0.0.1:0" for name in ("mqtt", "mqtts", "amqps", "https", "admin")]
     (root / "hub.toml").write_text('[events]\nretention_hours = "2d"\n[limits]\nhandshake_seconds = "1m"\n')
-    process = HubProcess(root / "data", root / "hub.log", *listeners, "--config", root / "hub.toml",
+    process = HubProcess(root / "data", root / "hub.log", *LISTENERS, "--config", root / "hub.toml",
                          "--c2d-default-ttl-seconds", "2h", env={"IRONHUB_FEEDBACK_LOCK_SECONDS": "1m30s"})
-    process.admin = lambda path: (0, "")
-    process.start(wait=False)
-    listing = [os.environ["IRONHUB_BIN"], "device", "list", "--data-dir", process.data]
-    until(lambda: subprocess.run(listing, capture_output=True, check=False).returncode == 0, process.tail)
+    start(process)
     files = HubFiles()
     files.data = process.data
     yield files
@@ -55,6 +66,62 @@ def test_a_flag_beats_the_variables_of_another_hub(hub, other, run):
     assert hub.registry.get("both").status == 200
     assert "both" not in run(f"device list {flag}")
     assert "only-other" not in run("storage container list")
+
+
+def test_commands_for_a_restored_copy_never_reach_its_original(hub, run, tmp_path):
+    run("device create victim")
+    run("storage container create victims")
+    run("backup create hub.backup")
+    run("backup restore hub.backup --data-dir copy")
+    # The copy does not run yet, so commands use the default ports. The original listens on them.
+    for line in ("device delete victim", "storage container delete victims", "events --count 1", "export all.txt"):
+        assert "is not the hub of the selected data directory" in run(f"{line} --data-dir copy", expect=1)
+    assert "victims" in run("storage container list")
+
+    copy = HubProcess(tmp_path / "copy", tmp_path / "copy.log", *LISTENERS)
+    try:
+        start(copy)
+        variables = evaluate(run("env --data-dir copy"))
+        run("device delete victim", variables)
+        run("device show victim --data-dir copy", expect=1)
+    finally:
+        copy.stop()
+    run("device delete victim", variables, expect=1)
+    assert hub.registry.get("victim").status == 200
+
+
+def test_the_variables_of_env_select_one_hub_for_all_commands(hub, other, run):
+    variables = evaluate(run(f"env --data-dir {hub.data}", {}))
+    run("device create by-env", variables)
+    elsewhere = {**variables, "IRONHUB_DATA_DIR": "/nowhere", "IRONHUB_CA_FILE": hub.ca}
+    run("device show by-env", elsewhere)
+
+    mixed = {**variables, "IRONHUB_DATA_DIR": str(other.data)}
+    for line in ("device delete by-env", "storage sas --container abc", "profile show"):
+        assert "is of another hub" in run(line, mixed, expect=2)
+    run("device show by-env", evaluate(run("env", mixed)), expect=1)
+
+    run(f"profile create second --data-dir {other.data}")
+    run("profile use second")
+    assert evaluate(run("env", variables)) == variables
+    only_string = {"IRONHUB_SERVICE_CONNECTION_STRING": hub.service}
+    assert hub.service in run("env", only_string)
+    assert "has no data directory" in run("storage sas --container abc", only_string, expect=2)
+
+
+def test_an_empty_variable_does_not_select_a_profile(other, run):
+    run("profile create first")
+    run("profile use first")
+    for name in ("IRONHUB_SERVICE_CONNECTION_STRING", "IRONHUB_PROFILE", "IRONHUB_DATA_DIR"):
+        assert f"{name} is empty" in run("device list", {name: ""}, expect=2)
+        run("device list --profile first", {name: ""})
+    assert "options follow the command" in run("--profile first device list", expect=2)
+
+
+def test_create_says_when_it_replaces_an_endpoint(other, run):
+    line = f"endpoint create webhook twice --url https://example.test/ --data-dir {other.data}"
+    assert "replaced" not in run(line)
+    assert "replaced the existing endpoint twice and its secret" in run(line)
 
 
 def test_a_file_moves_devices_and_configurations_to_another_hub(other, run, tmp_path):

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::profiles::Profiles;
 use super::{ConnectionError, HTTPS_PORT};
 use crate::hub_files::{
-    EVENT_HUB_VARIABLE, HubFiles, SERVICE_VARIABLE, STORAGE_VARIABLE, admin_address,
+    DATA_DIR_VARIABLE, EVENT_HUB_VARIABLE, HubFiles, SERVICE_VARIABLE, STORAGE_VARIABLE,
+    admin_address,
 };
 
 /// Variable with the name of a profile.
@@ -37,6 +38,9 @@ pub struct HubOptions {
     pub admin: Option<String>,
     pub eventhub_connection_string: Option<String>,
     pub storage_connection_string: Option<String>,
+    /// Name of a variable that would select a hub, but is empty.
+    #[serde(skip)]
+    pub empty_variable: Option<String>,
 }
 
 impl HubOptions {
@@ -45,18 +49,22 @@ impl HubOptions {
         Self::from_variables(|name| std::env::var(name).ok())
     }
 
-    /// Empty variables count as not set.
+    /// Empty variables count as not set, but they must not lead to a profile.
     pub(super) fn from_variables(read: impl Fn(&str) -> Option<String>) -> Self {
         let connection_string = non_empty(read(SERVICE_VARIABLE));
         Self {
             profile: non_empty(read(PROFILE_VARIABLE)),
-            data_dir: non_empty(read("IRONHUB_DATA_DIR")).map(PathBuf::from),
+            data_dir: non_empty(read(DATA_DIR_VARIABLE)).map(PathBuf::from),
             ca_file: non_empty(read("IRONHUB_CA_FILE")).map(PathBuf::from),
             admin: non_empty(read("IRONHUB_ADMIN")),
             eventhub_connection_string: non_empty(read(EVENT_HUB_VARIABLE))
                 .filter(|_| connection_string.is_some()),
             storage_connection_string: non_empty(read(STORAGE_VARIABLE)),
             connection_string,
+            empty_variable: [SERVICE_VARIABLE, PROFILE_VARIABLE, DATA_DIR_VARIABLE]
+                .into_iter()
+                .find(|name| read(name).is_some_and(|value| value.trim().is_empty()))
+                .map(str::to_owned),
         }
     }
 
@@ -78,7 +86,23 @@ impl HubOptions {
             storage_connection_string: self
                 .storage_connection_string
                 .or(other.storage_connection_string),
+            empty_variable: self.empty_variable.or(other.empty_variable),
         }
+    }
+
+    /// Returns the data directory if it contains another hub than that of the connection string.
+    fn contradicting_dir(&self) -> Option<&Path> {
+        let given = ServiceConnectionString::parse(self.connection_string.as_deref()?).ok()?;
+        let dir = self.data_dir.as_deref()?;
+        let files = HubFiles::read(dir).ok()??;
+        let own = ServiceConnectionString::parse(files.service.as_deref()?).ok()?;
+        let is_elsewhere =
+            !is_same_host(&own.host, &given.host) || is_other_port(&files, given.port);
+        // Another key alone can be the secondary key.
+        let storage = &self.storage_connection_string;
+        let has_other_keys =
+            given.policy == own.policy && storage.is_some() && *storage != files.storage;
+        (given.key != own.key && (is_elsewhere || has_other_keys)).then_some(dir)
     }
 }
 
@@ -146,6 +170,9 @@ impl Selection {
             if variables.profile.is_some() && variables.connection_string.is_some() {
                 return Err(ConnectionError::Ambiguous);
             }
+            if let Some(dir) = variables.contradicting_dir() {
+                return Err(ConnectionError::Contradiction(dir.to_owned()));
+            }
             selection.origin =
                 if variables.names_hub() { Origin::Variables } else { Origin::Default };
             selection.options = flags.clone().or(variables);
@@ -154,6 +181,9 @@ impl Selection {
         if named.is_some() || selection.origin == Origin::Default {
             let profiles = profiles()?;
             if let Some(name) = named.or_else(|| profiles.current.clone()) {
+                if let Some(variable) = selection.options.empty_variable {
+                    return Err(ConnectionError::EmptyVariable { variable, profile: name });
+                }
                 selection.options = flags.or(profiles.get(&name)?.clone());
                 selection.origin = Origin::Profile(name);
                 selection.fallback_ca = None;
@@ -173,10 +203,16 @@ impl Selection {
         let Some(text) = &self.options.connection_string else { return files };
         let files = match files {
             // If there is a connection string, problems with a directory that it did not come with do not matter.
-            Err(_) if self.options.data_dir.is_none() => None,
+            // Variables may come from `ironhub env` of another user.
+            Err(_) if self.options.data_dir.is_none() || self.origin == Origin::Variables => None,
             outcome => outcome?,
         };
         Ok(files.and_then(|files| restrict(files, text, self.options.data_dir.is_some())))
+    }
+
+    /// Whether [`Self::dir`] contains the selected hub.
+    pub(crate) fn is_local(&self) -> bool {
+        self.files().ok().flatten().is_some_and(|files| files.service.is_some())
     }
 
     /// The address of the admin listener of a node, if it is known.
@@ -212,7 +248,11 @@ impl fmt::Display for Origin {
 ///
 /// Several hubs can be named `localhost`, so only the same key proves that the files are of the same hub. Without this
 /// proof, the command uses nothing that would give it access to the hub of the files.
-fn restrict(files: HubFiles, connection_string: &str, is_same_source: bool) -> Option<HubFiles> {
+fn restrict(
+    mut files: HubFiles,
+    connection_string: &str,
+    is_same_source: bool,
+) -> Option<HubFiles> {
     let own = ServiceConnectionString::parse(files.service.as_deref()?).ok()?;
     let (host, port, policy, key) = match ServiceConnectionString::parse(connection_string) {
         Ok(service) => (service.host, service.port, service.policy, service.key),
@@ -223,14 +263,22 @@ fn restrict(files: HubFiles, connection_string: &str, is_same_source: bool) -> O
     if !is_same_host(&own.host, &host) {
         return None;
     }
+    let has_other_port = is_other_port(&files, port);
+    // The string also fits a restored copy, so only a directory that came with it says which of them is meant.
+    if !is_same_source || has_other_port {
+        files.hub_id = None;
+    }
     if key == own.key {
         return Some(files);
     }
-    let own_port = files.https.map_or(HTTPS_PORT, |address| address.port());
     // Another key of the same policy is rarely the secondary key, and usually the key of another hub.
     let is_other_owner = policy == own.policy && !is_same_source;
-    if is_other_owner || port.is_some_and(|port| port != own_port) {
+    if is_other_owner || has_other_port {
         return Some(HubFiles { ca_file: files.ca_file, ..HubFiles::default() });
     }
     Some(HubFiles { event_hub: None, admin: None, ..files })
+}
+
+fn is_other_port(files: &HubFiles, port: Option<u16>) -> bool {
+    port.is_some_and(|port| port != files.https.map_or(HTTPS_PORT, |address| address.port()))
 }

@@ -47,6 +47,7 @@ impl Consumer {
         hub: &HubConnection,
         endpoint: Option<&str>,
     ) -> Result<Self, CommandError> {
+        hub.rest().check_hub_id().await?;
         let stream = Box::new(tls::connect(&hub.amqps, &hub.trust, &[]).await?);
         let mut account = Account::of(hub);
         if let Some(name) = endpoint.filter(|name| !name.eq_ignore_ascii_case(BUILT_IN)) {

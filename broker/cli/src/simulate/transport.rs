@@ -63,6 +63,7 @@ impl From<ClientError> for Failure {
             | ClientError::Tls { .. }
             | ClientError::Amqp(_)
             | ClientError::BadReply { .. }
+            | ClientError::OtherHub { .. }
             | ClientError::Timeout { .. } => Self::Lost(text),
         }
     }

@@ -254,7 +254,11 @@ impl AccountArgs {
         })?;
         let account = StorageAccount::parse(text)?;
         let is_of_hub = Some(text) == of_hub || self.connection.options().names_hub();
-        let address = hub.as_ref().filter(|_| is_of_hub).map(|hub| &hub.https);
+        let mut address = None;
+        if let Some(hub) = hub.as_ref().filter(|_| is_of_hub) {
+            hub.rest().check_hub_id().await?;
+            address = Some(&hub.https);
+        }
         let trust = match &hub {
             Some(hub) => hub.trust.clone(),
             None => Trust { ca_file: selection.ca_file(None) },

@@ -40,6 +40,7 @@ pub struct TransferArgs {
 impl TransferArgs {
     /// Creates a temporary container in the hub's own storage.
     async fn temporary(&self, hub: &HubConnection) -> Result<BlobContainer, CommandError> {
+        hub.rest().check_hub_id().await?;
         let given = self.storage_connection_string.as_deref();
         let text = given.or(hub.storage.as_deref()).ok_or_else(|| {
             CommandError::Usage(format!(

@@ -137,6 +137,9 @@ pub enum HttpError {
     /// Fault injection requested by the device (`docs/FAULT_INJECTION.md`).
     #[error("refused by fault injection")]
     Injected(Refusal),
+    /// The request names the id of another hub, such as a restored copy of this one.
+    #[error("the request is meant for a hub with another id")]
+    OtherHub,
     /// A request that this version does not support.
     #[error("not supported yet: {0}")]
     NotSupported(&'static str),
@@ -157,6 +160,7 @@ impl HttpError {
             Self::Json(_) => ARGUMENT_INVALID,
             Self::BadDeviceResponse => info(StatusCode::BAD_GATEWAY, 502000, "BadDeviceResponse"),
             Self::Injected(refusal) => injected_error_info(*refusal),
+            Self::OtherHub => info(StatusCode::MISDIRECTED_REQUEST, 421000, "OtherHub"),
             Self::NotSupported(_) => NOT_SUPPORTED,
         }
     }

@@ -25,6 +25,7 @@ use super::device;
 use super::errors::{HttpError, Reply};
 use super::operation::{Call, Matched, RequestBody};
 use super::route::route;
+use crate::client::rest::HUB_ID_HEADER;
 use crate::clock;
 use crate::metrics::device::{login_accepted, login_refused};
 use crate::metrics::http::count_response;
@@ -37,6 +38,8 @@ where
     let mut body = pin!(body.map_err(|_| BodyError::Broken));
     let matched = if wants_websocket(&head.headers) {
         Err(HttpError::NotSupported("WebSocket connections"))
+    } else if is_for_other_hub(&head.headers, context) {
+        Err(HttpError::OtherHub)
     } else {
         route(method(&head), head.uri.path()).map_err(HttpError::from)
     };
@@ -59,6 +62,8 @@ where
                 }
             }
         }
+        // The path names a device of the other hub.
+        Err(error @ HttpError::OtherHub) => Err(error),
         Err(error) => {
             device::reports::record_unknown_path(&head, &error, context);
             Err(error)
@@ -80,6 +85,11 @@ where
         entry.log(status);
     }
     reply
+}
+
+fn is_for_other_hub(headers: &HeaderMap, context: &HttpContext) -> bool {
+    let ids = headers.get(HUB_ID_HEADER).zip(context.cluster.as_ref());
+    ids.is_some_and(|(wanted, cluster)| *wanted != cluster.hub_id())
 }
 
 /// Counts the login of a request, because each one has its own credentials.

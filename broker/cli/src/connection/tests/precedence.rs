@@ -56,7 +56,7 @@ impl Machine {
                 "IRONHUB_ADMIN" => ("admin", format!("127.0.0.1:{hub}")),
                 other => panic!("{other} is missing in this test"),
             };
-            Some(if words.contains(word) { value } else { String::new() })
+            words.contains(word).then_some(value)
         })
     }
 

@@ -57,6 +57,7 @@ fn describe(event: Event, head: &Parts, error: &HttpError) -> Report {
         HttpError::Body(BodyError::TooSlow | BodyError::Broken)
         | HttpError::NotFound(..)
         | HttpError::Json(_)
+        | HttpError::OtherHub
         | HttpError::BadDeviceResponse => Cause::InvalidRequest,
     };
     Report::new(event, cause, &error.to_string()).with_client(client(head))

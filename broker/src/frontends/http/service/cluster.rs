@@ -65,6 +65,8 @@ pub type ClusterReply = Pin<Box<dyn Future<Output = Result<Value, HubError>> + S
 
 /// The nodes of the hub, as the node on which it runs knows them.
 pub trait ClusterControl: Send + Sync + 'static {
+    /// The id of the hub, as in `node.json`.
+    fn hub_id(&self) -> String;
     /// The JSON of `GET /cluster`.
     fn status(&self) -> Value;
     /// Carries out a command.
