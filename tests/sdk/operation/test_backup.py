@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import signal
 import stat
 import subprocess
 import threading
@@ -26,7 +27,7 @@ from test_upload_places import ACCOUNT, KEY, azurite, s3  # noqa: F401 - fixture
 from transfers import cli
 from uploads import CONTENT, storage_info, url
 from uploads import client as upload_client
-from waiting import until
+from waiting import LIMIT, until
 
 pytestmark = pytest.mark.one_node("the tests start hubs of one and of three nodes themselves")
 PARTITIONS = ("--hub-partitions", "4")
@@ -253,6 +254,25 @@ def test_a_backup_under_load_has_everything_that_was_acknowledged_before(hubs, t
     for device, count in before.items():
         bodies = [int(eventhub.body(event)) for event in eventhub.of_device(restored, device)]
         assert len(bodies) >= count and bodies == [number % 20 for number in range(len(bodies))]
+
+
+def test_a_backup_starts_again_when_the_leader_fails(hubs, tmp_path):
+    hub = hubs(ThreeNodeHub, "hub", *PARTITIONS).start()
+    hub.until_replicated()
+    container(hub, new_container(hub, "files")).upload_blob("large", bytes(60 << 20))
+    command = [os.environ["IRONHUB_BIN"], "backup", "create", tmp_path / "hub.backup", "--json",
+               "--connection-string", hub.service, "--ca-file", hub.ca]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        until((tmp_path / "hub.backup.partial").exists, "the backup begins")
+        process.send_signal(signal.SIGSTOP)
+        try:
+            hub.kill()
+            hub.leading()
+        finally:
+            process.send_signal(signal.SIGCONT)
+        output, errors = process.communicate(timeout=LIMIT)
+    assert process.returncode == 0 and "starting again" in errors, errors
+    assert [it["node"] for it in json.loads(output)["missing"]] == [hub.ended.number]
 
 
 def test_only_an_intact_backup_replaces_a_stopped_hub(hubs, tmp_path):
