@@ -1,7 +1,10 @@
 """Tests the archive, and the files of the release page that describe it."""
 
+import contextlib
 import json
+import os
 import re
+import signal
 import subprocess
 import tarfile
 
@@ -19,13 +22,17 @@ def test_first_section_of_the_readme_works_without_a_compiler(machine, arch):
     machine.run(f"cp /release/ironhub-*-{arch}-linux.tar.gz /root")
 
     script = f"cd /root; uname() {{ echo {arch}; }}\n{first_terminal}"
-    hub = subprocess.Popen(machine.command(script), env=ENVIRONMENT, stdin=subprocess.DEVNULL)
+    hub = subprocess.Popen(machine.command(script), env=ENVIRONMENT, stdin=subprocess.DEVNULL, start_new_session=True)
     folder = "cd /root/ironhub-*-linux"
-    until(lambda: hub.poll() is not None or machine.succeeds(f"{folder}; ./ironhub health"), "the hub is ready")
-    assert machine.run(f"{folder}\n{second_terminal}").count("dev1") > 3
-    machine.run(f"{folder}; ./ironhub-loadtest --version")
-    machine.reboot()
-    hub.wait(LIMIT)
+    try:
+        until(lambda: hub.poll() is not None or machine.succeeds(f"{folder}; ./ironhub health"), "the hub is ready")
+        assert machine.run(f"{folder}\n{second_terminal}").count("dev1") > 3
+        machine.run(f"{folder}; ./ironhub-loadtest --version")
+    finally:
+        # The shutdown of the machine pauses all its processes. nsenter would pause with its child, and block the shutdown.
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(hub.pid, signal.SIGKILL)
+        hub.wait(LIMIT)
 
 
 def test_archive_and_package_contain_manuals_and_notices(files, arch):
