@@ -27,8 +27,9 @@ use crate::metrics;
 const ROUND: Duration = Duration::from_millis(500);
 /// Interval between checks for changed files.
 const FILES_EVERY: Duration = Duration::from_secs(1);
-/// Interval between attempts to reach the leader.
-const ANNOUNCE_AGAIN: Duration = Duration::from_secs(1);
+/// Interval between attempts to reach the leader. It is short, because an announcement that arrives after the node has become ready
+/// would end a draining that the operator has just requested.
+const ANNOUNCE_AGAIN: Duration = Duration::from_millis(100);
 
 /// Follows changes of the system partition from all nodes: the list of members, and files that all nodes need.
 pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender<Arc<Members>>) {
