@@ -139,6 +139,21 @@ def test_two_nodes_that_stop_at_the_same_time_take_turns(cluster):
     waiting[second].start(wait=False)
 
 
+def test_a_node_that_is_drained_as_soon_as_it_is_ready_stays_drained(cluster):
+    """A restart ends the earlier draining of a node. This must not happen after the next one has begun."""
+    cluster.until_whole("the previous test")
+    machine = cluster.follower()
+    assert machine.terminate() == 0, machine.tail()
+    machine.start(wait=False)
+    until(lambda: machine.admin("/health/ready")[0] == 200, "the node is ready")
+    path = f"/cluster/nodes/{machine.number}"
+    assert cluster.registry.request("POST", f"{path}/drain?stop=true").status == 200
+    time.sleep(2)
+    [node] = [it for it in cluster.leader().status()["nodes"] if it["id"] == machine.number]
+    assert cluster.registry.request("POST", f"{path}/undrain").status == 200
+    assert node["draining"] and node["stop_turn"], node
+
+
 def test_drained_leader_closes_idle_connections_gradually(cluster, devices):
     cluster.until_whole("the previous test")
     former = cluster.leader()

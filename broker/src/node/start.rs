@@ -52,6 +52,8 @@ pub(super) struct Admin {
     cluster: OnceLock<Arc<Cluster>>,
     has_caught_up: AtomicBool,
     was_served: AtomicBool,
+    /// Set by [`tasks::announce`].
+    may_be_ready: Arc<AtomicBool>,
 }
 
 impl Admin {
@@ -82,7 +84,8 @@ impl Admin {
         status::not_ready(
             &partitions,
             self.has_caught_up.load(Ordering::Relaxed),
-            is_served || !is_here && self.was_served.load(Ordering::Relaxed),
+            self.may_be_ready.load(Ordering::Relaxed)
+                && (is_served || !is_here && self.was_served.load(Ordering::Relaxed)),
             cluster.is_stopping.load(Ordering::Relaxed),
         )
     }
@@ -153,7 +156,7 @@ pub(super) async fn start(
 
     start_guard(&config, &cluster, node.clone(), prometheus);
     actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender));
-    actix_rt::spawn(tasks::announce(cluster.clone(), place.0.clone(), place.1.clone()));
+    actix_rt::spawn(tasks::announce(cluster.clone(), place.clone(), admin.may_be_ready.clone()));
     actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
     actix_rt::spawn(leader_log::run(cluster.partitions()));

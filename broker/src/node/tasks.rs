@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ironhub_cluster::NodeId;
@@ -27,9 +27,10 @@ use crate::metrics;
 const ROUND: Duration = Duration::from_millis(500);
 /// Interval between checks for changed files.
 const FILES_EVERY: Duration = Duration::from_secs(1);
-/// Interval between attempts to reach the leader. It is short, because an announcement that arrives after the node has become ready
-/// would end a draining that the operator has just requested.
+/// Interval between attempts to reach the leader. It delays the readiness of the node.
 const ANNOUNCE_AGAIN: Duration = Duration::from_millis(100);
+/// Failed announcements after which the node becomes ready nevertheless. A leader with a full disk cannot store them.
+const ANNOUNCE_FAILURES_MAX: u32 = 20;
 
 /// Follows changes of the system partition from all nodes: the list of members, and files that all nodes need.
 pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender<Arc<Members>>) {
@@ -101,11 +102,18 @@ fn is_unknown(cluster: &Cluster, name: &NodeName) -> bool {
         })
 }
 
-/// Tells the leader the address of this node, which may have changed since its last run.
-pub(super) async fn announce(cluster: Arc<Cluster>, address: String, zone: String) {
+/// Tells the leader the address of this node, which may have changed since its last run. This also ends the draining of
+/// the last run, so the node must not be ready before: a new draining would be lost. `may_be_ready` is set afterwards.
+pub(super) async fn announce(
+    cluster: Arc<Cluster>,
+    (address, zone): (String, String),
+    may_be_ready: Arc<AtomicBool>,
+) {
     let announcement = Announce { address, zone };
+    let mut failures = 0_u32;
     loop {
-        let announced = match cluster.leader() {
+        let leader = cluster.leader();
+        let announced = match leader {
             Some(leader) if leader == cluster.node => {
                 let Announce { address, zone } = &announcement;
                 let change = cluster.change(|hub: &mut Membership| {
@@ -119,6 +127,10 @@ pub(super) async fn announce(cluster: Arc<Cluster>, address: String, zone: Strin
             },
             None => false,
         };
+        failures = failures.saturating_add(leader.is_some().into());
+        if announced || failures >= ANNOUNCE_FAILURES_MAX {
+            may_be_ready.store(true, Ordering::Relaxed);
+        }
         if announced {
             return;
         }
