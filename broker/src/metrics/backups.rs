@@ -2,7 +2,7 @@
 
 use metrics::{Unit, describe_gauge, gauge};
 
-/// Start of the newest backup that was stored with all files, as Unix time in seconds. 0 if there is none.
+/// Start of the newest backup that was stored with all files, as Unix time in seconds. 0 before the first backup.
 const LATEST: &str = "ironhub.backups.latest.timestamp.seconds";
 
 pub(super) fn describe() {

@@ -73,7 +73,7 @@ def test_commands_for_a_restored_copy_never_reach_its_original(hub, run, tmp_pat
     run("storage container create victims")
     run("backup create hub.backup")
     run("backup restore hub.backup --data-dir copy")
-    # The copy does not run yet, so commands use the default ports. The original listens on them.
+    # The restored hub is not running, so commands use the default ports and reach the first hub.
     for line in ("device delete victim", "storage container delete victims", "events --count 1", "export all.txt"):
         assert "is not the hub of the selected data directory" in run(f"{line} --data-dir copy", expect=1)
     assert "victims" in run("storage container list")
