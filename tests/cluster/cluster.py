@@ -71,8 +71,8 @@ class Cluster(HubFiles):
         return [machine for machine in self.machines if machine is not leading][skip]
 
     def problems(self):
-        """Returns the reasons why the cluster is not whole: every node is ready, every partition has a leader and all
-        replicas, and all nodes agree."""
+        """Returns the reasons why the cluster is not whole: every node is ready and has its files, every partition has a
+        leader and all replicas, and all nodes agree."""
         found = []
         views = set()
         for machine in self.machines:
@@ -88,6 +88,8 @@ class Cluster(HubFiles):
                 continue
             found += [f"node {machine.number} sees node {node['id']} as {node['state']}"
                       for node in status["nodes"] if node["state"] != "up"]
+            found += [f"node {machine.number} sees that node {node['id']} lacks {node['missing_files']} files"
+                      for node in status["nodes"] if node.get("missing_files")]
             found += [f"node {machine.number}: partition {one['id']} has leader {one['leader']}, replicas "
                       f"{one['replicas']}, learners {one['learners']}" for one in status["partitions"]
                       if one["leader"] is None or len(one["replicas"]) < min(3, len(self.machines)) or one["learners"]]

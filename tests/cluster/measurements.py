@@ -79,10 +79,10 @@ def loadtest(cluster, machines, *options, size=256, window=16):
     return json.loads(done.stdout)
 
 
-def memory(machine):
-    """Returns the resident memory of a node in bytes."""
+def memory(machine, field="VmRSS"):
+    """Returns the resident memory of a node in bytes, or with `VmHWM` its peak."""
     status = Path(f"/proc/{machine.process.pid}/status").read_text()
-    return int(status.split("VmRSS:")[1].split()[0]) * 1024
+    return int(status.split(f"{field}:")[1].split()[0]) * 1024
 
 
 def behind(cluster):

@@ -49,6 +49,11 @@ class Network:
         """Returns the command that runs a program in the network of a node."""
         return ("nsenter", f"--net=/proc/{self.holders[number].pid}/ns/net")
 
+    def count_bytes(self):
+        """Returns the bytes that the nodes have sent to each other. Packets of clients are not forwarded."""
+        rule = subprocess.check_output(["iptables", "-w", "-nvxL", "FORWARD", "1"], text=True)
+        return int(rule.split()[1])
+
     def cut(self, source, target):
         """Drops all packets from `source` to `target`: a node's number, or None for the clients."""
         self.drop("-s", self.addresses.get(source, CLIENTS), "-d", self.addresses.get(target, CLIENTS))
