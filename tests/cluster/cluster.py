@@ -38,9 +38,9 @@ class Cluster(HubFiles):
     def start(self):
         for machine in self.machines:
             machine.start(wait=False)
+        self.balancer.start()
         self.until_whole("the cluster starts")
         self.copy_files()
-        self.balancer.start()
         return self
 
     def copy_files(self):
@@ -72,7 +72,7 @@ class Cluster(HubFiles):
 
     def problems(self):
         """Returns the reasons why the cluster is not whole: every node is ready and has its files, every partition has a
-        leader and all replicas, and all nodes agree."""
+        leader and all replicas, all nodes agree, and the load balancer accepts clients."""
         found = []
         views = set()
         for machine in self.machines:
@@ -93,9 +93,13 @@ class Cluster(HubFiles):
             found += [f"node {machine.number}: partition {one['id']} has leader {one['leader']}, replicas "
                       f"{one['replicas']}, learners {one['learners']}" for one in status["partitions"]
                       if one["leader"] is None or len(one["replicas"]) < min(3, len(self.machines)) or one["learners"]]
+            found += [f"node {machine.number}: partition {one['id']} is changing its replicas"
+                      for one in status["partitions"] if one["changing"]]
             views.add(json.dumps([(one["id"], one["leader"]) for one in status["partitions"]]))
         if len(views) > 1:
             found.append("the nodes disagree about the leaders")
+        if not self.balancer.ready():
+            found.append("the load balancer has no node")
         return found
 
     def until_whole(self, after, limit=300):

@@ -5,10 +5,13 @@ import socket
 import subprocess
 from pathlib import Path
 
+from hub_process import admin
 from waiting import until
 
 # The ports of the clients and adapters, and of the admin listener.
 PORTS = (443, 1883, 5671, 7443, 8883, 9600)
+# The port on which haproxy answers whether it is ready itself.
+HEALTH = 9699
 
 # A node that is not ready loses its clients, so that they connect to another one. On a busy machine, a node takes up to a
 # second to answer.
@@ -39,6 +42,8 @@ class Balancer:
         for port in PORTS:
             parts.append(f"listen port{port}\n    bind {listen}:{port}\n")
             parts += [f"    server node{number} {address}:{port}\n" for number, address in enumerate(addresses, 1)]
+        parts.append(f"frontend health\n    mode http\n    bind {listen}:{HEALTH}\n    monitor-uri /ready\n")
+        parts += [f"    monitor fail if {{ nbsrv(port{port}) eq 0 }}\n" for port in PORTS]
         self.file.write_text("".join(parts))
         self.process = None
 
@@ -52,6 +57,10 @@ class Balancer:
     def listens(self):
         with socket.socket() as probe:
             return probe.connect_ex((self.listen, PORTS[0])) == 0
+
+    def ready(self):
+        """Whether all ports have a node. haproxy notices up to 500 ms late that a node is ready, and closes connections until then."""
+        return admin("/ready", self.listen, port=HEALTH)[0] == 200
 
     def stop(self):
         if self.process is not None:

@@ -86,10 +86,10 @@ class HubProcess:
         return admin(path, self.address, limit)
 
 
-def admin(path, address="127.0.0.1", limit=5):
+def admin(path, address="127.0.0.1", limit=5, port=9600):
     """Returns (status, text) from an admin listener. The status is 0 while nothing listens."""
     try:
-        with urllib.request.urlopen(f"http://{address}:9600{path}", timeout=limit) as response:
+        with urllib.request.urlopen(f"http://{address}:{port}{path}", timeout=limit) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()

@@ -71,7 +71,7 @@ class ThreeNodes:
         self.balancer = Balancer(self.data.parent, addresses.values())
 
     def start(self, wait=True):
-        """Starts all nodes that do not run."""
+        """Starts all nodes that do not run. With `wait`, any one node may fail or take the lead afterwards."""
         self.ended = None
         for node in self.nodes:
             if not node.alive():
@@ -79,14 +79,20 @@ class ThreeNodes:
         self.balancer.start()
         if wait:
             until(self.ready, lambda: f"three nodes are ready; their logs:\n{self.tail()}")
+            self.until_replicated()
         return self
 
     def ready(self):
-        return all([node.ready() for node in self.nodes]) and leader(self.nodes) is not None
+        return all([node.ready() for node in self.nodes]) and leader(self.nodes) is not None and self.balancer.ready()
 
     def until_replicated(self):
-        """Waits until all nodes have a vote in all partitions."""
-        until(lambda: all(len(one["replicas"]) == 3 for one in self.leading().status()["partitions"]), "three replicas", 600)
+        """Waits until all nodes have a vote in all partitions. A new node is ready before it has its votes."""
+        until(self.is_replicated, lambda: f"three votes in all partitions: {self.leading().status()}", 600)
+
+    def is_replicated(self):
+        status = self.leading().status()
+        return (status and all(node["state"] != "down" for node in status["nodes"])
+                and all(len(one["replicas"]) == 3 and not one["changing"] for one in status["partitions"]))
 
     def alive(self):
         return self.ended is None and all(node.alive() for node in self.nodes)

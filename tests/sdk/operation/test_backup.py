@@ -110,7 +110,6 @@ def test_clients_continue_with_the_restored_hub(hubs, tmp_path, old_kind, new_ki
     new.start()
     if new_kind is ThreeNodeHub:
         # The other nodes have everything but the large files.
-        new.until_replicated()
         cli(new, "cluster", "verify")
 
     # All clients use the files of the old hub.
@@ -167,7 +166,6 @@ def test_a_consumer_of_lost_events_misses_no_new_one(hubs, tmp_path):
 def test_files_of_all_nodes_are_included_and_unreachable_nodes_are_listed(hubs, tmp_path):
     hub = hubs(ThreeNodeHub, "old", *PARTITIONS).start()
     new_container(hub, "files")
-    hub.until_replicated()
     first = hub.leading()
     for name in ("first", "both"):
         container(hub, "files").upload_blob(name, CONTENT)
@@ -191,7 +189,7 @@ def test_files_of_all_nodes_are_included_and_unreachable_nodes_are_listed(hubs, 
     node.start()
     until(lambda: hub.nodes[1].admin("/health/ready")[0] == 200, "the old hub works")
     assert [it["id"] for it in node.status()["nodes"]] == [1]
-    assert [it["state"] for it in hub.nodes[1].status()["nodes"]][0] == "down"
+    until(lambda: hub.nodes[1].status()["nodes"][0]["state"] == "down", "the old hub misses its first node")
     for other in hub.nodes[1:]:
         other.kill()
     assert container(hub, "files").download_blob("first").readall() == CONTENT
@@ -258,7 +256,6 @@ def test_a_backup_under_load_has_everything_that_was_acknowledged_before(hubs, t
 
 def test_a_backup_starts_again_when_the_leader_fails(hubs, tmp_path):
     hub = hubs(ThreeNodeHub, "hub", *PARTITIONS).start()
-    hub.until_replicated()
     container(hub, new_container(hub, "files")).upload_blob("large", bytes(60 << 20))
     command = [os.environ["IRONHUB_BIN"], "backup", "create", tmp_path / "hub.backup", "--json",
                "--connection-string", hub.service, "--ca-file", hub.ca]

@@ -1,5 +1,6 @@
 """Tests `ironhub connection`, `ironhub log-level`, `ironhub device log --follow` and the filters of `ironhub events`."""
 
+import http.client
 import json
 import os
 import subprocess
@@ -107,4 +108,12 @@ def test_entries_remain_when_another_node_leads(hub, device):
     [entry] = problems(hub, device.id)
     cli(hub, "partition", "transfer", "0", "--to", str(entry["node"] % 3 + 1))
     until(lambda: hub.leading().number != entry["node"] and hub.ready(), "another leader")
-    until(lambda: hub.registry.request("GET", f"/devices/{device.id}/log").json.get("entries") == [entry], "the entry")
+
+    def has_entry():
+        try:
+            return hub.registry.request("GET", f"/devices/{device.id}/log").json.get("entries") == [entry]
+        except (OSError, http.client.HTTPException):
+            # The former leader may still close connections.
+            return False
+
+    until(has_entry, "the entry")
