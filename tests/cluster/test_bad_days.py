@@ -187,15 +187,22 @@ def test_node_with_an_older_copy_of_its_disk_gets_new_replicas(cluster, device):
     shutil.copytree(old.data, copy)
     old.start(wait=False)
     cluster.until_whole("a restart")
-    assert send(device) == 204
+    # The copy is outdated only if it lacks a write that its node has confirmed. Without the third node, a write needs that.
+    leading = cluster.leader()
+    third = next(machine for machine in cluster.machines if machine not in (leading, old))
+    third.pause()
+    until(lambda: send(device, address=leading.address) == 204, "two nodes store a message")
+    third.resume()
     old.kill()
     shutil.rmtree(old.data)
     shutil.move(copy, old.data)
     old.start(wait=False)
+    until(lambda: "set back" in old.log.read_text(errors="replace"), lambda: f"the node notices its old disk\n{cluster.tail()}")
     cluster.until_whole("an older copy of a disk")
     until_good(cluster)
-    assert "set back" in old.log.read_text(errors="replace")
     assert cluster.verify().returncode == 0
+
+
 def recover(machine, *options):
     """Runs `ironhub cluster recover` on the data of a stopped node."""
     command = [os.environ["IRONHUB_BIN"], "cluster", "recover", "--data-dir", machine.data, "--json", *options]
@@ -208,9 +215,8 @@ def test_operator_continues_with_the_last_disk(cluster, device):
     assert send(device, b"before") == 204
     survivor = cluster.follower()
     lost = [machine for machine in cluster.machines if machine is not survivor]
-    # Otherwise the copy of the survivor could lack the last write.
-    until(lambda: not cluster.problems(), "the cluster is whole")
-    time.sleep(0.5)
+    # The survivor may lack the last write. The comparison waits until all replicas have applied it.
+    cluster.verify()
     survivor.kill()
     for machine in lost:
         machine.lose_disk()
