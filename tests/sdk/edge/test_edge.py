@@ -2,7 +2,9 @@
 
 import itertools
 import json
+import os
 import time
+from pathlib import Path
 
 import pytest
 
@@ -280,26 +282,30 @@ def test_parent_must_be_an_existing_edge_device_above(hub, tree):
     assert [hub.registry.get(name).json["deviceScope"] for name in ("orphan", "late")] == [None, late]
 
 
-def test_scope_of_1000_children_is_read_in_5_s_without_delaying_others(hub, device):
-    top = Gateway(hub, "thousand")
-    for first in range(0, 1000, 100):
-        items = [{"id": f"one-of-{n:04}", "deviceScope": top.scope} for n in range(first, first + 100)]
-        assert hub.registry.request("POST", "/devices", items).status == 200
-    found, link, slowest, began = set(), None, 0, time.monotonic()
-    for page in itertools.count(1):
-        status, scope = top.page(link=link)
+def processor_seconds(process):
+    """Returns the user and system time of a process (fields 14 and 15 of proc_pid_stat(5))."""
+    fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def test_pages_of_a_scope_of_1000_children_cost_about_as_much_as_those_of_a_small_one(hub):
+    """A hub that reads the whole scope for each page delays its other clients. Processor time shows this on a busy machine, too."""
+    small, large = Gateway(hub, "ten"), Gateway(hub, "thousand")
+    for gateway, count in ((small, 10), (large, 1000)):
+        items = [{"id": f"{gateway.id}-{n:04}", "deviceScope": gateway.scope} for n in range(count)]
+        for first in range(0, count, 100):
+            assert hub.registry.request("POST", "/devices", items[first:first + 100]).status == 200
+    process = hub.process
+    found, link, start = set(), None, processor_seconds(process)
+    for pages in itertools.count(1):
+        status, scope = large.page(link=link)
         assert status == 200
         found |= {one["deviceId"] for one in scope["devices"]}
         link = scope["continuationLink"]
-        if page % 10 == 0:
-            before = time.monotonic()
-            sent = hub.registry.request(
-                "POST", f"/devices/{quoted(device.id)}/messages/events", b"x", authorization=device.token())
-            assert sent.status == 204
-            slowest = max(slowest, time.monotonic() - before)
-            began += time.monotonic() - before
         if not link:
             break
-    assert len(found) == 1001 and page >= 100
-    assert time.monotonic() - began < 5, f"{page} pages"
-    assert slowest < 1
+    assert len(found) == 1001 and pages >= 100
+    middle = processor_seconds(process)
+    for _ in range(pages):
+        assert small.page()[0] == 200
+    assert middle - start < 3 * (processor_seconds(process) - middle)
