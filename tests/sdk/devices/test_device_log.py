@@ -219,6 +219,7 @@ def test_the_log_names_the_cause(hub, device, protocol, cause, words, mistake):
 def test_repeats_are_counted_and_people_see_cause_and_fix(hub, device):
     for _ in range(3):
         mosquitto(device, P=device.token(WRONG_KEY))
+    until(lambda: problems(hub, device.id)[0]["count"] >= 3, "the third refusal")
     [line] = cli(hub, "device", "log", device.id).stdout.splitlines()
     _, name, _, *rest = line.split("\t")
     assert [name, *rest[:4]] == [device.id, "mqtt", "connection_refused", "wrong_key", "3"]
@@ -276,8 +277,9 @@ def test_text_of_clients_is_escaped_and_has_no_secrets(hub, device):
 
     for client_id, expected in ("a\x1b[2J\nb" + "c" * 3000, "ccc..."), (device.connection_string, "[secret removed]"):
         asyncio.run(connect(client_id))
+        until(lambda: expected in problems(hub, device.id)[-1]["message"], lambda: f"{expected} in {log(hub, device.id)}")
         [entry] = problems(hub, device.id)
-        assert expected in entry["message"] and entry["message"].isprintable() and len(entry["message"]) < 500
+        assert entry["message"].isprintable() and len(entry["message"]) < 500
 
 
 def test_a_flood_of_unknown_ids_neither_hides_a_device_nor_fills_the_log(hub, device):

@@ -7,6 +7,7 @@ import sas
 from hub_process import HubProcess, admin
 from registry import Registry
 from three_nodes import ThreeNodes
+from waiting import until
 
 __all__ = ["Device", "Hub", "HubFiles", "Module", "OneNodeHub", "ThreeNodeHub", "admin"]
 
@@ -82,6 +83,10 @@ class Device:
         """Returns the causes in the device log, with their protocols."""
         entries = self.hub.registry.request("GET", f"/devices/{self.id}/log").json["entries"]
         return {(entry["cause"], entry["protocol"]) for entry in entries}
+
+    def until_logged(self, cause, protocol):
+        """Waits for an entry of the device log. The hub writes some only after its response."""
+        until(lambda: (cause, protocol) in self.logged_causes(), lambda: f"{cause} over {protocol} in {self.logged_causes()}")
 
     @property
     def connection_string(self):

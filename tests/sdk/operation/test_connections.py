@@ -93,7 +93,8 @@ async def test_connections_per_device_are_limited_across_protocols(new_hub):
     assert await send(other) == 204
     # Return code 3: server unavailable.
     await Mqtt.connect(device, expect=3)
-    assert device.logged_causes() >= {("too_many_connections", "https"), ("too_many_connections", "mqtt")}
+    for protocol in ("https", "mqtt"):
+        device.until_logged("too_many_connections", protocol)
     first.close()
     client = None
     while client is None:

@@ -99,7 +99,7 @@ def test_only_the_heavy_sender_is_slowed_down(new_hub, small_disk):
     probe_device = hub.device("probe")
     probe = HttpsDevice(probe_device)
     until(lambda: probe.request("POST", "/messages/events", body(0))[0] == 429, "the hub notices that little space is left")
-    assert ("throttled", "https") in probe_device.logged_causes()
+    probe_device.until_logged("throttled", "https")
     asyncio.run(check_slowdown(flooder, bystander, small_disk))
     assert numbers(hub, flooder) == [999, *range(24)]
     assert numbers(hub, bystander) == [*range(10)]
@@ -139,7 +139,7 @@ def test_full_disk_refuses_telemetry_before_registry_changes(new_hub, small_disk
     until(lambda: not asyncio.run(sends(device, 1)), "telemetry is refused")
     status, _, _ = HttpsDevice(device).request("POST", "/messages/events", b"x")
     assert status == 503, status
-    assert ("disk_full", "https") in device.logged_causes()
+    device.until_logged("disk_full", "https")
     assert refused()
     hub.device("another")
     answer = hub.registry.request("PATCH", "/twins/another", {"tags": {"floor": 1}})
