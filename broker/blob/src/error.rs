@@ -9,6 +9,7 @@ use ironhub_domain::blob::lease::LeaseError;
 use super::blocks::{ID_BYTES_MAX, ListError, PENDING_BLOCKS_MAX};
 use super::checksum::Mismatch;
 use super::containers::CONTAINERS_MAX;
+use super::http::batch::REQUESTS_MAX;
 use super::name::NameError;
 use super::sas::SasError;
 
@@ -34,6 +35,48 @@ pub enum BlobError {
     /// The operation is not supported.
     #[error("this operation is not supported")]
     Unsupported,
+    /// The operation belongs to this feature of Azure Blob Storage.
+    #[error("this storage does not support {0}")]
+    UnsupportedOperation(&'static str),
+    /// A header needs an unsupported feature.
+    #[error("this storage does not support {feature}; remove the header {name}")]
+    UnsupportedHeader {
+        /// The header.
+        name: &'static str,
+        /// The feature of Azure Blob Storage.
+        feature: &'static str,
+    },
+    /// A query parameter needs an unsupported feature.
+    #[error("this storage does not support {feature}; remove the query parameter {name}")]
+    UnsupportedParameter {
+        /// The parameter.
+        name: &'static str,
+        /// The feature of Azure Blob Storage.
+        feature: &'static str,
+    },
+    /// The access tier is not an online tier of block blobs.
+    #[error("the access tier must be Hot, Cool, Cold or Smart")]
+    AccessTier,
+    /// The source of a copy has another host name than the request.
+    #[error("the source of a copy must be in this storage, with the same host name as the request")]
+    CopyAcrossAccounts,
+    /// The client wants to abort a copy.
+    #[error("there is no pending copy; every copy is complete when its request is answered")]
+    NoPendingCopy,
+    /// A condition for the source of a copy is not met.
+    #[error("a condition for the source of the copy is not met")]
+    SourceConditionNotMet {
+        /// The operation is not Copy Blob, but one of those that are named "From URL".
+        is_from_url: bool,
+    },
+    /// A batch is malformed.
+    #[error(
+        "a batch must be a multipart/mixed body with 1 to {REQUESTS_MAX} requests that delete a blob or set its tier"
+    )]
+    Batch,
+    /// The name of a metadata item has an invalid character.
+    #[error("metadata names must consist of letters, digits, '_', '-' and '.'")]
+    MetadataName,
     /// The blob does not exist.
     #[error("the blob does not exist")]
     NotFound,
@@ -89,7 +132,7 @@ pub enum BlobError {
     #[error("{0}")]
     BlockList(#[from] ListError),
     /// The block list names a block that does not exist.
-    #[error("the block list contains a block that was not uploaded")]
+    #[error("the specified block list is invalid: it contains a block that was not uploaded")]
     UnknownBlock,
     /// The block id is invalid, or its length differs from that of the blob's other uncommitted blocks.
     #[error(

@@ -25,6 +25,8 @@ pub enum Permission {
     WriteContainer,
     /// `d` in a token for the account: delete a container.
     DeleteContainer,
+    /// `w` or `d`: send a batch. Each request in it needs its own permission.
+    Batch,
 }
 
 impl Permission {
@@ -37,6 +39,7 @@ impl Permission {
             Self::List => "l",
             Self::ReadContainer => "rl",
             Self::CreateContainer => "c",
+            Self::Batch => "wd",
         }
     }
 

@@ -155,6 +155,22 @@ def test_content_is_checked_in_both_directions(container):
     assert blob.download_blob().readall() == b"block"
 
 
+def test_batch_has_a_result_for_each_blob(container):
+    for name in ["a b/ä", "leased", "cool"]:
+        container.upload_blob(name, b"x")
+    container.get_blob_client("leased").acquire_lease()
+    container.set_standard_blob_tier_blobs("Cool", "cool")
+    results = container.delete_blobs("a b/ä", "absent", "leased", raise_on_any_failure=False)
+    assert [result.status_code for result in results] == [202, 404, 412]
+    assert [(blob.name, blob.blob_tier) for blob in container.list_blobs()] == [("cool", "Cool"), ("leased", "Hot")]
+
+
+def test_tools_can_detect_the_features_of_the_account(account, container):
+    assert account.get_account_information()["is_hns_enabled"] is False
+    assert account.get_service_properties()["delete_retention_policy"].enabled is False
+    assert container.get_container_access_policy() == {"public_access": None, "signed_identifiers": []}
+
+
 def test_shell_can_evaluate_the_output_of_ironhub_env(hub):
     output = subprocess.run([os.environ["IRONHUB_BIN"], "env", "--data-dir", hub.data], capture_output=True, text=True,
                           check=True).stdout

@@ -45,6 +45,7 @@ pub(super) fn properties(
     for (name, value) in [
         ("x-ms-has-immutability-policy", "false"),
         ("x-ms-has-legal-hold", "false"),
+        ("x-ms-immutable-storage-with-versioning-enabled", "false"),
         ("x-ms-default-encryption-scope", "$account-encryption-key"),
         ("x-ms-deny-encryption-scope-override", "false"),
     ] {
@@ -121,7 +122,7 @@ pub(super) fn list(call: &Call, service: &BlobService) -> Result<Reply, BlobErro
     Ok(xml_reply(xml))
 }
 
-fn xml_reply(xml: String) -> Reply {
+pub(super) fn xml_reply(xml: String) -> Reply {
     let mut reply = with_body(StatusCode::OK, xml);
     reply.headers_mut().insert(CONTENT_TYPE, XML);
     reply

@@ -1,4 +1,4 @@
-//! Copy Blob, Copy Blob From URL, Put Blob From URL and Put Block From URL, within the hub's own storage.
+//! Copy Blob, Abort Copy Blob, Copy Blob From URL, Put Blob From URL and Put Block From URL, within the hub's own storage.
 
 use std::sync::Arc;
 
@@ -7,11 +7,13 @@ use hyper::http::Uri;
 use hyper::{HeaderMap, StatusCode};
 
 use super::upload::{change_reply, conditions, set_header};
-use super::{BlobCall, Operation, Reply, Target, download, headers, range};
-use crate::conditions::{self as requested, http_date};
+use super::{
+    BlobCall, Operation, Reply, Target, download, headers, range, tier, unsupported, verify,
+};
+use crate::conditions::http_date;
 use crate::containers::Container;
 use crate::error::BlobError;
-use crate::filesystem::{NewBlob, check_source};
+use crate::filesystem::NewBlob;
 use crate::name::BlobName;
 use crate::query::Query;
 use crate::quota::Charge;
@@ -29,7 +31,6 @@ const STATUS: HeaderName = HeaderName::from_static("x-ms-copy-status");
 /// files.
 pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
-    headers::check_refused(request)?;
     let source = source_url(request)?;
     let (from, from_name) = source_blob(call, &source, service)?;
     let upload_type = headers::text(request, "x-ms-blob-type")?;
@@ -42,6 +43,9 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
         md5: None,
         conditions: conditions(call),
     };
+    // A copy does not inherit the tier of its source.
+    new.headers.insert(tier::TIER.into(), tier::DEFAULT.into());
+    new.headers.extend(tier::from_headers(request)?);
     let id = super::reply::request_id();
     if upload_type.is_some() {
         new.headers.extend(headers::explicit_properties(request, false)?);
@@ -58,7 +62,7 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
             new.headers.insert(name.to_owned(), value.to_owned());
         }
     }
-    let from_conditions = requested::from_source_headers(request);
+    let from_conditions = verify::check_whole_source(call, service, &from, &from_name).await?;
     let _permit = service.block_lists.acquire().await?;
     service.check_room(0)?;
     let charge = match &call.device {
@@ -79,6 +83,12 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
     Ok(reply)
 }
 
+/// `PUT {blob}?comp=copy`. There is never a copy to abort, see [`copy`].
+pub(super) async fn abort(call: &BlobCall) -> Result<Reply, BlobError> {
+    call.container.find(&call.name).await?.ok_or(BlobError::NotFound)?;
+    Err(BlobError::NoPendingCopy)
+}
+
 /// Reads the content of a new block, of at most `max` bytes, from the blob or range of a blob that [`SOURCE`] names.
 pub(super) async fn to_sink(
     call: &BlobCall,
@@ -88,7 +98,7 @@ pub(super) async fn to_sink(
     let request = &call.head.headers;
     let (from, name) = source_blob(call, &source_url(request)?, service)?;
     let blob = from.find_content(&name).await?.ok_or(BlobError::NotFound)?;
-    check_source(&blob, &requested::from_source_headers(request))?;
+    verify::check_source(call, &blob)?;
     let range = range::from_source_headers(request, blob.bytes)?.unwrap_or(0..blob.bytes);
     let length = range.end - range.start;
     if length > max {
@@ -143,8 +153,9 @@ fn source_blob(
         return Err(invalid_source());
     };
     if !strip_default_port(authority.as_str()).eq_ignore_ascii_case(strip_default_port(host)) {
-        return Err(invalid_source());
+        return Err(BlobError::CopyAcrossAccounts);
     }
+    unsupported::check_query(&Query::parse(source.query().unwrap_or_default()))?;
     let Target::Blob(container, name) = Target::parse(source.path(), true)? else {
         return Err(invalid_source());
     };

@@ -17,7 +17,7 @@ use ironhub_domain::time::UnixMs;
 
 use super::reply::{XML, empty, with_body};
 use super::upload::set_header;
-use super::{BlobCall, Reply, headers, lease, range};
+use super::{BlobCall, Reply, headers, lease, range, tier, verify};
 use crate::blocks::write_lists;
 use crate::conditions::{self, http_date};
 use crate::containers::Container;
@@ -28,15 +28,16 @@ use crate::reading::Download;
 use crate::service::BlobService;
 use crate::structured::{ADDED_BYTES, Encoder, FORMAT};
 
-/// Largest range, in bytes, for which a client may request the MD5 (Azure: Get Blob).
-const RANGE_MD5_BYTES_MAX: u64 = 4 << 20;
+/// Largest range, in bytes, for which a client may request a checksum (Azure: Get Blob).
+pub(super) const RANGE_CHECKSUM_BYTES_MAX: u64 = 4 << 20;
 
 /// `GET {blob}`: the content or a range of it.
 pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<Reply, BlobError> {
     let blob = call.container.find_content(&call.name).await?;
     let blob = check_conditions(call, blob)?;
     let request = &call.head.headers;
-    let range = range::from_headers(request, blob.bytes)?;
+    let range = range::from_headers(request, blob.bytes, blob.current())?;
+    let crc64 = verify::range_crc64(call, service, &blob, range.clone()).await?;
     let is_partial = range.is_some();
     let range = range.unwrap_or(0..blob.bytes);
     let length = range.end - range.start;
@@ -48,6 +49,9 @@ pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<R
         *reply.status_mut() = StatusCode::PARTIAL_CONTENT;
         let content_range = format!("bytes {}-{}/{}", range.start, range.end - 1, blob.bytes);
         set_header(reply.headers_mut(), CONTENT_RANGE, &content_range);
+    }
+    if let Some(crc64) = crc64 {
+        set_header(reply.headers_mut(), headers::CRC64, &crc64);
     }
     let mut sent = length;
     if is_structured {
@@ -62,7 +66,7 @@ pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<R
     let name = call.name.clone();
     let mut reading = Download::new(container, name, blob, range, slot);
     if is_partial && range_md5.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-        if length > RANGE_MD5_BYTES_MAX {
+        if length > RANGE_CHECKSUM_BYTES_MAX {
             return Err(BlobError::HeaderValue("x-ms-range-get-content-md5".into()));
         }
         // The MD5 precedes the content, so the range is read twice instead of being kept in memory.
@@ -160,6 +164,7 @@ fn properties_reply(call: &BlobCall, blob: &Manifest, is_partial: bool) -> Reply
     let mut reply = empty(StatusCode::OK);
     let mut stored = blob.headers.clone();
     headers::replace_signed(call, &mut stored);
+    tier::add_default(&mut stored);
     headers::add_headers(&mut reply, &stored);
     let headers: &mut HeaderMap = reply.headers_mut();
     set_header(headers, ETAG, &blob.etag);

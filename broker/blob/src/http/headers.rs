@@ -1,4 +1,4 @@
-//! Headers of uploads: those that are stored with the blob, and those that request unsupported features.
+//! Headers of uploads: those that are stored with the blob, and checksums.
 
 use std::collections::BTreeMap;
 
@@ -26,12 +26,10 @@ const PROPERTIES: &[(&str, &str, &str)] = &[
 /// Content type of a blob that was uploaded without one.
 const CONTENT_TYPE_DEFAULT: &str = "application/octet-stream";
 
-/// Headers that change the meaning of the body or its storage. If the hub ignored them, it would store something else
-/// than the client intended.
-const REFUSED: &[&str] = &["x-ms-encryption-key", "x-ms-encryption-scope", "x-ms-tags"];
-
 /// The header of requests and answers whose body is a structured message.
 pub(super) const STRUCTURED: HeaderName = HeaderName::from_static("x-ms-structured-body");
+/// The header of requests and answers with the CRC-64 of the body.
+pub(super) const CRC64: HeaderName = HeaderName::from_static("x-ms-content-crc64");
 
 /// Returns whether the client sends or requests a structured message.
 pub(super) fn is_structured(headers: &HeaderMap) -> Result<bool, BlobError> {
@@ -39,14 +37,6 @@ pub(super) fn is_structured(headers: &HeaderMap) -> Result<bool, BlobError> {
         None => Ok(false),
         Some(format) if format == FORMAT => Ok(true),
         Some(_) => Err(BlobError::HeaderValue(STRUCTURED.to_string())),
-    }
-}
-
-/// Refuses requests with unsupported headers.
-pub(super) fn check_refused(headers: &HeaderMap) -> Result<(), BlobError> {
-    match REFUSED.iter().find(|name| headers.contains_key(**name)) {
-        Some(name) => Err(BlobError::HeaderValue((*name).to_owned())),
-        None => Ok(()),
     }
 }
 

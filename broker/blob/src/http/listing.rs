@@ -11,7 +11,7 @@ use ironhub_domain::blob::lease::Lease;
 use ironhub_domain::blob::record::METADATA;
 use ironhub_domain::time::UnixMs;
 
-use super::lease;
+use super::{lease, tier};
 use crate::conditions::http_date;
 use crate::containers::ContainerName;
 use crate::containers::listing::{Entry, Page};
@@ -44,6 +44,7 @@ pub(super) struct ListOptions {
     pub delimiter: Option<String>,
     pub max: usize,
     marker: Option<String>,
+    start_from: String,
     metadata: bool,
     copies: bool,
 }
@@ -72,6 +73,7 @@ impl ListOptions {
             delimiter: parameter(query, "delimiter")?,
             max: page_size,
             marker: parameter(query, "marker")?,
+            start_from: parameter(query, "startfrom")?.unwrap_or_default(),
             metadata: included.contains(&"metadata"),
             copies: included.contains(&"copy"),
         })
@@ -79,7 +81,7 @@ impl ListOptions {
 
     /// The name at which the page begins.
     pub(super) fn start_name(&self) -> Result<String, BlobError> {
-        let Some(marker) = &self.marker else { return Ok(String::new()) };
+        let Some(marker) = &self.marker else { return Ok(self.start_from.clone()) };
         let name =
             URL_SAFE_NO_PAD.decode(marker).ok().and_then(|name| String::from_utf8(name).ok());
         name.ok_or(BlobError::QueryValue("marker"))
@@ -141,6 +143,7 @@ pub(super) fn containers(
         xml.lease(lease.as_ref(), now);
         xml.element("HasImmutabilityPolicy", "false");
         xml.element("HasLegalHold", "false");
+        xml.element("ImmutableStorageWithVersioningEnabled", "false");
         xml.end("Properties");
         if options.metadata {
             xml.metadata(&properties.metadata);
@@ -229,6 +232,11 @@ impl Xml {
             self.element("Content-MD5", md5);
         }
         self.element("BlobType", "BlockBlob");
+        let tier = blob.headers.get(tier::TIER);
+        self.element("AccessTier", tier.map_or(tier::DEFAULT, String::as_str));
+        if tier.is_none() {
+            self.element("AccessTierInferred", "true");
+        }
         for (header, name) in [
             ("x-ms-copy-id", "CopyId"),
             ("x-ms-copy-status", "CopyStatus"),
@@ -238,6 +246,9 @@ impl Xml {
             if let Some(value) = blob.headers.get(header).filter(|_| options.copies) {
                 self.element(name, value);
             }
+        }
+        if options.copies && blob.headers.contains_key("x-ms-copy-status") {
+            self.element("CopyProgress", &format!("{0}/{0}", blob.bytes));
         }
         self.lease(blob.lease.as_ref(), now);
         self.element("ServerEncrypted", "true");

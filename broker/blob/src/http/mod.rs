@@ -2,10 +2,12 @@
 //! exports need (service-protocols.md 6.4, device-protocols.md 5.2).
 //!
 //! All paths begin with `/ironhub-storage/` or `/ironhub-uploads/` on the hub's host. Each request has a signature, an
-//! operation (`operation.rs`), and a path that names a blob or a container (`target.rs`). Snapshots, tags, append blobs
-//! and page blobs are not supported; such requests are refused. Read next: `upload.rs`, `download.rs`, `containers.rs`,
-//! `reply.rs`.
+//! operation (`operation.rs`), and a path that names a blob or a container (`target.rs`). Requests for features such as
+//! snapshots and tags are refused (`unsupported.rs`). Read next: `upload.rs`, `download.rs`,
+//! `containers.rs`, `reply.rs`.
 
+mod account;
+pub(crate) mod batch;
 mod containers;
 mod copy;
 mod download;
@@ -20,7 +22,10 @@ mod reply;
 mod target;
 #[cfg(test)]
 mod tests;
+mod tier;
+mod unsupported;
 pub(crate) mod upload;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -118,6 +123,7 @@ impl Call {
     ) -> Result<BTreeMap<String, String>, BlobError> {
         let mut headers = headers::properties(&self.head.headers, with_standard_headers)?;
         headers.extend(headers::metadata(&self.head)?);
+        headers.extend(tier::from_headers(&self.head.headers)?);
         Ok(headers)
     }
 
@@ -150,7 +156,7 @@ where
             authorization.bearer = bearer;
             tokio::select! {
                 biased;
-                outcome = dispatch(operation, target, call, body.as_mut(), service) => outcome,
+                outcome = run(operation, target, call, body.as_mut(), service) => outcome,
                 () = authorization.wait_for_end() => {
                     revoked = true;
                     Err(SasError::Signature.into())
@@ -182,7 +188,11 @@ fn admit(
     now: UnixMs,
 ) -> Result<(Operation, Target, Call, Option<Bearer>), BlobError> {
     let operation = operation?;
-    let target = Target::parse(head.uri.path(), operation.is_for_blob())?;
+    unsupported::check_headers(operation, &head.headers)?;
+    let target = match Target::parse(head.uri.path(), operation.is_for_blob()) {
+        Err(_) if operation == Operation::GetAccount => Target::parse(head.uri.path(), true),
+        target => target,
+    }?;
     let resource = target.resource();
     let needed = operation.permission();
     let (grant, key) =
@@ -195,6 +205,22 @@ fn admit(
         login.complete(target.identity()).map_err(|_| BlobError::Busy)?;
     }
     Ok((operation, target, Call { head, query, grant, now, started: Instant::now() }, bearer))
+}
+
+/// Runs the operations that do not depend on their target, and dispatches all others.
+async fn run<B: Body<Data = Bytes>>(
+    operation: Operation,
+    target: Target,
+    call: Call,
+    body: Pin<&mut B>,
+    service: &Arc<BlobService>,
+) -> Result<Reply, BlobError> {
+    match operation {
+        Operation::Batch => batch::run(&call, body, service).await,
+        Operation::GetAccount => Ok(account::information()),
+        Operation::GetService => Ok(account::service_properties()),
+        _ => dispatch(operation, target, call, body, service).await,
+    }
 }
 
 async fn dispatch<B>(
@@ -220,6 +246,7 @@ where
         Target::Container(name) => match operation {
             Operation::CreateContainer => containers::create(&call, &name, service).await,
             Operation::GetContainer => containers::properties(&call, &name, service),
+            Operation::GetAccessPolicies => account::access_policies(&call, &name, service),
             Operation::SetContainerMetadata => {
                 containers::set_metadata(&call, &name, service).await
             }
@@ -269,12 +296,8 @@ where
         Operation::GetProperties => download::properties(call).await,
         Operation::GetBlockList => download::block_list(call, service).await,
         Operation::DeleteBlob => upload::delete(call).await,
-        Operation::CreateContainer
-        | Operation::GetContainer
-        | Operation::SetContainerMetadata
-        | Operation::LeaseContainer
-        | Operation::DeleteContainer
-        | Operation::ListBlobs
-        | Operation::ListContainers => Err(BlobError::Unsupported),
+        Operation::SetTier => tier::set(call).await,
+        Operation::AbortCopy => copy::abort(call).await,
+        _ => Err(BlobError::Unsupported),
     }
 }

@@ -2,6 +2,7 @@
 
 use hyper::Method;
 
+use super::unsupported;
 use crate::error::BlobError;
 use crate::query::Query;
 use crate::sas::Permission;
@@ -19,6 +20,8 @@ pub(super) enum Operation {
     GetProperties,
     GetBlockList,
     DeleteBlob,
+    SetTier,
+    AbortCopy,
     CreateContainer,
     GetContainer,
     SetContainerMetadata,
@@ -26,16 +29,17 @@ pub(super) enum Operation {
     DeleteContainer,
     ListBlobs,
     ListContainers,
+    GetAccessPolicies,
+    GetAccount,
+    GetService,
+    Batch,
 }
 
 impl Operation {
     /// Parses method and query. Refuses requests that are another operation in Azure, such as those for snapshots and
     /// tags.
     pub(super) fn parse(method: &Method, query: &Query) -> Result<Self, BlobError> {
-        // An older version of a blob.
-        if let Some(key) = ["snapshot", "versionid"].iter().find(|key| query.has(key)) {
-            return Err(BlobError::QueryValue(key));
-        }
+        unsupported::check_query(query)?;
         let restype = query.single("restype")?.map(str::to_ascii_lowercase);
         let comp = query.single("comp")?.map(str::to_ascii_lowercase);
         let found = match (method.as_str(), restype.as_deref(), comp.as_deref()) {
@@ -45,6 +49,8 @@ impl Operation {
             ("PUT", None, Some("metadata")) => Self::SetMetadata,
             ("PUT", None, Some("properties")) => Self::SetProperties,
             ("PUT", None, Some("lease")) => Self::LeaseBlob,
+            ("PUT", None, Some("tier")) => Self::SetTier,
+            ("PUT", None, Some("copy")) => Self::AbortCopy,
             ("GET", None, None) => Self::GetBlob,
             ("GET", None, Some("blocklist")) => Self::GetBlockList,
             ("HEAD", None, None) | ("GET" | "HEAD", None, Some("metadata")) => Self::GetProperties,
@@ -56,11 +62,15 @@ impl Operation {
             ("GET" | "HEAD", Some("container"), None | Some("metadata")) => Self::GetContainer,
             ("GET", Some("container"), Some("list")) => Self::ListBlobs,
             ("DELETE", Some("container"), None) => Self::DeleteContainer,
-            ("PUT" | "GET" | "HEAD" | "DELETE", Some("container") | None, _) => {
-                return Err(BlobError::QueryValue("comp"));
-            }
-            ("PUT" | "GET" | "HEAD" | "DELETE", Some(_), _) => {
-                return Err(BlobError::QueryValue("restype"));
+            ("GET" | "HEAD", Some("container"), Some("acl")) => Self::GetAccessPolicies,
+            ("GET" | "HEAD", Some("account"), Some("properties")) => Self::GetAccount,
+            ("GET", Some("service"), Some("properties")) => Self::GetService,
+            ("POST", Some("container") | None, Some("batch")) => Self::Batch,
+            ("PUT" | "GET" | "HEAD" | "DELETE", restype, comp)
+            | ("POST", restype, comp @ Some(_)) => {
+                let is_known = matches!(restype, None | Some("container"));
+                let unknown = BlobError::QueryValue(if is_known { "comp" } else { "restype" });
+                return Err(unsupported::refuse_operation(comp).unwrap_or(unknown));
             }
             _ => return Err(BlobError::Unsupported),
         };
@@ -75,11 +85,16 @@ impl Operation {
             | Self::PutBlockList
             | Self::SetMetadata
             | Self::SetProperties
+            | Self::SetTier
+            | Self::AbortCopy
             | Self::LeaseBlob => Permission::Write,
             Self::GetBlob | Self::GetProperties | Self::GetBlockList => Permission::Read,
             Self::DeleteBlob => Permission::Delete,
             Self::CreateContainer => Permission::CreateContainer,
-            Self::GetContainer => Permission::ReadContainer,
+            Self::GetContainer | Self::GetAccessPolicies | Self::GetAccount | Self::GetService => {
+                Permission::ReadContainer
+            }
+            Self::Batch => Permission::Batch,
             Self::SetContainerMetadata | Self::LeaseContainer => Permission::WriteContainer,
             Self::DeleteContainer => Permission::DeleteContainer,
             Self::ListBlobs | Self::ListContainers => Permission::List,
@@ -103,6 +118,8 @@ impl Operation {
             | Self::GetBlob
             | Self::GetProperties
             | Self::GetBlockList
+            | Self::SetTier
+            | Self::AbortCopy
             | Self::DeleteBlob => true,
             Self::CreateContainer
             | Self::GetContainer
@@ -110,7 +127,11 @@ impl Operation {
             | Self::LeaseContainer
             | Self::DeleteContainer
             | Self::ListBlobs
-            | Self::ListContainers => false,
+            | Self::ListContainers
+            | Self::GetAccessPolicies
+            | Self::GetAccount
+            | Self::GetService
+            | Self::Batch => false,
         }
     }
 
@@ -134,6 +155,12 @@ impl Operation {
             Self::DeleteContainer => "delete_container",
             Self::ListBlobs => "list_blobs",
             Self::ListContainers => "list_containers",
+            Self::SetTier => "set_blob_tier",
+            Self::AbortCopy => "abort_copy_blob",
+            Self::GetAccessPolicies => "get_container_acl",
+            Self::GetAccount => "get_account_information",
+            Self::GetService => "get_service_properties",
+            Self::Batch => "blob_batch",
         }
     }
 }

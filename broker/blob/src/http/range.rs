@@ -3,8 +3,10 @@
 use std::ops::Range;
 
 use hyper::HeaderMap;
-use hyper::header::{HeaderValue, RANGE};
+use hyper::header::{HeaderValue, IF_RANGE, RANGE};
+use ironhub_domain::blob::Current;
 
+use crate::conditions::http_date;
 use crate::error::BlobError;
 
 /// The requested range of a blob with `size` bytes; `None` for the whole blob. `x-ms-range` has precedence over
@@ -12,16 +14,27 @@ use crate::error::BlobError;
 pub(super) fn from_headers(
     headers: &HeaderMap,
     size: u64,
+    blob: Current<'_>,
 ) -> Result<Option<Range<u64>>, BlobError> {
+    // A browser that resumes the download of a replaced blob must start again (RFC 9110 13.1.5).
+    let version = headers.get(IF_RANGE);
+    if version.is_some_and(|version| version != blob.etag && *version != http_date(blob.modified)) {
+        return Ok(None);
+    }
     parse_header(headers.get("x-ms-range").or_else(|| headers.get(RANGE)), size)
 }
 
-/// The range of the source that a new block is to have. See [`from_headers`].
+/// The range of the source that a new block is to have. An invalid range is refused, because the block would otherwise
+/// have the wrong content.
 pub(super) fn from_source_headers(
     headers: &HeaderMap,
     size: u64,
 ) -> Result<Option<Range<u64>>, BlobError> {
-    parse_header(headers.get("x-ms-source-range"), size)
+    const HEADER: &str = "x-ms-source-range";
+    match parse_header(headers.get(HEADER), size)? {
+        None if headers.contains_key(HEADER) => Err(BlobError::HeaderValue(HEADER.into())),
+        range => Ok(range),
+    }
 }
 
 fn parse_header(header: Option<&HeaderValue>, size: u64) -> Result<Option<Range<u64>>, BlobError> {

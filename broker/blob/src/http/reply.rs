@@ -54,7 +54,27 @@ pub(super) fn status_and_code(error: &BlobError) -> (StatusCode, &'static str) {
         }
         BlobError::HeaderMissing(_) => (StatusCode::BAD_REQUEST, "MissingRequiredHeader"),
         BlobError::HeaderValue(_) => (StatusCode::BAD_REQUEST, "InvalidHeaderValue"),
-        BlobError::QueryValue(_) => (StatusCode::BAD_REQUEST, "InvalidQueryParameterValue"),
+        BlobError::UnsupportedHeader { .. } => (StatusCode::BAD_REQUEST, "UnsupportedHeader"),
+        BlobError::UnsupportedParameter { .. } => {
+            (StatusCode::BAD_REQUEST, "UnsupportedQueryParameter")
+        }
+        BlobError::AccessTier => {
+            (StatusCode::BAD_REQUEST, "BlobAccessTierNotSupportedForAccountType")
+        }
+        BlobError::CopyAcrossAccounts => {
+            (StatusCode::BAD_REQUEST, "CopyAcrossAccountsNotSupported")
+        }
+        BlobError::NoPendingCopy => (StatusCode::CONFLICT, "NoPendingCopyOperation"),
+        BlobError::SourceConditionNotMet { is_from_url } => {
+            let code =
+                if *is_from_url { "CannotVerifyCopySource" } else { "SourceConditionNotMet" };
+            (StatusCode::PRECONDITION_FAILED, code)
+        }
+        BlobError::Batch => (StatusCode::BAD_REQUEST, "InvalidInput"),
+        BlobError::MetadataName => (StatusCode::BAD_REQUEST, "InvalidMetadata"),
+        BlobError::QueryValue(_) | BlobError::UnsupportedOperation(_) => {
+            (StatusCode::BAD_REQUEST, "InvalidQueryParameterValue")
+        }
         BlobError::Unsupported => (StatusCode::METHOD_NOT_ALLOWED, "UnsupportedHttpVerb"),
         BlobError::NotFound => (StatusCode::NOT_FOUND, "BlobNotFound"),
         BlobError::AlreadyExists => (StatusCode::CONFLICT, "BlobAlreadyExists"),

@@ -35,7 +35,6 @@ pub(super) async fn put_blob<B: Body<Data = Bytes>>(
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
-    headers::check_refused(request)?;
     match headers::text(request, "x-ms-blob-type")? {
         None => return Err(BlobError::HeaderMissing("x-ms-blob-type")),
         Some(kind) if kind.eq_ignore_ascii_case("BlockBlob") => {}
@@ -67,7 +66,6 @@ pub(super) async fn put_block<B: Body<Data = Bytes>>(
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
-    headers::check_refused(request)?;
     let id = call.query.only("blockid").ok_or(BlobError::QueryValue("blockid"))?;
     let id = BlockId::parse(id).ok_or(BlobError::QueryValue("blockid"))?;
     // A block does not change the blob yet, but for a leased blob it needs the lease id.
@@ -100,7 +98,6 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
     service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
-    headers::check_refused(request)?;
     if headers::is_structured(request)? {
         return Err(BlobError::HeaderValue(headers::STRUCTURED.to_string()));
     }
@@ -130,7 +127,17 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
 
 /// `DELETE {blob}`.
 pub(super) async fn delete(call: &BlobCall) -> Result<Reply, BlobError> {
-    call.container.delete(&call.name, conditions(call), call.stamp()).await?;
+    const SNAPSHOTS: &str = "x-ms-delete-snapshots";
+    match headers::text(&call.head.headers, SNAPSHOTS)?.map(str::to_ascii_lowercase).as_deref() {
+        None | Some("" | "include") => {
+            call.container.delete(&call.name, conditions(call), call.stamp()).await?;
+        }
+        // The blob itself must stay, and it has no snapshots.
+        Some("only") => {
+            call.container.find(&call.name).await?.ok_or(BlobError::NotFound)?;
+        }
+        Some(_) => return Err(BlobError::HeaderValue(SNAPSHOTS.into())),
+    }
     let mut reply = empty(StatusCode::ACCEPTED);
     reply.headers_mut().insert(
         HeaderName::from_static("x-ms-delete-type-permanent"),
@@ -177,10 +184,12 @@ pub(super) fn change_reply(status: StatusCode, etag: &str, modified: u64) -> Rep
     reply
 }
 
-/// Clients that sent a structured message expect its header in the answer.
+/// Clients that sent a structured message or a CRC-64 expect its header in the answer.
 fn acknowledge_structure(request: &HeaderMap, headers: &mut HeaderMap) {
-    if let Some(format) = request.get(headers::STRUCTURED) {
-        headers.insert(headers::STRUCTURED, format.clone());
+    for name in [headers::STRUCTURED, headers::CRC64] {
+        if let Some(value) = request.get(&name) {
+            headers.insert(name, value.clone());
+        }
     }
 }
 

@@ -108,9 +108,13 @@ async fn a_block_can_have_the_content_of_another_blob() {
         (stage("AAAC", "d1/b", ""), "201"),
         (stage("AAAD", "d1/a", part), "400 Md5Mismatch"),
         (stage("AAAD", "d1/a", "\nx-ms-source-range: bytes=100000-"), "416 InvalidRange"),
-        (stage("AAAD", "d1/b", "\nx-ms-source-if-match: \"0x1\""), "412 ConditionNotMet"),
+        (stage("AAAD", "d1/b", "\nx-ms-source-if-match: \"0x1\""), "412 CannotVerifyCopySource"),
+        (stage("AAAD", "d1/b", "\nx-ms-source-range: bytes=4-2"), "400 InvalidHeaderValue"),
         (stage("AAAD", "d1/none", ""), "404 BlobNotFound"),
-        (stage("AAAD", "d1/b", "").replace("https://h", "https://other"), "400 InvalidHeaderValue"),
+        (
+            stage("AAAD", "d1/b", "").replace("https://h", "https://other"),
+            "400 CopyAcrossAccountsNotSupported",
+        ),
         (stage("AAAD", "d1/b", "").replace("sig=", "sig=A"), "403 AuthenticationFailed"),
     ] {
         assert_eq!(endpoint.ask(&request, "").await.summary(), expected, "{request}");
@@ -144,7 +148,7 @@ async fn a_copy_stays_when_its_source_is_replaced() {
     let elsewhere = source.replace("hub.test", "127.0.0.1");
     assert_eq!(
         endpoint.ask(&copy("d1/b", elsewhere), "").await.summary(),
-        "400 InvalidHeaderValue"
+        "400 CopyAcrossAccountsNotSupported"
     );
 }
 
@@ -168,14 +172,14 @@ async fn a_copy_has_its_own_metadata_or_that_of_its_source() {
         ("x-ms-meta-a: 3", "202", ("3", ""), "text/x"),
         ("x-ms-blob-type: BlockBlob\nx-ms-blob-content-type: text/y", "201", ("1", "2"), "text/y"),
         (&format!("x-ms-source-if-match: {etag}"), "202", ("1", "2"), "text/x"),
-        ("x-ms-source-if-match: \"0x1\"", "412 ConditionNotMet", ("1", "2"), "text/x"),
+        ("x-ms-source-if-match: \"0x1\"", "412 SourceConditionNotMet", ("1", "2"), "text/x"),
         (
             &format!("x-ms-source-if-none-match: {etag}"),
-            "412 ConditionNotMet",
+            "412 SourceConditionNotMet",
             ("1", "2"),
             "text/x",
         ),
-        ("x-ms-tags: a=b", "400 InvalidHeaderValue", ("1", "2"), "text/x"),
+        ("x-ms-tags: a=b", "400 UnsupportedHeader", ("1", "2"), "text/x"),
     ] {
         assert_eq!(
             endpoint.ask(&format!("{copy}\n{headers}"), "").await.summary(),

@@ -3,6 +3,7 @@
 mod calls;
 mod containers;
 mod credentials;
+mod features;
 mod leases;
 mod limits;
 mod refusals;

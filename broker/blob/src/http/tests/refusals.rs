@@ -84,11 +84,7 @@ async fn invalid_requests_are_refused_and_leave_no_files() {
     for (request, body, expected) in [
         (format!("PUT {plain}"), "x", "400 MissingRequiredHeader"),
         (format!("PUT {plain}\nx-ms-blob-type: PageBlob"), "x", "400 InvalidHeaderValue"),
-        (
-            format!("PUT {plain}\n{typed}\nx-ms-copy-source: https://x.test/y"),
-            "",
-            "400 InvalidHeaderValue",
-        ),
+        (format!("PUT {plain}\n{typed}\nx-ms-copy-source: no URL"), "", "400 InvalidHeaderValue"),
         (
             format!("PUT {plain}\n{typed}\nx-ms-structured-body: XSM/1.0"),
             "x",
@@ -153,7 +149,7 @@ async fn invalid_requests_are_refused_and_leave_no_files() {
         (
             format!("GET {}", with("snapshot=2026-01-01T00:00:00Z&")),
             "",
-            "400 InvalidQueryParameterValue",
+            "400 UnsupportedQueryParameter",
         ),
         (format!("POST {plain}"), "x", "405 UnsupportedHttpVerb"),
         (format!("OPTIONS {plain}"), "", "405 UnsupportedHttpVerb"),
