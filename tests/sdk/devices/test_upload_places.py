@@ -87,6 +87,11 @@ def start(hub):
         raise
 
 
+def list_own_uploads(hub):
+    with ContainerClient.from_connection_string(hub.storage, "ironhub-uploads", connection_verify=hub.ca) as uploads:
+        return list(uploads.list_blob_names())
+
+
 def test_uploads_to_azure_blob_storage(new_hub, azurite):
     account = {"account_name": ACCOUNT, "account_key": KEY}
     ContainerClient(f"{azurite}/{ACCOUNT}", "uploads", credential=account).create_container()
@@ -102,7 +107,7 @@ def test_uploads_to_azure_blob_storage(new_hub, azurite):
         blob.upload_blob(CONTENT)
         assert blob.download_blob().readall() == CONTENT
         request(device, "/notifications", completed)
-    assert not list((hub.data / "blobs").rglob("blob.json")), "the hub must not store the upload on its own disk"
+    assert list_own_uploads(hub) == []
 
 
 def signature_v4(method, address, secret):
@@ -143,7 +148,7 @@ def test_uploads_to_an_s3_bucket(new_hub, s3):
         assert bucket.Object(f"remote/{name}").get()["Body"].read() == CONTENT
         request(device, "/notifications", completed)
         assert call(device, "/notifications", completed).status == 400, "the upload was already completed"
-    assert not list((hub.data / "blobs").rglob("blob.json")), "the hub must not store the upload on its own disk"
+    assert list_own_uploads(hub) == []
 
 
 @pytest.mark.one_node("none of three nodes leads if all refuse to start")

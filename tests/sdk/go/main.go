@@ -1,5 +1,5 @@
-// Runs the Azure SDK for Go for the tests. `clients events` and `clients checkpoints` read a request as JSON from standard
-// input and write the answer as JSON to standard output.
+// Runs the Azure SDK for Go for the tests. The commands `events`, `checkpoints` and `blobs` read a request as JSON from
+// standard input and write the answer as JSON to standard output.
 package main
 
 import (
@@ -19,6 +19,8 @@ func main() {
 		answer(readEvents)
 	case "checkpoints":
 		answer(processEvents)
+	case "blobs":
+		answer(useBlobs)
 	default:
 		log.Fatalf("%s is not a command", os.Args[1])
 	}
