@@ -18,7 +18,7 @@ pub const APPEND_EVENTS: u8 = 0x01;
 /// The kind of a command with its events, or of events for several event logs.
 pub const BUNDLE: u8 = 0x03;
 const BLOB: u8 = 0x60;
-/// A [`Command::Blob`] that deletes a small blob, or a container and its blobs.
+/// A [`Command::Blob`] that deletes a blob, its uncommitted blocks, or a container.
 const DELETE_BLOB: u8 = 0x61;
 
 choice!(Command {
@@ -105,7 +105,10 @@ fn is_deletion(action: &BlobAction) -> bool {
         action,
         BlobAction::Delete(_)
             | BlobAction::Clear
-            | BlobAction::Blob { change: BlobChange::Remove | BlobChange::Delete(_), .. }
+            | BlobAction::Blob {
+                change: BlobChange::Remove | BlobChange::Delete(_) | BlobChange::DropBlocks(_),
+                ..
+            }
     )
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ironhub_domain::auth::{Authority, PolicySet};
-use ironhub_domain::blob::{Blob, Container, Usage};
+use ironhub_domain::blob::{Blob, Container, FileRecord, Segment, StagedBlock, Staging, Usage};
 use ironhub_domain::c2d::{C2dMessage, Queue};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence, StoredSession};
 use ironhub_domain::document::Document;
@@ -96,6 +96,9 @@ records! {
     "lease clock": UnixMs as Plain,
     "blob": Blob as Inline,
     "blob content": BlobContent as Inline,
+    "uncommitted blocks": Staging as Inline,
+    "uncommitted block": StagedBlock as Inline,
+    "file": FileRecord as Inline,
 }
 
 /// The position up to which an event log was delivered to its endpoint.
@@ -126,12 +129,14 @@ impl Default for NoticeCounters {
     }
 }
 
-/// The content of a small blob. An empty blob has no such record.
+/// The [`Content`](ironhub_domain::blob::Content) of a blob. An empty blob has no such record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlobContent {
     /// The same as [`Blob::content_tag`].
     pub tag: String,
-    /// Never empty.
+    /// The content of a small blob.
     pub content: Bytes,
+    /// The files of any other blob.
+    pub segments: Vec<Segment>,
 }
-message!(BlobContent { 1 tag, 2 content });
+message!(BlobContent { 1 tag, 2 content, 3 segments });

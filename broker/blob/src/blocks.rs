@@ -8,22 +8,22 @@ use std::fmt::Write;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use ironhub_domain::blob::record::BLOCKS_MAX;
+use ironhub_domain::blob::{BlockOrigin, Segment};
 
 use crate::xml::end;
 
-/// Maximum number of blocks of a blob, as in Azure Blob Storage.
-pub const BLOCKS_MAX: usize = 50_000;
-/// Maximum number of uncommitted blocks of a blob. Half of Azure's limit, because a block list cannot name more blocks
-/// than this.
-pub const PENDING_BLOCKS_MAX: usize = BLOCKS_MAX;
 /// Maximum length of a decoded block id, in bytes.
 pub const ID_BYTES_MAX: usize = 64;
 /// Longest body of a block list, in bytes: enough for the largest list, indented.
 pub const LIST_BYTES_MAX: usize = 8 << 20;
+/// Most bytes of block ids in a command that adds many files, so that it stays below the limit of the log.
+const COMMAND_ID_BYTES_MAX: usize = 2 << 20;
 
 /// A decoded block id. All ids of one blob have the same length.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct BlockId(Vec<u8>);
+pub struct BlockId(Bytes);
 
 impl BlockId {
     /// Reads the `blockid` parameter or the text of a list's element: base64 of 1 to 64 bytes.
@@ -33,7 +33,7 @@ impl BlockId {
             return None;
         }
         let bytes = STANDARD.decode(text).ok()?;
-        (1..=ID_BYTES_MAX).contains(&bytes.len()).then_some(Self(bytes))
+        (1..=ID_BYTES_MAX).contains(&bytes.len()).then(|| Self(bytes.into()))
     }
 
     /// The id in base64, as clients write it.
@@ -41,26 +41,26 @@ impl BlockId {
         STANDARD.encode(&self.0)
     }
 
-    /// Parses the output of [`BlockId::hex`].
-    pub(super) fn from_hex(hex: &str) -> Option<Self> {
-        hex::decode(hex).ok().map(Self)
+    /// The id and the length of a segment, if it is a block.
+    pub fn of_segment(segment: Segment) -> Option<ListedBlock> {
+        (!segment.block.is_empty()).then_some((Self(segment.block), segment.bytes))
     }
 
-    /// The id in hexadecimal digits, for file names.
-    pub(super) fn hex(&self) -> String {
-        hex::encode(&self.0)
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    pub fn into_bytes(self) -> Bytes {
+        self.0
     }
 }
 
-/// Where to look for a listed block.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// Among the uncommitted blocks first, then among the committed ones.
-    Latest,
-    /// Among the uncommitted blocks.
-    Uncommitted,
-    /// Among the committed blocks.
-    Committed,
+/// Removes the block ids if they are too long for one command. Only blobs with more than 32,000 blocks are affected.
+pub fn fit_into_command(mut segments: Vec<Segment>) -> Vec<Segment> {
+    if segments.iter().map(|segment| segment.block.len()).sum::<usize>() > COMMAND_ID_BYTES_MAX {
+        segments.iter_mut().for_each(|segment| segment.block.clear());
+    }
+    segments
 }
 
 /// Why a block list is invalid.
@@ -79,7 +79,7 @@ pub enum ListError {
 
 /// Parses the body of Put Block List. Refuses XML that storage clients never write: attributes, comments, entities, and
 /// other elements.
-pub fn parse_list(body: &[u8]) -> Result<Vec<(Origin, BlockId)>, ListError> {
+pub fn parse_list(body: &[u8]) -> Result<Vec<(BlockOrigin, BlockId)>, ListError> {
     let text = std::str::from_utf8(body).map_err(|_| ListError::Xml)?;
     let mut rest = text.strip_prefix('\u{feff}').unwrap_or(text).trim_start();
     if let Some(declared) = rest.strip_prefix("<?xml") {
@@ -99,9 +99,9 @@ pub fn parse_list(body: &[u8]) -> Result<Vec<(Origin, BlockId)>, ListError> {
         let (tag, inner) =
             rest.strip_prefix('<').and_then(|tag| tag.split_once('>')).ok_or(ListError::Xml)?;
         let origin = match tag {
-            "Latest" => Origin::Latest,
-            "Uncommitted" => Origin::Uncommitted,
-            "Committed" => Origin::Committed,
+            "Latest" => BlockOrigin::Latest,
+            "Uncommitted" => BlockOrigin::Uncommitted,
+            "Committed" => BlockOrigin::Committed,
             _ => return Err(ListError::Xml),
         };
         let (id, after) = inner.split_once("</").ok_or(ListError::Xml)?;
@@ -143,7 +143,7 @@ pub fn write_lists(
 mod tests {
     use super::*;
 
-    fn check(body: &str, expected: Result<&[(Origin, &str)], ListError>) {
+    fn check(body: &str, expected: Result<&[(BlockOrigin, &str)], ListError>) {
         let list = parse_list(body.as_bytes());
         let shown = list
             .map(|list| list.iter().map(|(origin, id)| (*origin, id.base64())).collect::<Vec<_>>());
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn block_lists_of_all_clients_are_parsed() {
-        use Origin::{Committed, Latest, Uncommitted};
+        use BlockOrigin::{Committed, Latest, Uncommitted};
         check("<BlockList><Latest>AAAA</Latest></BlockList>", Ok(&[(Latest, "AAAA")]));
         check(
             "\u{feff}<?xml version='1.0' encoding='utf-8'?>\n<BlockList>\n  <Latest>AAAA</Latest>\r\n  \

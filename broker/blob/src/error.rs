@@ -5,8 +5,9 @@ use std::io;
 use ironhub_client::container_name::InvalidContainerName;
 use ironhub_domain::blob::BlobRefusal;
 use ironhub_domain::blob::lease::LeaseError;
+use ironhub_domain::blob::record::BLOCKS_MAX;
 
-use super::blocks::{ID_BYTES_MAX, ListError, PENDING_BLOCKS_MAX};
+use super::blocks::{ID_BYTES_MAX, ListError};
 use super::checksum::Mismatch;
 use super::containers::CONTAINERS_MAX;
 use super::http::batch::REQUESTS_MAX;
@@ -140,7 +141,7 @@ pub enum BlobError {
     )]
     BlockId,
     /// The blob has as many uncommitted blocks as a block list can name.
-    #[error("too many uncommitted blocks, the maximum is {PENDING_BLOCKS_MAX} per blob")]
+    #[error("too many uncommitted blocks, the maximum is {BLOCKS_MAX} per blob")]
     TooManyBlocks,
     /// The body is longer than permitted.
     #[error("body too large, the maximum is {max} bytes")]
@@ -157,7 +158,7 @@ pub enum BlobError {
     /// The body does not match an announced checksum.
     #[error("{0}")]
     Checksum(#[from] Mismatch),
-    /// The disk does not have enough free space.
+    /// Too few nodes have enough free disk space.
     #[error("there is not enough disk space")]
     Full,
     /// The device has reached its storage quota.
@@ -171,6 +172,12 @@ pub enum BlobError {
     /// Too many transfers at the same time. The client may retry.
     #[error("too many concurrent transfers, retry later")]
     Busy,
+    /// The operation is not possible now, for this reason. The client may retry.
+    #[error("{0}, retry later")]
+    Unavailable(&'static str),
+    /// No node has an intact copy of a part of the blob.
+    #[error("the content of the blob is damaged on all nodes; upload it again")]
+    Lost,
     /// Reading or writing the disk failed.
     #[error("storage failed: {0}")]
     Io(io::Error),
@@ -199,6 +206,12 @@ impl From<BlobRefusal> for BlobError {
             BlobRefusal::NotModified => Self::NotModified,
             BlobRefusal::Lease(error) => Self::Lease(error),
             BlobRefusal::NoRoom => Self::Full,
+            BlobRefusal::UnknownBlock => Self::UnknownBlock,
+            BlobRefusal::BlockIdLength => Self::BlockId,
+            BlobRefusal::TooManyBlocks => Self::TooManyBlocks,
+            BlobRefusal::DeadlinePassed => {
+                Self::Unavailable("the nodes took too long to store the content")
+            }
         }
     }
 }

@@ -4,12 +4,10 @@
 //! client, and reports the end of the upload (device-protocols.md 5). The hub then checks whether the file exists
 //! ([`Storage::stat`]). For the hub's own blobs, [`http`] implements a subset of the protocol of Azure Blob Storage.
 //!
-//! Containers and small blobs, such as the checkpoints of event processors, are part of the hub's replicated state
-//! ([`ReplicatedState`]). Larger blobs are files on one node. Read next: `sas.rs`, `containers/mod.rs`,
-//! `filesystem/mod.rs`, `http/mod.rs`.
+//! Containers and blobs are part of the hub's replicated state ([`ReplicatedState`]). The content of larger blobs is in
+//! [`files`] on several nodes. Read next: `sas.rs`, `containers/mod.rs`, `files/mod.rs`, `http/mod.rs`.
 
 mod account_key;
-pub mod backup;
 mod bearer;
 mod blocks;
 mod checksum;
@@ -18,7 +16,7 @@ mod containers;
 pub mod disk_space;
 mod error;
 mod exchange;
-mod filesystem;
+pub mod files;
 pub mod http;
 mod name;
 mod permission;
@@ -46,9 +44,17 @@ pub use error::BlobError;
 #[cfg(feature = "cloud-storage")]
 pub use exchange::bucket::Bucket;
 pub use exchange::{BlobReader, BlobWriter, Lines, SasContainer};
+pub use files::CHUNK_BYTES;
 pub use name::{BlobName, NameError};
 pub use remote::RemoteStorage;
-pub use service::{BlobService, CHUNK_BYTES, CONTAINER, ConnectionStrings, UploadLimits};
+pub use service::{BlobService, CONTAINER, ConnectionStrings, UploadLimits};
 pub use settings::{Secret, StorageSettings, UploadStorage};
 pub use state::ReplicatedState;
-pub use storage::{BlobFacts, Storage, UploadTarget, warn_about_large_files};
+pub use storage::{BlobFacts, Storage, UploadTarget};
+
+/// Runs `work` on a thread for blocking work.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, BlobError> + Send + 'static,
+) -> Result<T, BlobError> {
+    tokio::task::spawn_blocking(work).await.map_err(std::io::Error::other)?
+}

@@ -1,12 +1,8 @@
 //! Names of blobs: `{deviceId}/{name}` (device-protocols.md 5.1).
 //!
-//! A name is never used as a path. The manifest contains it, and the blob's folder is named by a digest of it. So a
-//! name cannot refer to other files and is never too long for the file system, and names that differ only in letter
-//! case or in their Unicode form are different blobs on every file system.
+//! A name is only part of a key in the replicated state, never of a path.
 
 use std::fmt;
-
-use sha2::{Digest, Sha256};
 
 use ironhub_client::percent;
 
@@ -90,11 +86,6 @@ impl BlobName {
         let parts: Vec<String> = self.0.split('/').map(percent::encode).collect();
         parts.join("/")
     }
-
-    /// The digest of the name, for file names: 64 hexadecimal digits.
-    pub(super) fn digest(&self) -> String {
-        hex::encode(Sha256::digest(&self.0))
-    }
 }
 
 impl fmt::Display for BlobName {
@@ -162,17 +153,6 @@ mod tests {
         check(&"a".repeat(NAME_CHARS_MAX + 1), Err(TooLong));
         let longest = "é".repeat(NAME_CHARS_MAX);
         check(&longest, Ok(&longest));
-    }
-
-    #[test]
-    fn similar_names_have_different_files() {
-        let names = ["d1/a", "D1/a", "d1/A", "d1/a%2F", "d1/caf\u{e9}", "d1/cafe\u{301}", "d1/a."];
-        let mut digests: Vec<_> =
-            names.iter().map(|name| BlobName::new((*name).into()).unwrap().digest()).collect();
-        assert!(digests.iter().all(|d| d.len() == 64 && d.bytes().all(|b| b.is_ascii_hexdigit())));
-        digests.sort();
-        digests.dedup();
-        assert_eq!(digests.len(), names.len());
     }
 
     #[test]

@@ -55,5 +55,9 @@ impl Query {
 
 fn parse_parameter(part: &str) -> Option<(String, String)> {
     let (key, value) = part.split_once('=').unwrap_or((part, ""));
-    Some((decode(key)?.to_ascii_lowercase(), decode(value)?))
+    let key = decode(key)?.to_ascii_lowercase();
+    // Clients in Go and Java write a space as `+`. Base64 has no spaces, and some clients do not encode its `+`.
+    let is_base64 = matches!(key.as_str(), "sig" | "blockid");
+    let value = if is_base64 { decode(value)? } else { decode(&value.replace('+', " "))? };
+    Some((key, value))
 }

@@ -1,50 +1,65 @@
 //! Limits how much of the hub's own storage the uploads of each device may use.
 //!
-//! An upload URL can be used any number of times until it expires, so every byte is counted when it arrives. Files are
-//! also replaced, deleted, and expire, so a regular scan of the container corrects the counts.
+//! An upload URL can be used any number of times until it expires, so every byte is counted when it arrives. This sum is
+//! too high after files were replaced or deleted. Before an upload is refused, the device's records are therefore counted
+//! again, and the remains of its failed uploads are removed: a device on a bad line must not lock itself out.
 
 use std::collections::HashMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, sleep_until};
 
+use super::blocking;
+use super::containers::Container;
 use super::error::BlobError;
+use super::name::BlobName;
+use super::transfer_slots::{STALLED_TIME, TransferSlot};
 
-/// Added to the size of every stored file, in bytes, because folders and small files also need disk space.
+/// Added to the size of every blob and uncommitted block, in bytes, because records and small files also need disk space.
 pub const FILE_BYTES: u64 = 16 * 1024;
-
-/// The storage use of one device, in bytes.
-#[derive(Clone, Copy, Debug, Default)]
-struct Usage {
-    /// Found by the last scan.
-    stored: u64,
-    /// Received before the current scan started.
-    before_scan: u64,
-    /// Received after the last scan started. That scan may have counted these bytes, too; the next scan corrects this.
-    since_scan: u64,
-    /// Received by running transfers.
-    arriving: u64,
-}
-
-impl Usage {
-    fn total(self) -> u64 {
-        let received = self.before_scan.saturating_add(self.since_scan);
-        self.stored.saturating_add(received).saturating_add(self.arriving)
-    }
-}
+/// Pause between two counts of the same device, as a multiple of the time for one.
+const COUNT_PAUSE_FACTOR: u32 = 20;
+/// Time after which a count is outdated, because operators can write files of devices, too. Each blob adds a second, so that
+/// a device with many of them is counted less often.
+const COUNT_VALID_TIME: Duration = Duration::from_secs(60);
+/// Interval in which an upload checks whether the other transfers of its device have ended.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// The storage use of all devices.
 pub(super) struct Quota {
     /// Bytes that each device may store; `u64::MAX` is unlimited.
     max: AtomicU64,
-    devices: Mutex<HashMap<Arc<str>, Usage>>,
+    devices: Mutex<HashMap<Arc<str>, Arc<DeviceUsage>>>,
+}
+
+#[derive(Default)]
+struct DeviceUsage {
+    sums: Mutex<Sums>,
+    /// Held during a count. Contains the earliest time of the next one.
+    counting: tokio::sync::Mutex<Option<Instant>>,
+}
+
+/// The storage use of one device, in bytes.
+#[derive(Default)]
+struct Sums {
+    /// Found by the last count, and the time until which this is valid.
+    counted: Option<(u64, Instant)>,
+    /// Stored since this count began.
+    added: u64,
+    /// Reserved by running transfers.
+    arriving: u64,
+    /// The blob of each running transfer.
+    names: Vec<BlobName>,
 }
 
 impl Quota {
-    pub(super) fn new(max: Option<u64>) -> Arc<Self> {
-        let max = AtomicU64::new(max.unwrap_or(u64::MAX));
-        Arc::new(Self { max, devices: Mutex::default() })
+    pub(super) fn new() -> Self {
+        Self { max: AtomicU64::new(u64::MAX), devices: Mutex::default() }
     }
 
     /// Changes the bytes that each device may store. `None` is unlimited. Stored files remain.
@@ -52,110 +67,196 @@ impl Quota {
         self.max.store(max.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Starts counting a transfer of at least `announced` bytes. Fails if they would exceed the quota.
-    pub(super) fn begin(
-        self: &Arc<Self>,
-        device: &Arc<str>,
+    /// Starts counting a transfer of at least `announced` bytes. `None` if it has no limit.
+    pub(super) async fn begin(
+        &self,
+        upload: Upload,
         announced: u64,
-    ) -> Result<Charge, BlobError> {
-        let mut devices = self.devices.lock();
-        let used = devices.get(device).map_or(0, |usage| usage.total());
-        self.check(used.saturating_add(announced).saturating_add(FILE_BYTES))?;
-        devices.entry(device.clone()).or_default().arriving += FILE_BYTES;
-        Ok(Charge { quota: self.clone(), device: device.clone(), bytes: FILE_BYTES })
+        slot: &TransferSlot,
+    ) -> Result<Option<Charge>, BlobError> {
+        let max = self.max.load(Ordering::Relaxed);
+        let Some(device) = slot.device().filter(|_| max < u64::MAX) else { return Ok(None) };
+        let usage = self.devices.lock().entry(device.clone()).or_default().clone();
+        usage.sums.lock().names.push(upload.name.clone());
+        let mut charge =
+            Charge { usage, upload, max, reserved: 0, received: FILE_BYTES, is_kept: false };
+        charge.reserve(announced.saturating_add(FILE_BYTES), slot).await?;
+        Ok(Some(charge))
     }
 
-    /// Call this before a scan of the stored files.
-    pub(super) fn begin_scan(&self) {
-        for usage in self.devices.lock().values_mut() {
-            usage.before_scan = usage.before_scan.saturating_add(usage.since_scan);
-            usage.since_scan = 0;
-        }
-    }
-
-    /// Replaces the counts with the result of the scan.
-    pub(super) fn end_scan(&self, found: HashMap<Arc<str>, u64>) {
+    /// Forgets outdated counts. Call this regularly.
+    pub(super) fn forget_outdated(&self) {
+        let now = Instant::now();
         let mut devices = self.devices.lock();
-        for usage in devices.values_mut() {
-            (usage.stored, usage.before_scan) = (0, 0);
-        }
-        for (device, bytes) in found {
-            devices.entry(device).or_default().stored = bytes;
-        }
-        devices.retain(|_, usage| usage.total() > 0);
+        devices.retain(|_, usage| {
+            let mut sums = usage.sums.lock();
+            sums.counted = sums.counted.filter(|(_, valid_until)| now < *valid_until);
+            sums.counted.is_some() || Arc::strong_count(usage) > 1
+        });
         devices.shrink_to_fit();
     }
+}
 
-    fn check(&self, bytes: u64) -> Result<(), BlobError> {
-        let max = self.max.load(Ordering::Relaxed);
-        if bytes > max { Err(BlobError::Quota { max }) } else { Ok(()) }
-    }
+/// The destination of a device's transfer.
+pub(super) struct Upload {
+    pub(super) container: Container,
+    pub(super) name: BlobName,
+    /// The expiry of its URL. Blocks of the same blob that expire earlier belong to an earlier attempt.
+    pub(super) expires: UnixMs,
+    /// The lengths of the blob and of the block that the transfer replaces.
+    pub(super) replaced: [Option<u64>; 2],
 }
 
 /// The bytes of one transfer. They are released on drop, unless the content was stored.
 pub(super) struct Charge {
-    quota: Arc<Quota>,
-    device: Arc<str>,
-    bytes: u64,
+    usage: Arc<DeviceUsage>,
+    upload: Upload,
+    max: u64,
+    reserved: u64,
+    received: u64,
+    is_kept: bool,
+}
+
+/// Whether more bytes fit into the quota of a device.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fit {
+    Reserved,
+    /// They fit if the other transfers of the device fail.
+    WithoutOthers,
+    No,
 }
 
 impl Charge {
     /// Counts received bytes. Fails if they exceed the quota.
-    pub(super) fn add(&mut self, bytes: u64) -> Result<(), BlobError> {
-        let mut devices = self.quota.devices.lock();
-        let usage = devices.entry(self.device.clone()).or_default();
-        self.quota.check(usage.total().saturating_add(bytes))?;
-        usage.arriving += bytes;
-        self.bytes += bytes;
+    pub(super) async fn add(&mut self, bytes: u64, slot: &TransferSlot) -> Result<(), BlobError> {
+        self.received += bytes;
+        match self.received.saturating_sub(self.reserved) {
+            0 => Ok(()),
+            missing => self.reserve(missing, slot).await,
+        }
+    }
+
+    /// Keeps the bytes counted after the drop, because the content may be stored.
+    pub(super) fn keep(&mut self) {
+        self.is_kept = true;
+    }
+
+    async fn reserve(&mut self, bytes: u64, slot: &TransferSlot) -> Result<(), BlobError> {
+        if self.try_reserve(bytes) == Fit::Reserved {
+            return Ok(());
+        }
+        if self.reserved.saturating_add(bytes) > self.max {
+            return Err(BlobError::Quota { max: self.max });
+        }
+        self.count().await?;
+        let end = Instant::now() + 2 * STALLED_TIME;
+        loop {
+            match self.try_reserve(bytes) {
+                Fit::Reserved => return Ok(()),
+                _ if self.drop_abandoned_blocks().await? => self.count().await?,
+                Fit::No => return Err(BlobError::Quota { max: self.max }),
+                // Clients retry after this error.
+                Fit::WithoutOthers if Instant::now() > end => return Err(BlobError::Busy),
+                Fit::WithoutOthers => {
+                    slot.abort_stalled_others();
+                    sleep(CHECK_EVERY).await;
+                }
+            }
+        }
+    }
+
+    fn try_reserve(&mut self, bytes: u64) -> Fit {
+        let mut sums = self.usage.sums.lock();
+        let Some((counted, _)) = sums.counted else { return Fit::No };
+        // A blob that lists a block many times is longer than the bytes that were counted for it.
+        let replaced = self.upload.replaced.iter().flatten();
+        let replaced = replaced.map(|bytes| self.max.min(bytes + FILE_BYTES)).sum();
+        let stored = counted.saturating_add(sums.added).saturating_sub(replaced);
+        let needed = stored.saturating_add(bytes);
+        if needed.saturating_add(sums.arriving) > self.max {
+            return if needed.saturating_add(self.reserved) > self.max {
+                Fit::No
+            } else {
+                Fit::WithoutOthers
+            };
+        }
+        sums.arriving += bytes;
+        self.reserved += bytes;
+        Fit::Reserved
+    }
+
+    /// Counts the blobs and the uncommitted blocks of the device.
+    async fn count(&self) -> Result<(), BlobError> {
+        let mut next = self.usage.counting.lock().await;
+        if let Some(next) = *next {
+            sleep_until(next).await;
+        }
+        let started = Instant::now();
+        let added = self.usage.sums.lock().added;
+        let container = self.upload.container.clone();
+        let prefix = self.prefix();
+        let counted = blocking(move || {
+            let mut bytes = 0;
+            let mut files = 0;
+            // Blocks first: if they are committed in the meantime, they count twice instead of not at all.
+            container.visit_stagings(&prefix, &mut |_, staging| {
+                bytes += staging.bytes;
+                files += u64::from(staging.blocks);
+                ControlFlow::Continue(())
+            })?;
+            container.visit_blobs(&prefix, &mut |_, blob| {
+                bytes += blob.bytes;
+                files += 1;
+                ControlFlow::Continue(())
+            })?;
+            Ok((bytes, files))
+        });
+        let (bytes, files) = counted.await?;
+        *next = Some(Instant::now() + started.elapsed() * COUNT_PAUSE_FACTOR);
+        let valid_until = started + COUNT_VALID_TIME + Duration::from_secs(files);
+        let mut sums = self.usage.sums.lock();
+        sums.counted = Some((bytes + files * FILE_BYTES, valid_until));
+        sums.added -= added;
         Ok(())
     }
 
-    /// Keeps the bytes counted, because the content was stored.
-    pub(super) fn keep(self) {
-        if let Some(usage) = self.quota.devices.lock().get_mut(&self.device) {
-            usage.since_scan = usage.since_scan.saturating_add(self.bytes);
-        }
+    /// Deletes the uncommitted blocks of one upload that the device has given up. Returns false if there is none.
+    async fn drop_abandoned_blocks(&self) -> Result<bool, BlobError> {
+        let Upload { container, name, expires, .. } = &self.upload;
+        let running = self.usage.sums.lock().names.clone();
+        let mut other = None;
+        let mut has_earlier_attempt = false;
+        container.visit_stagings(&self.prefix(), &mut |staged, staging| {
+            if running.iter().all(|name| name.as_str() != staged) {
+                other = BlobName::new(staged.to_owned()).ok();
+                return ControlFlow::Break(());
+            }
+            has_earlier_attempt |= staged == name.as_str() && staging.expires < *expires;
+            ControlFlow::Continue(())
+        })?;
+        // Other blobs first, because the device may continue this one with a new URL.
+        let (name, expired) = match &other {
+            Some(other) => (other, UnixMs(u64::MAX)),
+            None if has_earlier_attempt => (name, UnixMs(expires.0 - 1)),
+            None => return Ok(false),
+        };
+        // The time of a deletion is not stored.
+        container.drop_blocks(name, expired, container.stamp(UnixMs(0))).await?;
+        Ok(true)
+    }
+
+    fn prefix(&self) -> String {
+        format!("{}/", self.upload.name.device())
     }
 }
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        if let Some(usage) = self.quota.devices.lock().get_mut(&self.device) {
-            usage.arriving = usage.arriving.saturating_sub(self.bytes);
+        let mut sums = self.usage.sums.lock();
+        sums.arriving -= self.reserved;
+        sums.added += if self.is_kept { self.received } else { 0 };
+        if let Some(index) = sums.names.iter().position(|name| *name == self.upload.name) {
+            sums.names.swap_remove(index);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_device_stores_no_more_than_its_quota_and_others_are_not_affected() {
-        let quota = Quota::new(Some(FILE_BYTES * 2 + 100));
-        let (one, other): (Arc<str>, Arc<str>) = ("one".into(), "other".into());
-        let refused = |outcome: Result<(), BlobError>| {
-            assert!(matches!(outcome, Err(BlobError::Quota { .. })), "{outcome:?}");
-        };
-        refused(quota.begin(&one, FILE_BYTES + 101).map(drop));
-        let mut given_up = quota.begin(&one, 50).unwrap();
-        given_up.add(100).unwrap();
-        refused(given_up.add(FILE_BYTES + 1));
-        drop(given_up);
-        let mut kept = quota.begin(&one, 100).unwrap();
-        kept.add(100).unwrap();
-        kept.keep();
-        refused(quota.begin(&one, 1).map(drop));
-        quota.begin(&other, FILE_BYTES).unwrap();
-
-        quota.begin_scan();
-        let during = quota.begin(&one, 0).unwrap();
-        quota.end_scan([(one.clone(), FILE_BYTES)].into());
-        refused(quota.begin(&one, 101).map(drop));
-        during.keep();
-        refused(quota.begin(&one, 101).map(drop));
-        quota.begin_scan();
-        quota.end_scan(HashMap::new());
-        assert!(quota.devices.lock().is_empty(), "what was deleted is free again");
     }
 }

@@ -1,8 +1,8 @@
-//! The hub's own blob endpoint without its HTTP API: files, signing key, and limits.
+//! The hub's own blob endpoint without its HTTP API: containers, signing key, and limits.
 
-use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -13,23 +13,21 @@ use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::blob::Conditions;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 
 use super::bearer::{Bearer, CredentialCheck};
 use super::containers::{ContainerName, Containers};
 use super::error::BlobError;
+use super::files::Files;
 use super::http::upload::PENDING_BLOCK_MS_MAX;
 use super::name::BlobName;
 use super::query::Query;
-use super::quota::{FILE_BYTES, Quota};
+use super::quota::Quota;
 use super::sas::{ALL, Resource, SasError, SasKey};
 use super::signing_key::SigningKey;
 use super::state::ReplicatedState;
 use super::transfer_slots::{TransferSlot, TransferSlots};
-use crate::disk_space::space;
 
-/// The folder of all files, in the data directory.
-pub(crate) const BLOBS_DIR: &str = "blobs";
 /// The container of uploads, and the first path segment of its URLs on the hub's host. No other API of the hub has
 /// paths that begin with it.
 pub const CONTAINER: &str = "ironhub-uploads";
@@ -40,18 +38,15 @@ pub const ACCOUNT: &str = "ironhub-storage";
 /// renewed.
 const NEVER: UnixMs = UnixMs(253_370_764_800_000);
 
-/// Buffer size of each transfer, in bytes.
-pub const CHUNK_BYTES: usize = 128 * 1024;
 /// Most lists of one kind (blocks of a blob, or blobs of a container) that are in memory at the same time.
-const LISTS_MAX: usize = 8;
+pub(super) const LISTS_MAX: usize = 8;
 
 /// Pause after a scan of the uploaded files, as a multiple of the scan's duration.
 const SCAN_PAUSE_FACTOR: u32 = 50;
+/// Pause after a change with a long list of blocks, as a multiple of its duration.
+const CHANGE_PAUSE_FACTOR: u32 = 4;
 /// Most expired files that one scan deletes. The next scans delete the rest.
 const EXPIRED_MAX: usize = 10_000;
-
-/// Returns the free disk space in bytes.
-pub type FreeSpace = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
 
 /// Connection strings with which the Azure SDKs access the hub's own storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,20 +82,6 @@ fn account_endpoint(host: &str) -> String {
     }
 }
 
-/// Limits the number of tasks that hold a long list in memory. Only for work on this node's disk: a task that waits for
-/// a client would block all others.
-pub(super) struct ListLimit(Semaphore);
-
-impl ListLimit {
-    fn new() -> Self {
-        Self(Semaphore::new(LISTS_MAX))
-    }
-
-    pub(super) async fn acquire(&self) -> Result<SemaphorePermit<'_>, BlobError> {
-        self.0.acquire().await.map_err(|_| BlobError::Busy)
-    }
-}
-
 /// Limits of uploaded files.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct UploadLimits {
@@ -117,62 +98,42 @@ pub struct BlobService {
     /// The signing key.
     pub(super) key: SigningKey,
     credentials: OnceLock<Arc<CredentialCheck>>,
-    free: FreeSpace,
-    reserve: u64,
     pub(super) slots: TransferSlots,
-    /// For lists of the blocks of a blob, which devices may request.
-    pub(super) block_lists: ListLimit,
-    /// For lists of the blobs of a container.
-    pub(super) blob_lists: ListLimit,
-    pub(super) quota: Arc<Quota>,
+    /// Held during a change with a long list of blocks. Contains the earliest time for the next one.
+    long_changes: tokio::sync::Mutex<tokio::time::Instant>,
+    /// Limits the lists of blobs that are in memory. Never held while a task waits for a client.
+    pub(super) blob_lists: Semaphore,
+    pub(super) quota: Quota,
     pub(super) retention_ms: Mutex<Option<u64>>,
     next_scan: Mutex<Instant>,
 }
 
 impl BlobService {
-    /// Opens `blobs/` and `blob.key` in the data directory. Uploads that would leave less than `reserve` bytes free are
-    /// refused.
+    /// Opens the containers, and `blob.key` in the data directory.
     pub async fn open(
         data_dir: &Path,
-        reserve: u64,
         state: Arc<dyn ReplicatedState>,
+        files: Arc<Files>,
         now: UnixMs,
     ) -> anyhow::Result<Arc<Self>> {
-        let dir = data_dir.join(BLOBS_DIR);
-        let watched = data_dir.to_owned();
-        let free = Box::new(move || Ok(space(&watched)?.free));
-        let containers = Containers::open(&dir, uploads(), state, now)
-            .await
-            .with_context(|| format!("opening {}", dir.display()))?;
-        let key = SigningKey::open(data_dir.join(KEY_FILE))?;
-        Ok(Arc::new(Self::new(containers, key, free, reserve)))
+        let containers = Containers::open(uploads(), state, files, now).await;
+        Ok(Arc::new(Self {
+            containers: containers.context("creating the container of uploads")?,
+            key: SigningKey::open(data_dir.join(KEY_FILE))?,
+            credentials: OnceLock::new(),
+            slots: TransferSlots::new(),
+            long_changes: tokio::time::Instant::now().into(),
+            blob_lists: Semaphore::new(LISTS_MAX),
+            quota: Quota::new(),
+            retention_ms: Mutex::default(),
+            next_scan: Mutex::new(Instant::now()),
+        }))
     }
 
     /// Changes the limits of uploaded files. A new service has none.
     pub fn limit_uploads(&self, limits: UploadLimits) {
         self.quota.set_max(limits.device_bytes);
         *self.retention_ms.lock() = limits.retention_ms;
-    }
-
-    pub(super) fn new(
-        containers: Containers,
-        key: SigningKey,
-        free: FreeSpace,
-        reserve: u64,
-    ) -> Self {
-        Self {
-            containers,
-            key,
-            credentials: OnceLock::new(),
-            free,
-            reserve,
-            slots: TransferSlots::new(),
-            block_lists: ListLimit::new(),
-            blob_lists: ListLimit::new(),
-            quota: Quota::new(None),
-            retention_ms: Mutex::default(),
-            next_scan: Mutex::new(Instant::now()),
-        }
     }
 
     /// Creates the query, including `?`, that permits writing and reading `name` until `expires`, as long as the
@@ -250,20 +211,22 @@ impl BlobService {
         self.retention_ms.lock().unwrap_or(0).max(PENDING_BLOCK_MS_MAX)
     }
 
-    /// Deletes expired blocks and files, and updates the storage use of all devices. Call this regularly. Returns the
-    /// number of deleted blocks and files.
+    /// Deletes expired blocks and uploads, and the blobs of deleted containers. Call this regularly. Returns the number of
+    /// blobs with expired content.
     pub async fn sweep(self: &Arc<Self>, now: UnixMs) -> Result<usize, BlobError> {
-        self.containers.clear_deleted(now).await?;
-        let blocks = self.blocking(move |service| Ok(service.containers.sweep(now)?)).await?;
+        self.quota.forget_outdated();
+        let staged = self.containers.sweep(now).await?;
         let started = Instant::now();
-        if started < *self.next_scan.lock() {
-            return Ok(blocks);
-        }
-        let expired = self.blocking(move |service| service.scan(now)).await?;
+        let retention_ms = *self.retention_ms.lock();
+        let Some(age) = retention_ms.filter(|_| started >= *self.next_scan.lock()) else {
+            return Ok(staged);
+        };
+        let oldest = UnixMs(now.0.saturating_sub(age));
+        let expired = self.blocking(move |service| service.find_expired(oldest)).await?;
+        *self.next_scan.lock() = Instant::now() + started.elapsed() * SCAN_PAUSE_FACTOR;
         let uploads = self.containers.uploads();
         let mut deleted = 0;
         for (name, etag) in expired {
-            let Ok(name) = BlobName::new(name) else { continue };
             match uploads.delete(&name, Conditions::if_match(etag), uploads.stamp(now)).await {
                 Ok(()) => deleted += 1,
                 // Replaced or deleted in the meantime.
@@ -271,35 +234,39 @@ impl BlobService {
                 Err(error) => return Err(error),
             }
         }
-        *self.next_scan.lock() = Instant::now() + started.elapsed() * SCAN_PAUSE_FACTOR;
-        Ok(blocks + deleted)
+        Ok(staged + deleted)
     }
 
-    /// Scans the uploaded files. Returns the names and ETags of expired ones.
-    fn scan(&self, now: UnixMs) -> Result<Vec<(String, String)>, BlobError> {
-        let oldest = self.retention_ms.lock().map_or(0, |age| now.0.saturating_sub(age));
-        let uploads = self.containers.uploads();
-        let mut usage = HashMap::new();
+    /// Returns the names and ETags of uploads that were written before `oldest`.
+    fn find_expired(&self, oldest: UnixMs) -> Result<Vec<(BlobName, String)>, BlobError> {
         let mut expired = Vec::new();
-        self.quota.begin_scan();
-        uploads.for_each_blob(&mut |blob| {
-            if blob.modified < oldest && expired.len() < EXPIRED_MAX {
-                expired.push((blob.name, blob.etag));
+        self.containers.uploads().visit_blobs("", &mut |name, blob| {
+            if blob.modified < oldest {
+                expired.extend(BlobName::new(name.to_owned()).map(|name| (name, blob.etag)));
+            }
+            if expired.len() < EXPIRED_MAX {
+                ControlFlow::Continue(())
             } else {
-                add_usage(&mut usage, &blob.name, blob.counted_bytes());
+                ControlFlow::Break(())
             }
         })?;
-        if let Some(files) = uploads.folder().files() {
-            files.for_each_pending(&mut |name, bytes| add_usage(&mut usage, name, bytes))?;
-        }
-        self.quota.end_scan(usage);
         Ok(expired)
     }
 
-    /// Checks that the reserve stays free if this many more bytes are stored.
+    /// Checks whether a quorum of nodes can store this many more bytes.
     pub(super) fn check_room(&self, bytes: u64) -> Result<(), BlobError> {
-        let free = (self.free)()?;
-        if free.saturating_sub(bytes) < self.reserve { Err(BlobError::Full) } else { Ok(()) }
+        self.containers.uploads().files().check_room(bytes)
+    }
+
+    /// Runs changes with long lists of blocks one at a time and with pauses, because they delay the other writes of their
+    /// partition. `change` must not wait for a client.
+    pub(super) async fn pace<T>(&self, change: impl Future<Output = T>) -> T {
+        let mut next = self.long_changes.lock().await;
+        tokio::time::sleep_until(*next).await;
+        let started = Instant::now();
+        let outcome = change.await;
+        *next = tokio::time::Instant::now() + started.elapsed() * CHANGE_PAUSE_FACTOR;
+        outcome
     }
 
     /// Waits for a transfer slot. For the hub's own transfers, which have no client that could retry.
@@ -313,23 +280,12 @@ impl BlobService {
         work: impl FnOnce(&Self) -> Result<T, BlobError> + Send + 'static,
     ) -> Result<T, BlobError> {
         let service = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&service)).await;
-        done.map_err(|error| BlobError::Io(io::Error::other(error)))?
+        crate::blocking(move || work(&service)).await
     }
 }
 
 fn key_error(error: anyhow::Error) -> BlobError {
     BlobError::Io(io::Error::other(format!("{error:#}")))
-}
-
-/// Adds a stored file to the storage use of its device.
-fn add_usage(usage: &mut HashMap<Arc<str>, u64>, name: &str, bytes: u64) {
-    let device = name.split('/').next().unwrap_or_default();
-    let bytes = bytes.saturating_add(FILE_BYTES);
-    match usage.get_mut(device) {
-        Some(sum) => *sum = sum.saturating_add(bytes),
-        None => drop(usage.insert(device.into(), bytes)),
-    }
 }
 
 /// The name of the container of uploads.

@@ -14,8 +14,6 @@ pub struct StorageSettings<'a> {
     pub hostname: &'a str,
     /// The destination of uploads.
     pub uploads: &'a UploadStorage,
-    /// Free disk space that uploads leave, in bytes.
-    pub disk_reserve: u64,
     /// Rules for requests to external storage.
     pub outbound: &'a Outbound,
 }

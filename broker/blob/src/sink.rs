@@ -1,139 +1,137 @@
-//! Receives content: short content in memory, longer content in a temporary file.
+//! Receives content: short content in memory, longer content as a file on a quorum of nodes.
 
-use std::sync::Arc;
-
-use ironhub_domain::blob::Stamp;
+use bytes::Bytes;
 use ironhub_domain::blob::record::SMALL_BLOB_BYTES_MAX;
+use ironhub_domain::blob::{Blob, Conditions, Segment, StagedBlock};
+use ironhub_domain::time::UnixMs;
 
+use super::blocking;
+use super::blocks::BlockId;
 use super::checksum::{Checksums, ExpectedChecksums};
 use super::containers::Container;
-use super::containers::writing::Content;
+use super::containers::writing::NewBlob;
 use super::error::BlobError;
-use super::filesystem::NewBlob;
-use super::filesystem::incoming::Incoming;
-use super::filesystem::manifest::Manifest;
+use super::files::{CHUNK_BYTES, FileWriter};
 use super::name::BlobName;
 use super::quota::Charge;
-use super::service::{BlobService, CHUNK_BYTES};
 use super::transfer_slots::TransferSlot;
 
 /// Content that is being received. If it is dropped before its end, nothing stays on disk.
 pub(super) struct Sink {
-    service: Arc<BlobService>,
+    container: Container,
+    announced: u64,
+    /// Bytes that were not written yet.
+    buffer: Vec<u8>,
     /// `None` while another thread uses it. If the write is cancelled at that time, it stays `None`.
-    parts: Option<Box<Parts>>,
+    sums: Option<Box<Checksums>>,
+    /// `None` before the first chunk is complete.
+    writer: Option<FileWriter>,
     /// Bytes counted against the quota of a device.
     charge: Option<Charge>,
     slot: TransferSlot,
 }
 
-/// The temporary file, its checksums, and bytes that were not written yet. Short content needs no file.
-struct Parts {
-    container: Arc<Container>,
-    file: Option<Incoming>,
-    sums: Checksums,
-    buffer: Vec<u8>,
-}
-
-impl Parts {
-    /// Writes the buffer to the file if the disk has enough free space. The first call creates the file.
-    fn flush(mut self: Box<Self>, service: &BlobService) -> Result<Box<Self>, BlobError> {
-        service.check_room(self.buffer.len() as u64)?;
-        self.sums.update(&self.buffer);
-        let file = match &mut self.file {
-            Some(file) => file,
-            None => self.file.insert(self.container.folder().create()?.receive()?),
-        };
-        file.write(&self.buffer)?;
-        self.buffer.clear();
-        Ok(self)
-    }
-}
-
 impl Sink {
-    /// Starts receiving at least `announced` bytes for a blob in `container`. `slot` is the slot of the transfer.
+    /// Starts receiving at least `announced` bytes for a blob in `container`.
     pub(super) fn begin(
-        service: &Arc<BlobService>,
-        container: &Arc<Container>,
+        container: &Container,
         slot: TransferSlot,
+        charge: Option<Charge>,
         expected: ExpectedChecksums,
         announced: u64,
     ) -> Result<Self, BlobError> {
-        let charge = slot.device().map(|device| service.quota.begin(device, announced));
-        let charge = charge.transpose()?;
-        service.check_room(announced)?;
-        let parts = Box::new(Parts {
+        container.files().check_room(announced)?;
+        let sums = Some(Box::new(Checksums::new(expected)));
+        Ok(Self {
             container: container.clone(),
-            file: None,
-            sums: Checksums::new(expected),
+            announced,
             buffer: Vec::new(),
-        });
-        Ok(Self { service: service.clone(), parts: Some(parts), charge, slot })
+            sums,
+            writer: None,
+            charge,
+            slot,
+        })
     }
 
-    /// Appends data. Buffers at most [`CHUNK_BYTES`].
+    /// Appends data.
     pub(super) async fn write(&mut self, mut data: &[u8]) -> Result<(), BlobError> {
         self.slot.progress(data.len());
         if let Some(charge) = &mut self.charge {
-            charge.add(data.len() as u64)?;
+            charge.add(data.len() as u64, &self.slot).await?;
         }
         while !data.is_empty() {
-            let parts = self.parts.as_mut().ok_or(BlobError::Incomplete)?;
-            let (part, rest) = data.split_at(data.len().min(CHUNK_BYTES - parts.buffer.len()));
-            parts.buffer.extend_from_slice(part);
+            let (part, rest) = data.split_at(data.len().min(CHUNK_BYTES - self.buffer.len()));
+            if self.writer.is_some() {
+                self.buffer.reserve_exact(CHUNK_BYTES - self.buffer.len());
+            }
+            self.buffer.extend_from_slice(part);
             data = rest;
-            if parts.buffer.len() == CHUNK_BYTES {
-                let full = self.parts.take().ok_or(BlobError::Incomplete)?;
-                let flushed = self.service.blocking(move |service| full.flush(service)).await?;
-                self.parts = Some(flushed);
+            if self.buffer.len() == CHUNK_BYTES {
+                self.flush().await?;
             }
         }
         Ok(())
     }
 
-    /// Returns the content as a file, and its MD5, if the announced checksums match.
-    pub(super) async fn finish(mut self) -> Result<(Incoming, String), BlobError> {
-        let parts = self.parts.take().ok_or(BlobError::Incomplete)?;
-        let finished = self
-            .service
-            .blocking(move |service| {
-                let Parts { file, sums, .. } = *parts.flush(service)?;
-                Ok((file.ok_or(BlobError::Incomplete)?, sums.finish()?))
-            })
-            .await?;
-        if let Some(charge) = self.charge.take() {
-            charge.keep();
-        }
-        Ok(finished)
-    }
-
-    /// Finishes, and stores the content as the blob.
+    /// Stores the content as the blob. `now` is the time of its last byte.
     pub(super) async fn store(
         mut self,
         name: &BlobName,
         mut new: NewBlob,
-        stamp: Stamp,
-    ) -> Result<Manifest, BlobError> {
-        let parts = self.parts.as_ref().ok_or(BlobError::Incomplete)?;
-        let container = parts.container.clone();
-        let is_small = parts.file.is_none() && parts.buffer.len() <= SMALL_BLOB_BYTES_MAX;
-        let (content, md5) = match self.parts.take_if(|_| is_small) {
-            Some(parts) => {
-                let Parts { mut sums, buffer, .. } = *parts;
-                self.service.check_room(buffer.len() as u64)?;
-                sums.update(&buffer);
-                let md5 = sums.finish()?;
-                if let Some(charge) = self.charge.take() {
-                    charge.keep();
-                }
-                (Content::Small(buffer.into()), md5)
-            }
-            None => {
-                let (file, md5) = self.finish().await?;
-                (Content::File(file), md5)
-            }
+        now: UnixMs,
+    ) -> Result<Blob, BlobError> {
+        let stamp = self.container.stamp(now);
+        self.charge.iter_mut().for_each(Charge::keep);
+        if self.writer.is_some() || self.buffer.len() > SMALL_BLOB_BYTES_MAX {
+            let (file, md5) = self.finish().await?;
+            new.md5 = Some(md5);
+            return self.container.put_file(name, file, new, stamp).await;
+        }
+        self.container.files().check_room(self.buffer.len() as u64)?;
+        let mut sums = self.sums.ok_or(BlobError::Incomplete)?;
+        sums.update(&self.buffer);
+        new.md5 = Some(sums.finish()?);
+        self.container.put_small(name, self.buffer.into(), new, stamp).await
+    }
+
+    /// Stores the content as an uncommitted block, until it `expires`. Returns its MD5.
+    pub(super) async fn stage(
+        mut self,
+        name: &BlobName,
+        (id, expires): (BlockId, UnixMs),
+        conditions: Conditions,
+        now: UnixMs,
+    ) -> Result<String, BlobError> {
+        self.charge.iter_mut().for_each(Charge::keep);
+        let (file, md5) = self.finish().await?;
+        let block = StagedBlock { segment: Segment { block: id.into_bytes(), ..file }, expires };
+        self.container.stage(name, block, conditions, self.container.stamp(now)).await?;
+        Ok(md5)
+    }
+
+    /// Returns the content as a file, and its MD5, if the announced checksums match.
+    async fn finish(&mut self) -> Result<(Segment, String), BlobError> {
+        self.flush().await?;
+        let md5 = self.sums.take().ok_or(BlobError::Incomplete)?.finish()?;
+        let writer = self.writer.take().ok_or(BlobError::Incomplete)?;
+        Ok((self.container.finish_file(writer).await?, md5))
+    }
+
+    /// Writes the buffer to the file. The first call creates the file.
+    async fn flush(&mut self) -> Result<(), BlobError> {
+        let chunk = Bytes::from(std::mem::take(&mut self.buffer));
+        let writer = match &mut self.writer {
+            Some(writer) => writer,
+            None => self.writer.insert(FileWriter::new(self.container.files(), self.announced)?),
         };
-        new.md5 = Some(md5);
-        container.put(name, content, new, stamp).await
+        let mut sums = self.sums.take().ok_or(BlobError::Incomplete)?;
+        writer.write(chunk.clone()).await?;
+        // MD5 is slow enough to delay the devices of this thread.
+        let hashed = blocking(move || {
+            sums.update(&chunk);
+            Ok(sums)
+        });
+        self.sums = Some(hashed.await?);
+        Ok(())
     }
 }

@@ -1,19 +1,21 @@
-//! The interface to the replicated state of the hub, which contains all containers and the small blobs.
+//! The interface to the replicated state of the hub, which contains all containers and blobs.
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use ironhub_domain::blob::{Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId};
+use ironhub_domain::blob::{
+    Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, Content, StagedBlock,
+    Staging,
+};
 use ironhub_domain::time::UnixMs;
 
 use crate::error::BlobError;
 
-/// Called with the name and the properties of each blob.
-pub type VisitBlob<'v> = &'v mut dyn FnMut(&str, Blob) -> ControlFlow<()>;
+/// Called with the name and a record of each blob.
+pub type Visit<'v, R> = &'v mut dyn FnMut(&str, R) -> ControlFlow<()>;
 
 /// The replicated state. The methods without a future read what this node has applied. They may read the disk, but only
-/// for a short time, except for [`ReplicatedState::visit_blobs`].
+/// for a short time, unless they return or visit a long list.
 pub trait ReplicatedState: Send + Sync + 'static {
     /// Applies a command. Durable on a majority of the nodes when this returns. If the outer result is an error, the
     /// command may have been applied.
@@ -29,8 +31,11 @@ pub trait ReplicatedState: Send + Sync + 'static {
     /// The current time of the lease clock.
     fn lease_clock(&self) -> UnixMs;
 
-    /// Whether a backup has taken its view of this state, but not yet read the files.
-    fn is_backup_running(&self) -> bool;
+    /// Stores the lease clock in all partitions with blobs. Nodes delete the files of failed uploads by the stored time.
+    fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>>;
+
+    /// The device partition (0..) of a container.
+    fn partition_of(&self, container: &str) -> u16;
 
     /// A container.
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError>;
@@ -41,22 +46,41 @@ pub trait ReplicatedState: Send + Sync + 'static {
     /// Deleted containers that may still have blobs.
     fn deleted_containers(&self) -> Result<Vec<ContainerId>, BlobError>;
 
-    /// A small blob without its content.
+    /// A blob without its content.
     fn blob(&self, container: &ContainerId, name: &str) -> Result<Option<Blob>, BlobError>;
 
-    /// A small blob with its content.
+    /// A blob with its content.
     fn content(
         &self,
         container: &ContainerId,
         name: &str,
-    ) -> Result<Option<(Blob, Bytes)>, BlobError>;
+    ) -> Result<Option<(Blob, Content)>, BlobError>;
 
-    /// Visits the small blobs of a container in the order of their names, starting at `from`, until the visitor returns
+    /// Visits the blobs of a container in the order of their names, starting at `from`, until the visitor returns
     /// `Break`.
     fn visit_blobs(
         &self,
         container: &ContainerId,
         from: &str,
-        visit: VisitBlob<'_>,
+        visit: Visit<'_, Blob>,
     ) -> Result<(), BlobError>;
+
+    /// Like [`ReplicatedState::visit_blobs`], for the names that have uncommitted blocks.
+    fn visit_stagings(
+        &self,
+        container: &ContainerId,
+        from: &str,
+        visit: Visit<'_, Staging>,
+    ) -> Result<(), BlobError>;
+
+    /// The uncommitted block of a blob with this id.
+    fn block(
+        &self,
+        container: &ContainerId,
+        name: &str,
+        id: &[u8],
+    ) -> Result<Option<StagedBlock>, BlobError>;
+
+    /// All uncommitted blocks of a blob.
+    fn blocks(&self, container: &ContainerId, name: &str) -> Result<Vec<StagedBlock>, BlobError>;
 }

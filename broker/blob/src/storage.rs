@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::blob::Conditions;
-use ironhub_domain::blob::record::SMALL_BLOB_BYTES_MAX;
 use ironhub_domain::time::UnixMs;
 use ironhub_net::outbound::Outbound;
 
 use super::containers::ContainerName;
 use super::error::BlobError;
 use super::exchange::SasContainer;
+use super::files::Files;
 use super::name::BlobName;
 use super::remote::RemoteStorage;
 use super::service::{ACCOUNT, BlobService, CONTAINER, UploadLimits};
@@ -59,21 +59,20 @@ pub struct Storage {
 }
 
 /// How often expired blocks and files are deleted.
-const SWEEP_EVERY: Duration = Duration::from_secs(60);
+const SWEEP_EVERY: Duration = Duration::from_secs(30);
 
 impl Storage {
-    /// Opens the blobs in the data directory and in the replicated state, and the external storage that the settings
+    /// Opens the blobs in the replicated state and in `files`, and the external storage that the settings
     /// name.
     pub async fn open(
         settings: &StorageSettings<'_>,
         state: Arc<dyn ReplicatedState>,
+        files: Arc<Files>,
         now: UnixMs,
     ) -> anyhow::Result<Self> {
         let outbound = settings.outbound.clone();
         let uploads_elsewhere = RemoteStorage::open(settings.uploads, &outbound)?;
-        let dir = settings.data_dir;
-        let reserve = settings.disk_reserve;
-        let service = BlobService::open(dir, reserve, state, now).await?;
+        let service = BlobService::open(settings.data_dir, state, files, now).await?;
         Ok(Self {
             service,
             hostname: settings.hostname.to_owned(),
@@ -119,9 +118,6 @@ impl Storage {
     /// Deletes expired blocks and files regularly, until dropped. `now` returns the time for deleting data that has this age in
     /// milliseconds.
     pub async fn watch(self: Arc<Self>, now: impl Fn(u64) -> UnixMs) {
-        if let Err(error) = self.service.containers.move_small_blobs(now(0)).await {
-            tracing::warn!(%error, "failed to move small blobs to the replicated state");
-        }
         loop {
             match self.service.sweep(now(self.service.longest_age())).await {
                 Ok(0) => {}
@@ -131,7 +127,8 @@ impl Storage {
                 // The next round tries again.
                 Err(error) => tracing::warn!(%error, "failed to delete expired blocks and files"),
             }
-            tokio::time::sleep(SWEEP_EVERY).await;
+            let _ = tokio::time::timeout(SWEEP_EVERY, self.service.containers.wait_for_deletion())
+                .await;
         }
     }
 
@@ -165,7 +162,7 @@ impl Storage {
         let blob = self.service.containers.uploads().find(name).await?;
         Ok(blob.map(|blob| BlobFacts {
             bytes: blob.bytes,
-            last_modified: UnixMs(blob.modified),
+            last_modified: blob.modified,
             uri: format!("https://{}/{CONTAINER}/{}", self.hostname, name.url_path()),
         }))
     }
@@ -179,13 +176,4 @@ impl Storage {
         // The time of a deletion is not stored.
         uploads.delete(name, Conditions::default(), uploads.stamp(UnixMs(0))).await
     }
-}
-
-/// Logs a warning for operators of several nodes. Call this when a node of such a hub starts.
-pub fn warn_about_large_files() {
-    tracing::warn!(
-        "files larger than {} KB are stored on a single node and are lost with its disk; set upload.storage to keep \
-         uploaded files elsewhere (docs/STORAGE.md)",
-        SMALL_BLOB_BYTES_MAX >> 10
-    );
 }

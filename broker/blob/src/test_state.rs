@@ -1,6 +1,8 @@
-//! A replicated state in memory, for tests.
+//! A hub for tests: a replicated state in memory, and nodes with their own folders.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,13 +11,145 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use ironhub_domain::blob::memory::MemoryBlobs;
 use ironhub_domain::blob::{
-    Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, apply,
+    Blob, BlobAction, BlobCommand, BlobOutcome, BlobRecords, BlobRefusal, Container, ContainerId,
+    Content, FileChange, FileId, FileRecord, StagedBlock, Staging, Stamp, apply,
 };
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 
 use crate::error::BlobError;
-use crate::state::{ReplicatedState, VisitBlob};
+use crate::files::{FileHost, FileNodes, Files};
+use crate::service::BlobService;
+use crate::state::{ReplicatedState, Visit};
+
+/// The free disk space that files must leave, in bytes.
+pub(crate) const RESERVE: u64 = 4 << 20;
+pub(crate) const ROOMY: u64 = 1 << 40;
+
+/// A node. Its folder is deleted on drop.
+pub(crate) struct TestNode {
+    pub(crate) dir: PathBuf,
+    pub(crate) files: Arc<Files>,
+    /// The simulated free disk space, in bytes.
+    pub(crate) free: Arc<AtomicU64>,
+    state: Arc<TestState>,
+}
+
+impl TestNode {
+    /// Starts the node `id` of a hub with the nodes `1..=count`. `fill` creates its files.
+    pub(crate) fn start(
+        state: &Arc<TestState>,
+        id: u64,
+        count: u64,
+        fill: impl FnOnce(&std::path::Path),
+    ) -> Self {
+        let dir = std::env::temp_dir().join(format!("ironhub-blob-{:016x}", rand::random::<u64>()));
+        std::fs::create_dir_all(&dir).unwrap();
+        fill(&dir);
+        let free = Arc::new(AtomicU64::new(ROOMY));
+        let seen = free.clone();
+        let room = (Box::new(move || Ok(seen.load(Ordering::Relaxed))) as _, RESERVE);
+        let nodes = FileNodes { ids: (1..=count).collect(), are_upgraded: true };
+        let host = Arc::new(TestHost { state: state.clone(), seen: Mutex::default() });
+        let files = Files::open(&dir, room, id, nodes, host).unwrap();
+        state.links.lock().insert(id, Link::Up(files.clone()));
+        Self { dir, files, free, state: state.clone() }
+    }
+
+    /// Starts the storage, as if this node had become the leader.
+    pub(crate) fn lead(&self) -> Arc<BlobService> {
+        let service = BlobService::open(
+            &self.dir,
+            self.state.clone(),
+            self.files.clone(),
+            self.state.lease_clock(),
+        );
+        // The state in memory answers immediately.
+        service.now_or_never().unwrap().unwrap()
+    }
+
+    /// All files in the folder of blobs.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        fn list(dir: PathBuf) -> Vec<PathBuf> {
+            // Another thread may be deleting files and folders at the same time.
+            let entries = std::fs::read_dir(dir).into_iter().flatten().filter_map(Result::ok);
+            let paths = entries.map(|entry| entry.path());
+            paths.flat_map(|path| if path.is_dir() { list(path) } else { vec![path] }).collect()
+        }
+        list(self.dir.join("blobs"))
+    }
+}
+
+impl Drop for TestNode {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.dir);
+    }
+}
+
+/// The connection to a node.
+#[derive(Clone)]
+pub(crate) enum Link {
+    Up(Arc<Files>),
+    Down,
+    /// Calls never return.
+    Hanging,
+}
+
+struct TestHost {
+    state: Arc<TestState>,
+    /// The files at the last [`FileHost::take_changes`].
+    seen: Mutex<Option<BTreeSet<FileId>>>,
+}
+
+impl FileHost for TestHost {
+    fn call(&self, node: u64, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        self.state.sent_bytes.fetch_add(request.len() as u64, Ordering::Relaxed);
+        match self.state.links.lock().get(&node).cloned() {
+            Some(Link::Up(files)) => async move { files.answer(request).await }.boxed(),
+            Some(Link::Hanging) => std::future::pending().boxed(),
+            Some(Link::Down) | None => ready(Err("not connected".into())).boxed(),
+        }
+    }
+
+    fn propose(&self, command: BlobCommand) -> BoxFuture<'_, Result<bool, String>> {
+        self.state.apply(command).map(|outcome| Ok(outcome.unwrap().is_ok())).boxed()
+    }
+
+    fn partition_of(&self, _: &str) -> u16 {
+        0
+    }
+
+    fn has_caught_up(&self) -> bool {
+        true
+    }
+
+    fn lease_clock(&self, _: u16) -> Result<Option<UnixMs>, BlobError> {
+        Ok(Some(self.state.records.lock().clock))
+    }
+
+    fn file(&self, id: FileId) -> Result<Option<FileRecord>, BlobError> {
+        Ok(self.state.records.lock().files.get(&id).cloned())
+    }
+
+    fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError> {
+        Ok(self
+            .state
+            .records
+            .lock()
+            .files
+            .keys()
+            .copied()
+            .filter(|id| id.shard() == shard)
+            .collect())
+    }
+
+    fn take_changes(&self) -> Option<Vec<FileChange>> {
+        let current: BTreeSet<FileId> = self.state.records.lock().files.keys().copied().collect();
+        let seen = self.seen.lock().replace(current.clone())?;
+        let added = current.difference(&seen).copied().map(FileChange::Added);
+        Some(added.chain(seen.difference(&current).copied().map(FileChange::Released)).collect())
+    }
+}
 
 /// The state of a partition that every command reaches at once.
 pub(crate) struct TestState {
@@ -24,6 +158,9 @@ pub(crate) struct TestState {
     pub(crate) clock: AtomicU64,
     /// The number of applied commands.
     pub(crate) commands: AtomicU64,
+    pub(crate) links: Mutex<BTreeMap<u64, Link>>,
+    /// The size of all calls between nodes.
+    pub(crate) sent_bytes: AtomicU64,
 }
 
 impl TestState {
@@ -32,6 +169,8 @@ impl TestState {
             records: Mutex::default(),
             clock: AtomicU64::new(now.0),
             commands: AtomicU64::new(0),
+            links: Mutex::default(),
+            sent_bytes: AtomicU64::new(0),
         })
     }
 }
@@ -50,8 +189,16 @@ impl ReplicatedState for TestState {
         ready(Ok(())).boxed()
     }
 
-    fn is_backup_running(&self) -> bool {
-        false
+    fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {
+        let container = ContainerId { name: String::new(), number: 0 };
+        let stamp = Stamp { now, lease_clock: self.lease_clock() };
+        self.apply(BlobCommand { container, stamp, action: BlobAction::Clear })
+            .map(|it| it.map(drop))
+            .boxed()
+    }
+
+    fn partition_of(&self, _: &str) -> u16 {
+        0
     }
 
     fn lease_clock(&self) -> UnixMs {
@@ -78,7 +225,7 @@ impl ReplicatedState for TestState {
         &self,
         container: &ContainerId,
         name: &str,
-    ) -> Result<Option<(Blob, Bytes)>, BlobError> {
+    ) -> Result<Option<(Blob, Content)>, BlobError> {
         Ok(self.records.lock().blobs.get(&(container.clone(), name.to_owned())).cloned())
     }
 
@@ -86,15 +233,47 @@ impl ReplicatedState for TestState {
         &self,
         container: &ContainerId,
         from: &str,
-        visit: VisitBlob<'_>,
+        visit: Visit<'_, Blob>,
     ) -> Result<(), BlobError> {
-        let records = self.records.lock();
-        let from = Bound::Included((container.clone(), from.to_owned()));
-        for ((id, name), (blob, _)) in records.blobs.range((from, Bound::Unbounded)) {
-            if id != container || visit(name, blob.clone()) == ControlFlow::Break(()) {
-                break;
-            }
-        }
-        Ok(())
+        visit_names(&self.records.lock().blobs, container, from, &mut |name, (blob, _)| {
+            visit(name, blob)
+        })
     }
+
+    fn visit_stagings(
+        &self,
+        container: &ContainerId,
+        from: &str,
+        visit: Visit<'_, Staging>,
+    ) -> Result<(), BlobError> {
+        visit_names(&self.records.lock().stagings, container, from, visit)
+    }
+
+    fn block(
+        &self,
+        container: &ContainerId,
+        name: &str,
+        id: &[u8],
+    ) -> Result<Option<StagedBlock>, BlobError> {
+        Ok(self.records.lock().block(container, name, id).unwrap())
+    }
+
+    fn blocks(&self, container: &ContainerId, name: &str) -> Result<Vec<StagedBlock>, BlobError> {
+        Ok(self.records.lock().blocks(container, name).unwrap())
+    }
+}
+
+fn visit_names<R: Clone>(
+    records: &BTreeMap<(ContainerId, String), R>,
+    container: &ContainerId,
+    from: &str,
+    visit: Visit<'_, R>,
+) -> Result<(), BlobError> {
+    let from = Bound::Included((container.clone(), from.to_owned()));
+    for ((id, name), record) in records.range((from, Bound::Unbounded)) {
+        if id != container || visit(name, record.clone()) == ControlFlow::Break(()) {
+            break;
+        }
+    }
+    Ok(())
 }

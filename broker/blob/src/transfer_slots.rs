@@ -12,11 +12,17 @@ use tokio::time::Instant;
 
 use super::error::BlobError;
 
-/// Most simultaneous uploads and downloads with the upload URLs of devices. Each needs [`super::service::CHUNK_BYTES`], so
+/// Most simultaneous uploads and downloads with the upload URLs of devices. Each needs some chunks, so
 /// this limits their total memory.
 const DEVICE_TRANSFERS_MAX: usize = 384;
-/// Most simultaneous transfers of operators, services, and the hub itself.
+/// Most simultaneous uploads of operators and services, and transfers of the hub itself.
 const OTHER_TRANSFERS_MAX: usize = 256;
+/// Most simultaneous downloads of large blobs without an upload URL, such as those of a firmware image. Each needs two chunks
+/// at most.
+const DOWNLOADS_MAX: usize = 2048;
+/// A transfer without progress for this time is aborted if its own device needs its slot or its part of the quota. The
+/// connection is probably broken, and the hub would notice this only much later.
+pub const STALLED_TIME: Duration = Duration::from_secs(2);
 /// Most simultaneous transfers with the upload URLs of one device: more than any storage client sends in parallel.
 pub const TRANSFERS_PER_DEVICE_MAX: usize = 32;
 /// After this time, a slow transfer may be aborted to make room for a device that has as many transfers.
@@ -28,6 +34,7 @@ const SLOW_BYTES_PER_SECOND: u64 = 8 * 1024;
 pub(super) struct TransferSlots {
     devices: Arc<Mutex<DeviceTransfers>>,
     others: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
 }
 
 #[derive(Default)]
@@ -45,6 +52,7 @@ struct Transfer {
     is_small: bool,
     started: Instant,
     bytes: AtomicU64,
+    last_progress: Mutex<Instant>,
     connection: Option<Abort>,
 }
 
@@ -53,25 +61,31 @@ pub(super) struct TransferSlot(Slot);
 
 enum Slot {
     Device(Arc<Transfer>, Arc<Mutex<DeviceTransfers>>),
-    Other { _permit: OwnedSemaphorePermit },
+    Other { _permit: Option<OwnedSemaphorePermit> },
 }
 
 impl TransferSlots {
     pub(super) fn new() -> Self {
         let others = Arc::new(Semaphore::new(OTHER_TRANSFERS_MAX));
-        Self { devices: Arc::default(), others }
+        Self { devices: Arc::default(), others, downloads: Arc::new(Semaphore::new(DOWNLOADS_MAX)) }
     }
 
     /// Takes a slot for a request without an upload URL of a device, or returns `Busy`.
     pub(super) fn take(&self) -> Result<TransferSlot, BlobError> {
         let permit = self.others.clone().try_acquire_owned().map_err(|_| BlobError::Busy)?;
-        Ok(TransferSlot(Slot::Other { _permit: permit }))
+        Ok(TransferSlot(Slot::Other { _permit: Some(permit) }))
+    }
+
+    /// Like [`TransferSlots::take`], for a download. A small blob needs no more memory than any request, and thus no slot.
+    pub(super) fn take_download(&self, is_small: bool) -> Result<TransferSlot, BlobError> {
+        let permit = (!is_small).then(|| self.downloads.clone().try_acquire_owned());
+        Ok(TransferSlot(Slot::Other { _permit: permit.transpose().map_err(|_| BlobError::Busy)? }))
     }
 
     /// Waits for a slot. For the hub's own transfers, which have no client that could retry.
     pub(super) async fn wait(&self) -> Result<TransferSlot, BlobError> {
         let permit = self.others.clone().acquire_owned().await.map_err(|_| BlobError::Busy)?;
-        Ok(TransferSlot(Slot::Other { _permit: permit }))
+        Ok(TransferSlot(Slot::Other { _permit: Some(permit) }))
     }
 
     /// Takes a slot for a request with an upload URL of `device`, or returns `Busy`. If all slots are taken, another
@@ -83,18 +97,27 @@ impl TransferSlots {
         connection: Option<Abort>,
     ) -> Result<TransferSlot, BlobError> {
         let mut devices = self.devices.lock();
-        let own = devices.by_device.get(device).map_or(0, Vec::len);
+        if devices.count(device) >= TRANSFERS_PER_DEVICE_MAX {
+            devices.abort_stalled(device);
+        }
+        let own = devices.count(device);
         if own >= TRANSFERS_PER_DEVICE_MAX {
             return Err(BlobError::Busy);
         }
         if !is_small && devices.large >= DEVICE_TRANSFERS_MAX {
             let victim = devices.find_victim(own + 1).ok_or(BlobError::Busy)?;
-            devices.remove(&victim);
-            victim.connection.iter().for_each(Abort::abort);
+            devices.abort(&victim);
         }
         let device = device.clone();
         let started = Instant::now();
-        let transfer = Transfer { device, is_small, started, bytes: AtomicU64::new(0), connection };
+        let transfer = Transfer {
+            device,
+            is_small,
+            started,
+            bytes: AtomicU64::new(0),
+            last_progress: started.into(),
+            connection,
+        };
         let transfer = Arc::new(transfer);
         devices.large += usize::from(!is_small);
         devices.by_device.entry(transfer.device.clone()).or_default().push(transfer.clone());
@@ -103,6 +126,25 @@ impl TransferSlots {
 }
 
 impl DeviceTransfers {
+    fn count(&self, device: &str) -> usize {
+        self.by_device.get(device).map_or(0, Vec::len)
+    }
+
+    fn abort_stalled(&mut self, device: &str) {
+        for transfer in self.by_device.get(device).cloned().unwrap_or_default() {
+            if transfer.connection.is_some()
+                && transfer.last_progress.lock().elapsed() >= STALLED_TIME
+            {
+                self.abort(&transfer);
+            }
+        }
+    }
+
+    fn abort(&mut self, transfer: &Arc<Transfer>) {
+        self.remove(transfer);
+        transfer.connection.iter().for_each(Abort::abort);
+    }
+
     /// Chooses the transfer to abort for a device that will then have `count` transfers.
     fn find_victim(&self, count: usize) -> Option<Arc<Transfer>> {
         let all = self.by_device.values().flat_map(|transfers| {
@@ -154,6 +196,15 @@ impl TransferSlot {
     pub(super) fn progress(&self, bytes: usize) {
         if let Slot::Device(transfer, _) = &self.0 {
             transfer.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            *transfer.last_progress.lock() = Instant::now();
+        }
+    }
+
+    /// Aborts the other transfers of the same device that make no progress.
+    pub(super) fn abort_stalled_others(&self) {
+        self.progress(0);
+        if let Slot::Device(transfer, devices) = &self.0 {
+            devices.lock().abort_stalled(&transfer.device);
         }
     }
 }

@@ -28,7 +28,7 @@ Show the nodes and partitions, as the hub in ./data or another node knows them:
   ironhub cluster status
   ironhub cluster status --admin 10.0.0.2:9600 --json
 
-Check that all replicas have the same data:
+Check that all replicas have the same data, and that all copies of files are intact:
   ironhub cluster verify";
 
 const NODE_EXAMPLES: &str = "\
@@ -45,9 +45,9 @@ pub struct ClusterArgs {
 /// Subcommands of `cluster`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show nodes and partitions; exit with 1 if a node, leader or replica is missing
+    /// Show nodes and partitions; exit with 1 if a node, leader, replica or copy of a file is missing
     Status(ReportArgs),
-    /// Compare the data of all replicas; exit with 1 if any differ
+    /// Compare the data of all replicas and repair damaged files; exit with 1 if a difference remains
     Verify(ReportArgs),
     /// Continue with the data of this node after the other copies are lost for good
     Recover(recover::RecoverArgs),
@@ -241,6 +241,15 @@ fn problems(status: &Value) -> Vec<String> {
         .filter(|node| node["state"] != "up")
         .map(|node| format!("node {} is {}", node["id"], text(&node["state"])))
         .collect();
+    for node in list(&status["nodes"]) {
+        let id = &node["id"];
+        if let Some(count @ 1..) = node["missing_files"].as_u64() {
+            problems.push(format!("node {id} has yet to fetch {count} files; if this persists, check its free disk space"));
+        }
+        if let Some(count @ 1..) = node["lost_files"].as_u64() {
+            problems.push(format!("no node has an intact copy of {count} files; the log of node {id} names their blobs"));
+        }
+    }
     if nodes.is_empty() {
         problems.push("the node does not belong to a hub yet".into());
     }
@@ -339,6 +348,11 @@ mod tests {
         let mut changing = status(&["up", "up", "up"], &[1, 2, 3], &[], &[]);
         changing["partitions"][0]["changing"] = json!(true);
         assert!(!is_complete(changing));
+        for count in ["missing_files", "lost_files"] {
+            let mut lacking = status(&["up", "up", "up"], &[1, 2, 3], &[], &[]);
+            lacking["nodes"][1][count] = json!(1);
+            assert!(!is_complete(lacking));
+        }
         let mut stopped = status(&["up", "up", "up"], &[1, 2, 3], &[], &[]);
         stopped["partitions"][0]["failed"] = json!([2]);
         let problems = problems(&stopped);

@@ -47,4 +47,11 @@ impl RestClient {
         call.wait_time = VERIFY_TIME;
         Ok(self.call(call).await?.json)
     }
+
+    /// Lets all nodes read a part of their files. The answer contains the number of parts.
+    pub async fn verify_files(&self, part: u64) -> Result<Value, ClientError> {
+        let mut call = Call::new(Method::POST, format!("/cluster/files/{part}/verify"));
+        call.wait_time = VERIFY_TIME;
+        Ok(self.call(call).await?.json)
+    }
 }

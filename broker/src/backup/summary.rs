@@ -8,7 +8,6 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
 use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
-use crate::blob::backup::MANIFEST;
 use crate::node::backup::format::{BackupEntry, Decoder, Header, Missing};
 
 /// Interval between two lines about the progress if there is no terminal, for the logs of scheduled backups.
@@ -20,8 +19,6 @@ const MISSING_LISTED_MAX: usize = 1000;
 pub(super) struct Summary {
     location: String,
     header: Header,
-    /// Large files; smaller ones are records.
-    files: u64,
     /// Size before compression.
     bytes: u64,
     missing: Vec<Missing>,
@@ -50,8 +47,7 @@ impl<'a> Verifier<'a> {
         let style = ProgressStyle::with_template("{msg} [{bar:30}] {bytes} {bytes_per_sec} {eta}")?;
         let bar = ProgressBar::new(header.bytes).with_style(style.progress_chars("=> "));
         let bar = bar.with_message(activity);
-        let summary =
-            Summary { location, header, files: 0, bytes: 0, missing: Vec::new(), started };
+        let summary = Summary { location, header, bytes: 0, missing: Vec::new(), started };
         Ok(Self { decoder, summary, bar, last_line: started })
     }
 
@@ -64,10 +60,8 @@ impl<'a> Verifier<'a> {
         let Some(entry) = self.decoder.read()? else { return Ok(None) };
         let summary = &mut self.summary;
         match &entry {
-            BackupEntry::FilesOfNode { bytes } => self.bar.inc_length(*bytes),
-            BackupEntry::Files { pieces } => {
-                summary.files += pieces.iter().filter(|it| it.file == MANIFEST).count() as u64;
-                summary.bytes += pieces.iter().map(|it| it.content.len() as u64).sum::<u64>();
+            BackupEntry::Files { parts } => {
+                summary.bytes += parts.iter().map(|it| it.content.len() as u64).sum::<u64>();
             }
             BackupEntry::Records { rows } | BackupEntry::Events { rows } => {
                 let sizes = rows.iter().map(|(key, value)| (key.len() + value.len()) as u64);
@@ -111,7 +105,7 @@ fn describe(Missing { node, file, reason }: &Missing) -> String {
     if file.is_empty() {
         format!("files above 64 KB that only node {node} has are not in the backup: {reason}")
     } else {
-        format!("the file {file:?} of node {node} is not in the backup: {reason}")
+        format!("the file {file:?} is not in the backup: {reason}")
     }
 }
 
@@ -139,7 +133,7 @@ impl Summary {
             UnixMs(*created).iso8601(),
             count(*devices, "device"),
             count(*events, "event"),
-            count(self.files, "large file"),
+            count(self.header.large_blobs, "large file"),
             count((*partitions).into(), "partition"),
             HumanBytes(self.bytes),
             if self.is_complete() { "" } else { "; some files are missing" },
@@ -158,7 +152,7 @@ impl Summary {
             "partitions": self.header.partitions,
             "devices": self.header.devices,
             "events": self.header.events,
-            "files": self.files,
+            "files": self.header.large_blobs,
             "bytes": self.bytes,
             "seconds": self.started.elapsed().as_millis() as f64 / 1000.0,
             "missing": missing.collect::<Vec<_>>(),

@@ -149,13 +149,12 @@ impl Config {
         })
     }
 
-    /// Settings of the storage of the hub `hostname`. Uploads leave `disk_reserve` bytes of the disk free.
-    pub fn storage<'a>(&'a self, hostname: &'a str, disk_reserve: u64) -> StorageSettings<'a> {
+    /// Settings of the storage of the hub `hostname`.
+    pub fn storage<'a>(&'a self, hostname: &'a str) -> StorageSettings<'a> {
         StorageSettings {
             data_dir: &self.data_dir,
             hostname,
             uploads: &self.upload_storage,
-            disk_reserve,
             outbound: &self.outbound,
         }
     }

@@ -32,6 +32,7 @@ use anyhow::Context;
 use ironhub_cluster::storage::StateStore;
 use tokio::sync::{oneshot, watch};
 
+use crate::blob::files::Files;
 use crate::config::Config;
 use crate::frontends::http::ClusterControl;
 use crate::frontends::{Entry, Listeners};
@@ -50,6 +51,8 @@ pub(crate) struct Environment {
     pub(crate) watermarks: Watermarks,
     /// Free memory and disk space of the node.
     pub(crate) condition: NodeCondition,
+    /// The content of large blobs.
+    pub(crate) files: Arc<Files>,
     pub(crate) listeners: Arc<Listeners>,
     /// The actual addresses of the listeners.
     pub(crate) addresses: BTreeMap<&'static str, SocketAddr>,

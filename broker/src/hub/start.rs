@@ -12,8 +12,8 @@ use tokio::sync::watch;
 
 use super::initial_state::{InitialState, bootstrap_hub};
 use super::{Environment, StopMode, housekeeping};
-use super::{changes, guard, hub_env};
-use crate::blob::{Storage, warn_about_large_files};
+use super::{changes, hub_env};
+use crate::blob::Storage;
 use crate::clock;
 use crate::config::LiveSettings;
 use crate::frontends::adapters::AdapterContext;
@@ -142,15 +142,10 @@ impl Parts {
     }
 
     async fn open_storage(&self) -> anyhow::Result<Arc<Storage>> {
-        let Environment { config, partitions, store, condition, .. } = &self.environment;
-        let storage = config.storage(&self.facts.hub_host, guard::disk_levels(config).uploads);
-        let backups = condition.backups.clone();
-        let small =
-            PartitionBlobs::new(partitions[1..].to_vec(), store.clone(), backups, clock::now())?;
-        let blob = Arc::new(Storage::open(&storage, small, clock::now()).await?);
-        if partitions[0].has_peers() {
-            warn_about_large_files();
-        }
+        let Environment { config, partitions, store, files, .. } = &self.environment;
+        let settings = config.storage(&self.facts.hub_host);
+        let state = PartitionBlobs::new(partitions[1..].to_vec(), store.clone(), clock::now())?;
+        let blob = Arc::new(Storage::open(&settings, state, files.clone(), clock::now()).await?);
         changes::follow_uploads(&self.router, blob.endpoint());
         stored_settings::follow(
             self.facts.settings.clone(),

@@ -28,6 +28,7 @@ pub fn install() -> anyhow::Result<PrometheusHandle> {
     http::describe();
     partitions::describe();
     process::describe();
+    crate::blob::files::metrics::describe();
     ironhub_traces::describe();
     Ok(handle)
 }

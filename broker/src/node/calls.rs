@@ -43,6 +43,7 @@ macro_rules! messages {
         #[cfg(test)]
         pub(crate) fn describe_calls(schema: &mut wire::Schema) {
             $(schema.add_root::<$name>("between nodes");)*
+            crate::blob::files::describe_requests(schema);
         }
     };
 }
@@ -72,6 +73,18 @@ messages! {
         9 has_synchronized_clock: bool,
         /// False from a node that knows only the [`previous_format`].
         10 has_codec: bool,
+        /// False from a node that cannot replicate files.
+        11 has_files: bool,
+        /// Bytes of files that it may still store; negative if its disk is too full.
+        12 file_room: i64,
+        /// It has not yet fetched the copies of files that it lacked at its start.
+        13 is_fetching_files: bool,
+        /// Copies of files that it has yet to fetch.
+        14 missing_files: u64,
+        /// Files of which it has found no intact copy on any node.
+        15 lost_files: u64,
+        /// It has large blobs of the previous version, which are not replicated yet.
+        16 has_previous_files: bool,
     }
 
     /// The condition of one replica.
@@ -99,6 +112,8 @@ messages! {
         1 cluster: serde_json::Value,
         /// The hub's clock in milliseconds since 1970.
         2 time: u64,
+        /// A backup is running, and may need the files of deleted blobs.
+        3 has_backup: bool,
     }
 
     /// Tells the leader that a node has started.

@@ -1,14 +1,11 @@
-//! This node as a member of its cluster: answers the other nodes, and changes the list of members while it leads.
+//! This node as a member of its cluster: reports its condition, and changes the list of members while it leads.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use async_trait::async_trait;
-use bytes::Bytes;
 use ironhub_cluster::partition::{GroupStatus, HubId, Node};
 use ironhub_cluster::placement::ReplicaState;
 use ironhub_cluster::storage::StateStore;
@@ -16,32 +13,26 @@ use ironhub_cluster::{GroupId, NodeId, ReplicaId};
 use ironhub_domain::HubError;
 use ironhub_domain::partition::Stream;
 use ironhub_domain::time::UnixMs;
-use ironhub_peer::forward::ForwardedConnection;
-use ironhub_peer::join::{Grant, JoinRequest, Refusal};
-use ironhub_peer::{Handler, Members, Peers, Secrets};
+use ironhub_peer::{Members, Peers, Secrets};
 use serde_json::Value;
 use tokio::sync::{Mutex, watch};
 
 use super::backup;
 use super::calls::{
-    self, Announce, Call, ChangeReplicas, GetDigest, GetReport, GetStatus, HubStatus, Leave,
-    ReplicaReport, Report, ReportDamage, SetDraining,
+    self, ChangeReplicas, GetDigest, GetReport, ReplicaReport, Report, ReportDamage,
 };
 use super::digest::digest_at;
 use super::identity::NodeFile;
 use super::keys::authority_id;
 use super::membership::{Membership, store_membership, stored_membership};
 use super::shared_files::SharedFiles;
-use super::{diagnostics, previous_format, secrets, status};
+use super::{secrets, status};
+use crate::blob::files::Files;
 use crate::clock;
 use crate::frontends::Entry;
 use crate::hub::Figures;
 use crate::leader::context::NodeCondition;
-use crate::leader::stored_settings;
 use crate::partition::{Partition, PartitionMachine, Watermarks};
-
-/// How long a client waits for a hub that starts on this node.
-const HUB_START_TIME: Duration = Duration::from_secs(5);
 
 /// A node of a cluster, which may have only this node.
 pub(super) struct Cluster {
@@ -74,6 +65,8 @@ pub(super) struct Cluster {
     /// The secrets that admit nodes. The cluster port follows them.
     pub(super) secrets: watch::Sender<Arc<Secrets>>,
     pub(super) backups: backup::Sessions,
+    /// Set before the cluster port opens.
+    pub(super) files: OnceLock<Arc<Files>>,
 }
 
 impl Cluster {
@@ -209,6 +202,7 @@ impl Cluster {
     /// The condition of this node.
     pub(super) fn report(&self) -> Report {
         let clock = clock::of_this_node();
+        let files = self.files.get().map(|files| files.report()).unwrap_or_default();
         Report {
             version: env!("CARGO_PKG_VERSION").into(),
             host: self.host.clone(),
@@ -225,6 +219,12 @@ impl Cluster {
             clock: clock.time.0,
             has_synchronized_clock: clock.is_synchronized,
             has_codec: true,
+            has_files: true,
+            file_room: self.files.get().map_or(0, |files| files.room()),
+            is_fetching_files: files.is_catching_up,
+            missing_files: files.missing,
+            lost_files: files.lost,
+            has_previous_files: files.has_previous_format,
         }
     }
 
@@ -266,31 +266,6 @@ impl Cluster {
         let engine = self.engine.get().ok_or("the node is starting")?;
         engine.set_draining(draining).map_err(|error| error.to_string())
     }
-
-    async fn admit_to_hub(&self, request: &JoinRequest) -> Result<Grant, AdmitError> {
-        let is_up = self.report_of(request.node).await.is_some();
-        let membership =
-            self.change::<AdmitError>(|membership| Ok(membership.admit(request, is_up)?)).await?;
-        let (settings, _) = stored_settings::load(&*self.store)?.ok_or_else(hub_is_starting)?;
-        let files = SharedFiles::load(&*self.store).map_err(|_| hub_is_starting())?;
-        if !files.is_complete() {
-            return Err(hub_is_starting().into());
-        }
-        let entry = membership.nodes.get(&request.node.0).ok_or_else(hub_is_starting)?;
-        tracing::info!(
-            node = request.node.0,
-            address = request.address,
-            "node admitted to the hub"
-        );
-        Ok(Grant {
-            hub: self.hub,
-            incarnation: entry.incarnation.into(),
-            partitions: self.partitions,
-            hostname: settings.hostname,
-            members: membership.members(),
-            secrets: files.encode().map_err(|error| Refusal::Retry(format!("{error:#}")))?,
-        })
-    }
 }
 
 fn report_replica(group: u32, status: &GroupStatus) -> Option<ReplicaReport> {
@@ -312,88 +287,4 @@ pub(super) fn internal_error(error: anyhow::Error) -> HubError {
 /// The error for a command of the operator that cannot be carried out.
 pub(super) fn refuse<T>(reason: String) -> Result<T, HubError> {
     Err(HubError::InvalidArgument(reason))
-}
-
-fn hub_is_starting() -> Refusal {
-    Refusal::Retry("the hub is starting".into())
-}
-
-/// Why a node is not admitted now.
-struct AdmitError(Refusal);
-
-impl From<Refusal> for AdmitError {
-    fn from(refusal: Refusal) -> Self {
-        Self(refusal)
-    }
-}
-
-impl From<HubError> for AdmitError {
-    fn from(error: HubError) -> Self {
-        Self(Refusal::Retry(error.to_string()))
-    }
-}
-
-#[async_trait]
-impl Handler for Cluster {
-    async fn call(&self, from: NodeId, method: &str, body: Bytes) -> Result<Bytes, String> {
-        match method {
-            GetReport::METHOD => calls::answer::<GetReport>(&self.report()),
-            GetStatus::METHOD => calls::answer::<GetStatus>(&HubStatus {
-                cluster: Value::clone(&self.status.load()),
-                time: clock::now().0,
-            }),
-            Announce::METHOD => {
-                let Announce { address, zone } = calls::read(body)?;
-                self.change::<HubError>(|hub| Ok(hub.announce(from, &address, &zone)))
-                    .await
-                    .map_err(|error| error.to_string())?;
-                calls::answer::<Announce>(&())
-            }
-            ChangeReplicas::METHOD => {
-                self.change_replicas(&calls::read(body)?)?;
-                calls::answer::<ChangeReplicas>(&())
-            }
-            SetDraining::METHOD => {
-                let SetDraining { draining } = calls::read(body)?;
-                self.drain(draining)?;
-                calls::answer::<SetDraining>(&())
-            }
-            Leave::METHOD => {
-                self.entry.node_stops(from);
-                calls::answer::<Leave>(&())
-            }
-            GetDigest::METHOD => {
-                calls::answer::<GetDigest>(&self.digest(&calls::read(body)?).await?)
-            }
-            ReportDamage::METHOD => {
-                self.report_damage(&calls::read(body)?);
-                calls::answer::<ReportDamage>(&())
-            }
-            _ if diagnostics::METHODS.contains(&method) => diagnostics::answer(method, body),
-            backup::READ_FILES => self.answer_read_files(body).await.map_err(|it| it.to_string()),
-            _ => previous_format::answer(self, from, method, &body).await,
-        }
-    }
-
-    async fn admit(&self, request: JoinRequest) -> Result<Grant, Refusal> {
-        match self.leader() {
-            Some(leader) if leader == self.node => {
-                self.admit_to_hub(&request).await.map_err(|AdmitError(refusal)| refusal)
-            }
-            leader => Err(Refusal::NotLeader(leader)),
-        }
-    }
-
-    fn on_forwarded(&self, connection: ForwardedConnection) {
-        let ForwardedConnection { stream, client, listener, via, .. } = connection;
-        let entry = self.entry.clone();
-        tokio::spawn(async move {
-            // After an election, clients arrive before the hub has started.
-            let is_open = entry.wait_until_open(HUB_START_TIME).await;
-            // Otherwise the connection is closed, and the client tries again.
-            if !is_open || !entry.serve(listener, stream, client, via) {
-                tracing::debug!(%client, via = via.0, "connection closed: the hub does not run here");
-            }
-        });
-    }
 }

@@ -42,6 +42,9 @@ impl ClusterControl for Control {
             ClusterCommand::Verify { partition } => {
                 Box::pin(async move { verify(&cluster, partition).await })
             }
+            ClusterCommand::VerifyFiles { part } => {
+                Box::pin(async move { cluster.verify_files(part).await })
+            }
             ClusterCommand::ReadDeviceLog { selection, max } => {
                 Box::pin(
                     async move { diagnostics::read_device_log(&cluster, selection, max).await },

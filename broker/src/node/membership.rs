@@ -38,6 +38,9 @@ pub(super) struct Membership {
     /// No node needs the [previous format](super::previous_format). An old node drops this field.
     #[serde(default)]
     pub(super) has_codec: bool,
+    /// All nodes can apply the commands for replicated files. An old node drops this field.
+    #[serde(default)]
+    pub(super) has_files: bool,
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
     #[serde(default)]
     pub(super) latest_backup: u64,
@@ -80,6 +83,7 @@ impl Membership {
             nodes: BTreeMap::from([(node, entry)]),
             clock: serde_json::Value::Null,
             has_codec: true,
+            has_files: true,
             latest_backup: 0,
         }
     }

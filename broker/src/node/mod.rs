@@ -9,8 +9,10 @@ mod control;
 mod data_dir;
 mod diagnostics;
 mod digest;
+mod files;
 mod first_step;
 mod forwarding;
+mod handler;
 mod identity;
 mod keys;
 mod leader_log;
@@ -113,6 +115,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         }
     };
     let start::Started { node, cluster, port, mut runner } = started;
+    let files = runner.environment.files.clone();
     let awaits_contact = is_reachable && cluster.node_file.lock().has_one_voter();
     let serving = async {
         if awaits_contact {
@@ -134,6 +137,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
             None
         }
         reason = node.wait_for_failure() => Some(reason.to_string()),
+        reason = files.wait_for_failure() => Some(reason),
         ended = serving => return ended,
         error = outdated => Some(error.to_string()),
     };

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use anyhow::Context;
 use arc_swap::ArcSwap;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::limits::LOG_BYTES_KEPT;
@@ -27,7 +28,7 @@ use super::links::Links;
 use super::membership::Membership;
 use super::runner::Runner;
 use super::shared_files::SharedFiles;
-use super::{backup, comparison, leader_log, secrets, status, storage, tasks};
+use super::{backup, comparison, files, leader_log, secrets, status, storage, tasks};
 use crate::config::{ClusterConfig, Config, Leaders, ListenAddr, connection_files};
 use crate::frontends::Listeners;
 use crate::hub::Environment;
@@ -141,6 +142,8 @@ pub(super) async fn start(
     };
     let (members_sender, members) =
         watch::channel(Arc::new(known_members(&cluster, &node_file, &address)?));
+    let ids = members.borrow().nodes.keys().map(|node| node.0).collect();
+    let files = files::open(&cluster, &config, ids).context("opening the files of blobs")?;
     let port = socket.map(|socket| start_port(socket, &cluster, &node_file, members.clone()));
     let port = port.transpose()?;
     let node = start_replicas(&config, &cluster, &node_file, log, port.as_ref())?;
@@ -159,6 +162,7 @@ pub(super) async fn start(
     actix_rt::spawn(tasks::announce(cluster.clone(), place.clone(), admin.may_be_ready.clone()));
     actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
+    actix_rt::spawn(files.run());
     actix_rt::spawn(leader_log::run(cluster.partitions()));
     actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
     let runner = create_runner(config, listeners, &cluster, place)?;
@@ -192,6 +196,7 @@ fn create_cluster(
         peers: OnceLock::new(),
         forwarded: OnceLock::new(),
         backups: backup::Sessions::new(),
+        files: OnceLock::new(),
         changing: Default::default(),
         sharing: Default::default(),
         secrets: watch::Sender::new(Arc::new(secrets::read(&config.data_dir)?)),
@@ -294,6 +299,7 @@ fn create_runner(
         store: cluster.store.clone(),
         watermarks: cluster.watermarks.clone(),
         condition: cluster.condition.clone(),
+        files: cluster.files()?.clone(),
         listeners,
         entry: cluster.entry.clone(),
         control: Arc::new(Control(cluster.clone())),

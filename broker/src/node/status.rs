@@ -38,6 +38,8 @@ pub(super) fn cluster(
             },
             "version": report.map(|report| &report.version),
             "connections": report.map_or(0, |report| report.connections.saturating_sub(passed)),
+            "missing_files": report.map_or(0, |report| report.missing_files),
+            "lost_files": report.map_or(0, |report| report.lost_files),
         })
     });
     json!({
@@ -62,9 +64,10 @@ fn state(
             || membership.nodes.len() < NODES_MAX
                 && has_replica(id, report, &status.members.learners)
     });
+    let is_copying = report.is_fetching_files || report.has_previous_files && membership.has_files;
     if entry.draining || report.stopping {
         "draining"
-    } else if has_all_places {
+    } else if has_all_places && (!is_copying || membership.nodes.len() == 1) {
         "up"
     } else {
         "joining"

@@ -52,6 +52,7 @@ pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender
 fn load_members(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> anyhow::Result<()> {
     let Some((membership, _)) = cluster.membership()? else { return Ok(()) };
     metrics::backups::set_latest(membership.latest_backup);
+    cluster.set_file_nodes(&membership);
     let current = cluster.remember(&membership)?;
     members.send_if_modified(|known| {
         let changed = **known != current;
@@ -215,6 +216,10 @@ async fn maintain(cluster: &Cluster) -> Option<serde_json::Value> {
     let is_ready = cluster.figures.ready.load(Ordering::Relaxed);
     let (membership, _) = cluster.membership().ok()??;
     let reports = cluster.reports(&membership).await;
+    cluster.set_file_rooms(&reports);
+    if !cluster.backups.ids().is_empty() {
+        cluster.keep_files_for_backup();
+    }
     follow_clocks(cluster, &membership, &reports).await;
     let partitions = cluster.statuses();
     // A new leader may not have applied the newest list of members yet.
@@ -279,6 +284,9 @@ async fn maintain_own_partitions(cluster: &Cluster, current: &serde_json::Value)
 
 async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
     let status = calls::call(cluster.peers.get()?, leader, &GetStatus {}).await.ok()?;
+    if status.has_backup {
+        cluster.keep_files_for_backup();
+    }
     // This node may lead next.
     clock::follow(&[NodeClock { time: UnixMs(status.time), is_synchronized: false }]);
     status.cluster.is_object().then_some(status.cluster)

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use ironhub_api::records::Record;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{Area, Change, StateStore, StateView, StorageError};
+use ironhub_domain::blob::{Blob, FileId, FileRecord};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::partition::{EventLog, Stream};
 
@@ -20,9 +21,12 @@ pub(crate) struct Totals {
     /// Events in all event logs.
     pub(crate) events: u64,
     pub(crate) event_bytes: u64,
+    /// Blobs that consist of files.
+    pub(crate) large_blobs: u64,
+    pub(crate) large_blob_bytes: u64,
 }
 
-/// Counts the devices and events of a hub with this number of device partitions.
+/// Counts the devices, events and large blobs of a hub with this number of device partitions.
 pub(crate) fn measure(view: &dyn StateView, partitions: u32) -> Result<Totals, StorageError> {
     let mut totals = Totals::default();
     for group in (1..=partitions).map(GroupId) {
@@ -31,8 +35,27 @@ pub(crate) fn measure(view: &dyn StateView, partitions: u32) -> Result<Totals, S
             totals.events += log.next_sequence - log.first_sequence;
             totals.event_bytes += log.bytes();
         }
+        view.try_scan(&keys::blobs::all_blobs(group), |_, value| {
+            let blob: Blob = decode(value)?;
+            if !blob.is_small() {
+                totals.large_blobs += 1;
+                totals.large_blob_bytes += blob.bytes;
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
     }
     Ok(totals)
+}
+
+/// Returns the files of a [shard](FileId::shard) in a partition.
+pub(crate) fn read_files(
+    view: &dyn StateView,
+    group: GroupId,
+    shard: u8,
+) -> Result<Vec<(FileId, FileRecord)>, StorageError> {
+    view.list(&keys::blobs::files(group, shard), usize::MAX, |key, value| {
+        Ok(keys::blobs::file_id(key).zip(Some(decode(value)?)))
+    })
 }
 
 /// The first key of a partition and the key after its last one, in both areas. The rows of the replication engine are

@@ -1,55 +1,35 @@
-//! Gives the storage access to the partitions, which contain all containers and the small blobs.
+//! Gives the storage access to the partitions, which contain all containers and blobs.
 //!
-//! A container and its small blobs are in one partition, so that a list reads one sorted range, and so that a write and
+//! A container and its blobs are in one partition, so that a list reads one sorted range, and so that a write and
 //! the deletion of its container have an order. The hash of the container's name determines the partition. One partition
 //! commits thousands of checkpoints at once, so event processors do not need several of them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
-use ironhub_domain::blob::{Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId};
+use ironhub_domain::blob::{
+    Blob, BlobAction, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, Content,
+    StagedBlock, Staging, Stamp,
+};
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
 
-use crate::blob::state::VisitBlob;
+use crate::blob::state::Visit;
 use crate::blob::{BlobError, ReplicatedState};
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, records};
 
-/// Counts the backups that have not read the files of this node yet. Cheap to clone.
-#[derive(Clone, Default)]
-pub(crate) struct RunningBackups(Arc<AtomicUsize>);
-
-/// A backup counts until this is dropped.
-pub(crate) struct RunningBackup(RunningBackups);
-
-impl RunningBackups {
-    pub(crate) fn begin(&self) -> RunningBackup {
-        self.0.fetch_add(1, Ordering::SeqCst);
-        RunningBackup(self.clone())
-    }
-}
-
-impl Drop for RunningBackup {
-    fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::SeqCst);
-    }
-}
-
-/// The containers and small blobs in the partitions of this node.
+/// The containers and blobs in the partitions of this node.
 pub(crate) struct PartitionBlobs {
     /// The device partitions.
     partitions: Vec<Partition>,
     store: Arc<dyn StateStore>,
-    backups: RunningBackups,
     /// The time of the lease clock at `started`.
     lease_clock: UnixMs,
     started: Instant,
@@ -64,7 +44,6 @@ impl PartitionBlobs {
     pub(crate) fn new(
         partitions: Vec<Partition>,
         store: Arc<dyn StateStore>,
-        backups: RunningBackups,
         now: UnixMs,
     ) -> Result<Arc<Self>, StorageError> {
         let mut latest = None;
@@ -72,12 +51,11 @@ impl PartitionBlobs {
             latest = latest.max(records::lease_clock(&*store, partition.group())?);
         }
         let lease_clock = latest.unwrap_or(now);
-        Ok(Arc::new(Self { partitions, store, backups, lease_clock, started: Instant::now() }))
+        Ok(Arc::new(Self { partitions, store, lease_clock, started: Instant::now() }))
     }
 
     fn partition(&self, container: &str) -> &Partition {
-        // There is at least one partition, and the hash is lower than their number.
-        &self.partitions[partition_of(container.as_bytes(), self.partitions.len() as u32) as usize]
+        &self.partitions[usize::from(self.partition_of(container))]
     }
 
     fn group(&self, container: &str) -> GroupId {
@@ -95,6 +73,8 @@ impl ReplicatedState for PartitionBlobs {
             match partition.change(&Command::Blob(Box::new(command))).await {
                 Ok(Outcome::Blob(outcome)) => Ok(outcome),
                 Ok(other) => Err(internal(format!("unexpected outcome: {other:?}"))),
+                // A node with room takes over, and clients do not retry after `Full`.
+                Err(HubError::StorageFull) if partition.has_peers() => Err(BlobError::Busy),
                 Err(error) => Err(of_proposal(error)),
             }
         }
@@ -110,8 +90,27 @@ impl ReplicatedState for PartitionBlobs {
         UnixMs(self.lease_clock.0.saturating_add(passed))
     }
 
-    fn is_backup_running(&self) -> bool {
-        self.backups.0.load(Ordering::SeqCst) > 0
+    fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {
+        async move {
+            // Each command stores the clock, and this one changes nothing else.
+            let command = Command::Blob(Box::new(BlobCommand {
+                container: ContainerId { name: String::new(), number: 0 },
+                stamp: Stamp { now, lease_clock: self.lease_clock() },
+                action: BlobAction::Clear,
+            }));
+            for partition in self.partitions.iter().filter(|partition| partition.has_lead()) {
+                let stored = records::lease_clock(&*self.store, partition.group());
+                if stored.map_err(of_storage)?.is_some() {
+                    partition.change(&command).await.map_err(of_proposal)?;
+                }
+            }
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn partition_of(&self, container: &str) -> u16 {
+        partition_of_container(container, self.partitions.len() as u32)
     }
 
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError> {
@@ -146,7 +145,7 @@ impl ReplicatedState for PartitionBlobs {
         &self,
         container: &ContainerId,
         name: &str,
-    ) -> Result<Option<(Blob, Bytes)>, BlobError> {
+    ) -> Result<Option<(Blob, Content)>, BlobError> {
         let group = self.group(&container.name);
         records::blob_with_content(&*self.store, group, container, name).map_err(of_storage)
     }
@@ -155,18 +154,49 @@ impl ReplicatedState for PartitionBlobs {
         &self,
         container: &ContainerId,
         from: &str,
-        visit: VisitBlob<'_>,
+        visit: Visit<'_, Blob>,
     ) -> Result<(), BlobError> {
         let group = self.group(&container.name);
         records::visit_blobs(&*self.store, group, container, from, visit).map_err(of_storage)
     }
+
+    fn visit_stagings(
+        &self,
+        container: &ContainerId,
+        from: &str,
+        visit: Visit<'_, Staging>,
+    ) -> Result<(), BlobError> {
+        let group = self.group(&container.name);
+        records::visit_stagings(&*self.store, group, container, from, visit).map_err(of_storage)
+    }
+
+    fn block(
+        &self,
+        container: &ContainerId,
+        name: &str,
+        id: &[u8],
+    ) -> Result<Option<StagedBlock>, BlobError> {
+        let group = self.group(&container.name);
+        records::staged_block(&*self.store, group, container, name, id).map_err(of_storage)
+    }
+
+    fn blocks(&self, container: &ContainerId, name: &str) -> Result<Vec<StagedBlock>, BlobError> {
+        let group = self.group(&container.name);
+        records::staged_blocks(&*self.store, group, container, name).map_err(of_storage)
+    }
+}
+
+/// The device partition (0..) of a container, in a hub with this number of device partitions.
+pub(crate) fn partition_of_container(container: &str, partitions: u32) -> u16 {
+    // A hub has far fewer than 65,536 partitions.
+    partition_of(container.as_bytes(), partitions) as u16
 }
 
 fn internal(error: impl std::fmt::Display) -> BlobError {
     BlobError::Io(std::io::Error::other(error.to_string()))
 }
 
-fn of_storage(error: StorageError) -> BlobError {
+pub(crate) fn of_storage(error: StorageError) -> BlobError {
     of_proposal(hub_error(error))
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Kind 0x00 belongs to the replication engine. 0x20 and up are twins, 0x30 and up C2D queues and notices ([`c2d`]),
 //! 0x40 and up modules, 0x50 and up results of jobs ([`jobs`]), 0x60 the secondary indexes ([`index`]), and 0x70 and up
-//! containers and small blobs ([`blobs`]).
+//! containers, blobs and files ([`blobs`]).
 
 pub(super) mod blobs;
 pub(super) mod c2d;

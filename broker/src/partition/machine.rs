@@ -11,6 +11,7 @@ use ironhub_api::records::Record;
 use ironhub_cluster::storage::{StateStore, StateTx, StorageError};
 use ironhub_cluster::{ApplyContext, ApplyError, GroupId, StateMachine};
 use ironhub_domain::HubError;
+use ironhub_domain::blob::FileChange;
 use ironhub_domain::partition::{BatchPosition, EventLog, Outcome, Stream, apply};
 
 use super::record_source::{RecordSource, damage_error, decode};
@@ -84,6 +85,8 @@ pub struct PartitionMachine {
     watermarks: Watermarks,
     /// Whether records were changed since the last commit.
     changed: bool,
+    /// The files that were added and released since the last commit.
+    files: Vec<FileChange>,
     /// Used only by the system partition.
     system_changes: SystemChanges,
 }
@@ -96,6 +99,7 @@ impl PartitionMachine {
             logs: Logs::default(),
             watermarks,
             changed: false,
+            files: Vec::new(),
             system_changes: SystemChanges::default(),
         }
     }
@@ -130,7 +134,8 @@ impl PartitionMachine {
         match decode_within(buffer, command) {
             Ok(command) => {
                 self.system_changes.count(&command);
-                let mut tx = Transaction { group: self.group, logs: &mut self.logs, tx };
+                let Self { group, logs, files, .. } = self;
+                let mut tx = Transaction { group: *group, logs, files, tx };
                 Ok(apply(command, &mut tx)?)
             }
             // Replicas of a newer version apply it, so this one must not skip it.
@@ -211,6 +216,9 @@ impl StateMachine for PartitionMachine {
         for (stream, log) in self.logs.iter() {
             self.watermarks.publish(self.group, stream, *log);
         }
+        if !self.files.is_empty() {
+            self.watermarks.publish_files(std::mem::take(&mut self.files));
+        }
         if std::mem::take(&mut self.changed) && self.group == SYSTEM {
             self.watermarks.system_changed(self.system_changes);
         }
@@ -220,6 +228,8 @@ impl StateMachine for PartitionMachine {
         self.group = group;
         self.changed = true;
         self.system_changes.count_all();
+        self.files.clear();
+        self.watermarks.forget_files();
         self.logs = Logs::default();
         let logs = store.list(&keys::event_logs(group), usize::MAX, |key, value| {
             let stream = keys::event_log_stream(key);

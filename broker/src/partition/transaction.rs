@@ -8,7 +8,7 @@ use ironhub_api::records::{DeliveryCursor, Record};
 use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateTx, StorageError};
 use ironhub_domain::auth::{Authority, PolicySet};
-use ironhub_domain::blob::BlobRecords;
+use ironhub_domain::blob::{BlobRecords, FileChange};
 use ironhub_domain::c2d::{C2dMessage, Queue};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence, StoredSession};
 use ironhub_domain::document::{Document, DocumentKind};
@@ -28,6 +28,7 @@ use super::records::decode_device_job;
 pub(super) struct Transaction<'t, 's> {
     pub(super) group: GroupId,
     pub(super) logs: &'t mut Logs,
+    pub(super) files: &'t mut Vec<FileChange>,
     pub(super) tx: &'t mut StateTx<'s>,
 }
 

@@ -1,19 +1,25 @@
-//! Shows readers how far this node has applied the event logs of each partition.
+//! Shows readers how far this node has applied the event logs of each partition, and which other records have changed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use ironhub_cluster::GroupId;
+use ironhub_domain::blob::FileChange;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::partition::{Command, EventLog, Stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+
+/// Most changes of files that wait for their reader, which takes them several times a second.
+const FILE_CHANGES_MAX: usize = 200_000;
 
 /// The counters of all event logs, as this node has applied them. Cheap to clone.
 #[derive(Clone)]
 pub struct Watermarks {
     groups: Arc<[GroupWatermarks]>,
     system: watch::Sender<SystemChanges>,
+    /// See [`Watermarks::take_files`].
+    files: Arc<Mutex<Option<Vec<FileChange>>>>,
 }
 
 /// Counts the changes of the system partition's records that this node has applied.
@@ -60,7 +66,26 @@ impl Watermarks {
     /// Creates the watermarks for the system partition and `partitions` device partitions.
     pub fn new(partitions: u32) -> Self {
         let groups = (0..=partitions).map(|_| GroupWatermarks::default()).collect();
-        Self { groups, system: watch::Sender::default() }
+        Self { groups, system: watch::Sender::default(), files: Arc::default() }
+    }
+
+    /// The changes of files that this node has applied since the last call. `None` if they are not all known.
+    pub(crate) fn take_files(&self) -> Option<Vec<FileChange>> {
+        self.files.lock().replace(Vec::new())
+    }
+
+    /// Called by a state machine when the records of these files can be read.
+    pub(super) fn publish_files(&self, changes: Vec<FileChange>) {
+        let mut files = self.files.lock();
+        match &mut *files {
+            Some(known) if known.len() + changes.len() <= FILE_CHANGES_MAX => known.extend(changes),
+            _ => *files = None,
+        }
+    }
+
+    /// Called by a state machine whose records were replaced.
+    pub(super) fn forget_files(&self) {
+        *self.files.lock() = None;
     }
 
     /// Notifies the receiver when this node has applied a change of the system partition's records, from any node.

@@ -26,6 +26,7 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /certificates
          DELETE/GET/PUT /certificates/{}
          GET /cluster
+         POST /cluster/files/{}/verify
          POST /cluster/nodes/{}/drain
          POST /cluster/nodes/{}/undrain
          POST /cluster/partitions/{}/transfer/{}

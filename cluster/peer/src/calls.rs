@@ -9,7 +9,7 @@ use ironhub_proto as proto;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use crate::lane::{CallState, Calls};
+use crate::lane::{CallState, Calls, Lane};
 use crate::limits::CALL_BYTES_MAX;
 use crate::link::{Client, cause};
 use crate::metrics;
@@ -74,7 +74,32 @@ impl Peers {
         body: Bytes,
         time: Duration,
     ) -> Result<Bytes, CallError> {
-        let result = timeout(time, self.call_now(node, method, body))
+        self.call_on(Lane::Call, node, method, body, time).await
+    }
+
+    /// Like [`Peers::call`], on a connection for large bodies and results, so that other calls do not wait for them.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn call_bulk(
+        &self,
+        node: NodeId,
+        method: &str,
+        body: Bytes,
+        time: Duration,
+    ) -> Result<Bytes, CallError> {
+        self.call_on(Lane::Bulk, node, method, body, time).await
+    }
+
+    async fn call_on(
+        &self,
+        lane: Lane,
+        node: NodeId,
+        method: &str,
+        body: Bytes,
+        time: Duration,
+    ) -> Result<Bytes, CallError> {
+        let result = timeout(time, self.call_now(lane, node, method, body))
             .await
             .unwrap_or(Err(CallError::Timeout));
         metrics::count_call(result.as_ref().map_or_else(CallError::kind, |_| "ok"));
@@ -95,14 +120,23 @@ impl Peers {
         }
     }
 
-    async fn call_now(&self, node: NodeId, method: &str, body: Bytes) -> Result<Bytes, CallError> {
+    async fn call_now(
+        &self,
+        lane: Lane,
+        node: NodeId,
+        method: &str,
+        body: Bytes,
+    ) -> Result<Bytes, CallError> {
         if body.len() > CALL_BYTES_MAX {
             return Err(CallError::TooLarge);
         }
         if node == self.0.name.node {
             return self.0.handler.call(node, method, body).await.map_err(CallError::Failed);
         }
-        let calls = self.0.peers.read().get(&node).map(|peer| peer.calls.clone());
+        let calls =
+            self.0.peers.read().get(&node).map(|peer| {
+                if lane == Lane::Bulk { peer.bulk.clone() } else { peer.calls.clone() }
+            });
         let calls = calls.ok_or_else(|| CallError::not_connected(node, "it is not a member"))?;
         let permits = Arc::clone(&calls.permits);
         let _permit = permits

@@ -35,6 +35,8 @@ pub enum Lane {
     Snapshot,
     /// Calls.
     Call,
+    /// Calls with large bodies or results.
+    Bulk,
 }
 
 impl Lane {
@@ -44,6 +46,7 @@ impl Lane {
             Self::Append => "append",
             Self::Snapshot => "snapshot",
             Self::Call => "call",
+            Self::Bulk => "bulk",
         }
     }
 }
@@ -55,12 +58,13 @@ pub(crate) struct Peer {
     pub(crate) append: Arc<Outbox>,
     pub(crate) snapshot: Arc<Outbox>,
     pub(crate) calls: Calls,
+    pub(crate) bulk: Calls,
     /// Notified when the peer connects to this node, which ends the pauses between attempts to connect to it.
     pub(crate) returned: Arc<Notify>,
     _tasks: JoinSet<()>,
 }
 
-/// The connection for calls.
+/// A connection for calls.
 #[derive(Clone)]
 pub(crate) struct Calls {
     pub(crate) state: watch::Receiver<CallState>,
@@ -87,7 +91,6 @@ impl Peer {
         member: Member,
     ) -> Self {
         let returned = Arc::new(Notify::new());
-        let (calls, state) = watch::channel(CallState::Connecting);
         let mut tasks = JoinSet::new();
         let connector = Connector {
             shared: Arc::clone(shared),
@@ -110,9 +113,12 @@ impl Peer {
             );
             outbox
         });
-        tasks.spawn_on(connector.serve_calls(calls), runtime);
-        let calls = Calls { state, permits: Arc::new(Semaphore::new(CALLS_MAX)) };
-        Self { member, control, append, snapshot, calls, returned, _tasks: tasks }
+        let [calls, bulk] = [Lane::Call, Lane::Bulk].map(|lane| {
+            let (sender, state) = watch::channel(CallState::Connecting);
+            tasks.spawn_on(Connector { lane, ..connector.clone() }.serve_calls(sender), runtime);
+            Calls { state, permits: Arc::new(Semaphore::new(CALLS_MAX)) }
+        });
+        Self { member, control, append, snapshot, calls, bulk, returned, _tasks: tasks }
     }
 
     pub(crate) fn outbox(&self, kind: MessageKind) -> &Outbox {

@@ -163,24 +163,28 @@ def test_a_consumer_of_lost_events_misses_no_new_one(hubs, tmp_path):
         assert "invalid" in str(foreign.wait_for_error())
 
 
-def test_files_of_all_nodes_are_included_and_unreachable_nodes_are_listed(hubs, tmp_path):
+def test_files_of_a_stopped_node_are_included_and_lost_files_are_listed(hubs, tmp_path):
     hub = hubs(ThreeNodeHub, "old", *PARTITIONS).start()
-    new_container(hub, "files")
-    first = hub.leading()
-    for name in ("first", "both"):
-        container(hub, "files").upload_blob(name, CONTENT)
-    hub.terminate()
-    container(hub, "files").upload_blob("both", CONTENT[::-1])
+    files = container(hub, new_container(hub, "files"))
+    files.upload_blob("lost", CONTENT)
+    until(lambda: all(any(node.data.glob("blobs/files/*/*")) for node in hub.nodes), "all nodes have a copy")
+    for node in hub.nodes:
+        next(node.data.glob("blobs/files/*/*")).write_bytes(b"")
     (tmp_path / "backups").mkdir()
     (tmp_path / "backups" / old_name(hub)).touch()
     partial = backup(hub.leading(), "create", tmp_path / "backups", "--keep", "1", "--json")
-    assert [(it["node"], it["file"]) for it in json.loads(partial.stdout)["missing"]] == [(first.number, None)]
-    assert f"node {first.number}" in partial.stderr and len(os.listdir(tmp_path / "backups")) == 2
+    assert [it["file"] for it in json.loads(partial.stdout)["missing"]] == ["files/lost"]
+    assert "files/lost" in partial.stderr and len(os.listdir(tmp_path / "backups")) == 2
     assert hub.registry.request("GET", "/backups").json["latest"] is None
 
-    hub.start()
-    backup(hub, "create", tmp_path / "backups", "--keep", "1")
+    files.delete_blob("lost")
+    for name in ("first", "both"):
+        files.upload_blob(name, CONTENT)
+    hub.terminate()
+    container(hub, "files").upload_blob("both", CONTENT[::-1], overwrite=True)
+    backup(hub.leading(), "create", tmp_path / "backups", "--keep", "1")
     assert len(os.listdir(tmp_path / "backups")) == 1
+    hub.start()
 
     # The restored node has the id, the address and the flags of an old node, whose two peers keep running.
     node = hub.nodes[0]
@@ -200,7 +204,7 @@ def test_files_of_all_nodes_are_included_and_unreachable_nodes_are_listed(hubs, 
         hub.nodes[1].start()
 
 
-def test_files_that_change_during_a_backup_have_one_of_their_versions(hubs, tmp_path):
+def test_files_that_change_during_a_backup_have_the_version_of_its_start(hubs, tmp_path):
     hub = hubs(OneNodeHub, "hub", *PARTITIONS).start()
     files = container(hub, new_container(hub, "files"))
     names = [f"file-{number}" for number in range(12)]
@@ -221,8 +225,8 @@ def test_files_that_change_during_a_backup_have_one_of_their_versions(hubs, tmp_
     hub.stop()
     backup(hub, "restore", tmp_path / "parts", "--replace")
     hub.start()
-    for name, content in changes.items():
-        assert files.download_blob(name).readall() in (CONTENT, content), name
+    for name in changes:
+        assert files.download_blob(name).readall() == CONTENT, name
 
 
 def test_a_backup_under_load_has_everything_that_was_acknowledged_before(hubs, tmp_path):
@@ -269,7 +273,7 @@ def test_a_backup_starts_again_when_the_leader_fails(hubs, tmp_path):
             process.send_signal(signal.SIGCONT)
         output, errors = process.communicate(timeout=LIMIT)
     assert process.returncode == 0 and "starting again" in errors, errors
-    assert [it["node"] for it in json.loads(output)["missing"]] == [hub.ended.number]
+    assert json.loads(output)["missing"] == []
 
 
 def test_only_an_intact_backup_replaces_a_stopped_hub(hubs, tmp_path):

@@ -1,13 +1,15 @@
-//! Containers and small blobs of the hub's own storage.
+//! Containers and blobs of the hub's own storage.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ironhub_domain::blob::lease::{Action, Lease};
 use ironhub_domain::blob::{
-    Blob, BlobAction, BlobChange, BlobCommand, Block, Claim, Conditions, Container, ContainerId,
-    HeaderChange, NewContent, Stamp, Usage,
+    Blob, BlobAction, BlobChange, BlobCommand, Block, BlockOrigin, Claim, Conditions, Container,
+    ContainerId, ContentSource, FileId, FileRecord, HeaderChange, NewContent, Segment, StagedBlock,
+    Staging, Stamp, Usage,
 };
+use ironhub_domain::time::UnixMs;
 
 use crate::wire::{Fields, Fixed32, Format, Inline, Malformed, Member, Required, Schema, Zigzag};
 
@@ -17,8 +19,15 @@ message!(Usage { 1 blobs, 2 bytes });
 message!(Lease { 1 id, 2 seconds, 3 until, 4 broken });
 message!(Block { 1 id, 2 bytes });
 message!(Blob {
-    1 etag, 2 created, 3 modified, 4 md5, 5 headers, 6 lease, 7 bytes, 8 content_tag, 9 blocks
+    1 etag, 2 created, 3 modified, 4 md5, 5 headers, 6 lease, 7 bytes, 8 content_tag, 9 blocks,
+    10 segments
 });
+through!(FileId, [u8; 20], |it| it.0, |bytes| Ok(FileId(bytes)));
+message!(FileRecord { 1 bytes, 2 owner });
+message!(Segment { 1 file, 2 bytes, 3 block });
+message!(StagedBlock { 1 segment as Required, 2 expires });
+message!(Staging { 1 blocks, 2 bytes, 3 id_bytes, 4 expires });
+names!(BlockOrigin { 0 Latest, 1 Uncommitted, 2 Committed });
 
 message!(Stamp { 1 now, 2 lease_clock });
 message!(BlobCommand { 1 container as Inline, 3 stamp as Inline, 5 action as Inline });
@@ -76,6 +85,11 @@ enum Change {
     SetBlobProperties { etag: String, headers: Headers, md5: Option<String> },
     Lease(Action),
     DeleteBlob,
+    WriteFiles { etag: String, headers: Headers, md5: Option<String>, segments: Vec<Segment> },
+    Commit { etag: String, headers: Headers, md5: Option<String>, list: Vec<(BlockOrigin, Bytes)> },
+    Stage(StagedBlock),
+    DropBlocks(UnixMs),
+    Import { blob: Box<Blob>, segments: Vec<Segment> },
 }
 choice!(Change {
     1 Create { 1 etag, 2 metadata },
@@ -88,7 +102,12 @@ choice!(Change {
     8 SetBlobMetadata { 1 etag, 2 headers },
     9 SetBlobProperties { 1 etag, 2 headers, 3 md5 },
     10 Lease(..action),
-    11 DeleteBlob
+    11 DeleteBlob,
+    12 WriteFiles { 1 etag, 2 headers, 3 md5, 4 segments },
+    13 Commit { 1 etag, 2 headers, 3 md5, 4 list },
+    14 Stage(..block),
+    15 DropBlocks(expired),
+    16 Import { 1 blob as Required, 2 segments }
 });
 
 fn flatten(action: &BlobAction) -> FlatAction {
@@ -112,8 +131,18 @@ fn flatten_change(change: BlobChange) -> (Option<Conditions>, Change) {
     match change {
         BlobChange::Write(new) => {
             let NewContent { etag, headers, md5, content, conditions } = *new;
-            (Some(conditions), Change::Write { etag, headers, md5, content })
+            let change = match content {
+                ContentSource::Inline(content) => Change::Write { etag, headers, md5, content },
+                ContentSource::Files(segments) => {
+                    Change::WriteFiles { etag, headers, md5, segments }
+                }
+                ContentSource::Blocks(list) => Change::Commit { etag, headers, md5, list },
+            };
+            (Some(conditions), change)
         }
+        BlobChange::Stage { block, conditions } => (Some(conditions), Change::Stage(block)),
+        BlobChange::DropBlocks(expired) => (None, Change::DropBlocks(expired)),
+        BlobChange::Import { blob, segments } => (None, Change::Import { blob, segments }),
         BlobChange::Place { blob, content } => (None, Change::Place { blob, content }),
         BlobChange::Remove => (None, Change::Remove),
         BlobChange::Describe { headers: HeaderChange::Metadata(headers), etag, conditions } => {
@@ -139,9 +168,17 @@ fn unflatten(action: FlatAction) -> Result<BlobAction, Malformed> {
         Change::DeleteContainer => return conditions.map(BlobAction::Delete),
         Change::Clear => return Ok(BlobAction::Clear),
         Change::Write { etag, headers, md5, content } => {
-            let conditions = conditions?;
-            BlobChange::Write(Box::new(NewContent { etag, headers, md5, content, conditions }))
+            to_write(etag, headers, md5, ContentSource::Inline(content), conditions?)
         }
+        Change::WriteFiles { etag, headers, md5, segments } => {
+            to_write(etag, headers, md5, ContentSource::Files(segments), conditions?)
+        }
+        Change::Commit { etag, headers, md5, list } => {
+            to_write(etag, headers, md5, ContentSource::Blocks(list), conditions?)
+        }
+        Change::Stage(block) => BlobChange::Stage { block, conditions: conditions? },
+        Change::DropBlocks(expired) => BlobChange::DropBlocks(expired),
+        Change::Import { blob, segments } => BlobChange::Import { blob, segments },
         Change::Place { blob, content } => BlobChange::Place { blob, content },
         Change::Remove => BlobChange::Remove,
         Change::SetBlobMetadata { etag, headers } => {
@@ -156,4 +193,14 @@ fn unflatten(action: FlatAction) -> Result<BlobAction, Malformed> {
         Change::DeleteBlob => BlobChange::Delete(conditions?),
     };
     Ok(BlobAction::Blob { name: action.blob, change })
+}
+
+fn to_write(
+    etag: String,
+    headers: Headers,
+    md5: Option<String>,
+    content: ContentSource,
+    conditions: Conditions,
+) -> BlobChange {
+    BlobChange::Write(Box::new(NewContent { etag, headers, md5, content, conditions }))
 }

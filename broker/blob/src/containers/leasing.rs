@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ironhub_domain::blob::lease::{self, Action, Lease};
 use ironhub_domain::blob::{
     BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Conditions, Container as Record,
-    NewContent, Stamp,
+    ContentSource, NewContent, Stamp,
 };
 use ironhub_domain::time::UnixMs;
 
@@ -48,7 +48,7 @@ impl Containers {
                 etag: new_etag(),
                 headers: Default::default(),
                 md5: None,
-                content: Bytes::new(),
+                content: ContentSource::Inline(Bytes::new()),
                 conditions: Conditions::default(),
             };
             self.change_lease_blob(&container, BlobChange::Write(Box::new(empty)), stamp).await??;
@@ -56,9 +56,7 @@ impl Containers {
         let change = BlobChange::Lease { action, conditions: Conditions::default() };
         match self.change_lease_blob(&container, change, stamp).await?? {
             BlobOutcome::Blob(blob) => Ok((container, blob.lease)),
-            BlobOutcome::Container(_) | BlobOutcome::Deleted | BlobOutcome::Remaining => {
-                Err(BlobRefusal::NotFound.into())
-            }
+            _ => Err(BlobRefusal::NotFound.into()),
         }
     }
 

@@ -1,14 +1,14 @@
-//! Lists the blobs of a container page by page, sorted by name: its files and its small blobs.
+//! Lists the blobs of a container page by page, sorted by name.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
+use ironhub_domain::blob::Blob;
+
+use super::Container;
 use super::leasing::LEASE_BLOB;
-use super::{Container, blocking};
+use crate::blocking;
 use crate::error::BlobError;
-use crate::filesystem::manifest::Manifest;
-use crate::name::BlobName;
 
 /// Most entries of a page (Azure: List Blobs).
 pub const PAGE_ENTRIES_MAX: usize = 5000;
@@ -26,14 +26,15 @@ pub struct PageRequest {
     pub from: String,
     /// Maximum number of entries, up to [`PAGE_ENTRIES_MAX`].
     pub max: usize,
+    /// Also lists the names that have only uncommitted blocks, as empty blobs.
+    pub with_uncommitted: bool,
 }
 
 /// One entry of a page.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all entries are blobs")]
 pub enum Entry {
-    /// A blob, without its segments.
-    Blob(Manifest),
+    /// A blob with its name.
+    Blob(String, Blob),
     /// A group of names: their common beginning, including the delimiter.
     Prefix(String),
 }
@@ -47,69 +48,33 @@ pub struct Page {
     pub next: Option<String>,
 }
 
-/// The first keys of a page. Holds no more keys than a page has, and one more: the next page begins there.
-struct Keys<'w> {
-    request: &'w PageRequest,
-    max: usize,
-    keys: BTreeSet<String>,
-}
-
-impl Keys<'_> {
-    /// Adds the entry for a blob if it belongs to the page. Returns false if the entry is after the page.
-    fn add(&mut self, name: &str) -> bool {
-        let Some(key) = self.request.key(name) else { return true };
-        if key < self.request.from.as_str() {
-            return true;
-        }
-        if self.keys.len() > self.max && self.keys.last().is_some_and(|last| key > last.as_str()) {
-            return false;
-        }
-        if self.keys.insert(key.to_owned()) && self.keys.len() > self.max + 1 {
-            self.keys.pop_last();
-        }
-        true
-    }
-}
+/// Visits names in order, starting at the first argument.
+type NameSource<'a> =
+    &'a dyn Fn(&str, &mut dyn FnMut(&str) -> ControlFlow<()>) -> Result<(), BlobError>;
 
 impl Container {
-    /// Calls `each` with every blob, without long lists of segments. May miss blobs that are written or deleted at the
-    /// same time. Takes long, so call it on a thread for blocking work.
-    pub fn for_each_blob(&self, each: &mut dyn FnMut(Manifest)) -> Result<(), BlobError> {
-        self.state.visit_blobs(&self.id, "", &mut |name, blob| {
-            if let Ok(name) = BlobName::new(name.to_owned()) {
-                each(Manifest::of_small(&name, blob));
-            }
-            ControlFlow::Continue(())
-        })?;
-        match self.folder.files() {
-            Some(files) => Ok(files.for_each_blob(each)?),
-            None => Ok(()),
-        }
-    }
-
     /// Reads a page. Blobs that are written or deleted during the listing may be missing; all others are on exactly one
     /// page.
-    pub async fn list(self: &Arc<Self>, request: PageRequest) -> Result<Page, BlobError> {
+    pub async fn list(&self, request: PageRequest) -> Result<Page, BlobError> {
+        self.files.wait_for_import(&self.id, None).await?;
         let container = self.clone();
         blocking(move || container.read_page(&request)).await
     }
 
     fn read_page(&self, request: &PageRequest) -> Result<Page, BlobError> {
+        let Self { id, state, .. } = self;
         let max = request.max.clamp(1, PAGE_ENTRIES_MAX);
-        let mut keys = Keys { request, max, keys: BTreeSet::new() };
-        let from = request.from.as_str().max(&request.prefix);
-        self.state.visit_blobs(&self.id, from, &mut |name, _| {
-            // They are sorted, so the rest does not have the prefix either.
-            let goes_on =
-                name == LEASE_BLOB || (name.starts_with(&request.prefix) && keys.add(name));
-            if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        // One more, because the next page begins there.
+        let mut keys = request.find_keys(max + 1, &|from, visit| {
+            state.visit_blobs(id, from, &mut |name, _| visit(name))
         })?;
-        if let Some(files) = self.folder.files() {
-            files.for_each_name(&mut |name| {
-                keys.add(name);
+        let mut uncommitted = BTreeSet::new();
+        if request.with_uncommitted {
+            uncommitted = request.find_keys(max + 1, &|from, visit| {
+                state.visit_stagings(id, from, &mut |name, _| visit(name))
             })?;
+            keys.extend(uncommitted.iter().cloned());
         }
-        let keys = keys.keys;
         let mut page = Page::default();
         let mut bytes = 0;
         for (count, key) in keys.into_iter().enumerate() {
@@ -120,20 +85,43 @@ impl Container {
             bytes += key.len();
             if request.is_prefix(&key) {
                 page.entries.push(Entry::Prefix(key));
-                continue;
+            } else if let Some(blob) = state.blob(id, &key)? {
+                bytes += blob
+                    .headers
+                    .iter()
+                    .map(|(name, value)| name.len() + value.len())
+                    .sum::<usize>();
+                page.entries.push(Entry::Blob(key, blob));
+            } else if uncommitted.contains(&key) {
+                page.entries.push(Entry::Blob(key, Blob::default()));
             }
-            let Ok(name) = BlobName::new(key) else { continue };
-            let Some(mut blob) = self.read_properties(&name)? else { continue };
-            blob.segments = Vec::new();
-            bytes +=
-                blob.headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
-            page.entries.push(Entry::Blob(blob));
         }
         Ok(page)
     }
 }
 
 impl PageRequest {
+    /// Returns the first `max` entries. Skips the names in a group, which may be millions.
+    fn find_keys(&self, max: usize, source: NameSource<'_>) -> Result<BTreeSet<String>, BlobError> {
+        let mut keys = BTreeSet::new();
+        let mut next = Some(self.from.as_str().max(&self.prefix).to_owned());
+        while let Some(from) = next.take() {
+            source(&from, &mut |name| {
+                let Some(key) = self.key(name).filter(|_| keys.len() < max) else {
+                    return ControlFlow::Break(());
+                };
+                let is_new =
+                    name != LEASE_BLOB && key >= self.from.as_str() && keys.insert(key.to_owned());
+                if is_new && self.is_prefix(key) {
+                    next = Some(format!("{key}{}", char::MAX));
+                    return ControlFlow::Break(());
+                }
+                ControlFlow::Continue(())
+            })?;
+        }
+        Ok(keys)
+    }
+
     /// The entry for a blob with this name. `None` if the name does not begin with the prefix.
     fn key<'n>(&self, name: &'n str) -> Option<&'n str> {
         let rest = name.strip_prefix(self.prefix.as_str())?;

@@ -1,230 +1,221 @@
-//! Writes of blobs.
+//! Writes of blobs. Each one is durable when it returns.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ironhub_domain::blob::record::METADATA;
 use ironhub_domain::blob::{
-    BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Conditions, HeaderChange,
-    NewContent, Stamp, lease,
+    Blob, BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, BlockOrigin, Conditions,
+    Content, ContentSource, HeaderChange, NewContent, Segment, StagedBlock, Stamp, lease,
 };
+use ironhub_domain::time::UnixMs;
 
-use super::{Container, blocking, new_etag};
-use crate::blocks::{BlockId, Origin};
+use super::{Container, new_etag};
+use crate::blocks::{BlockId, fit_into_command};
 use crate::error::BlobError;
-use crate::filesystem::incoming::Incoming;
-use crate::filesystem::manifest::Manifest;
-use crate::filesystem::{FileStore, NewBlob, check_source, with_headers_of};
+use crate::files::FileWriter;
 use crate::name::BlobName;
 
-/// Received content.
-pub enum Content {
-    /// At most [`SMALL_BLOB_BYTES_MAX`](ironhub_domain::blob::record::SMALL_BLOB_BYTES_MAX) bytes.
-    Small(Bytes),
-    /// A temporary file in the container's folder.
-    File(Incoming),
+/// Time from the last byte of a file to the command that adds it to a blob, in milliseconds of the lease clock. The files
+/// of an upload that fails in between stay on the disks for this time.
+const COMPLETION_MS_MAX: u64 = 60_000;
+/// Prefix of the headers that only copies have.
+const OF_COPIES: &str = "x-ms-copy-";
+
+/// The properties of a new blob, and the conditions for writing it.
+#[derive(Clone, Debug, Default)]
+pub struct NewBlob {
+    /// See [`Blob::headers`].
+    pub headers: BTreeMap<String, String>,
+    /// See [`Blob::md5`].
+    pub md5: Option<String>,
+    /// Conditions for the current blob.
+    pub conditions: Conditions,
 }
 
 impl Container {
-    /// Stores `content` as the blob, and deletes the blob's uncommitted blocks. Durable when this returns.
-    pub async fn put(
-        self: &Arc<Self>,
+    /// Stores short content as the blob.
+    pub async fn put_small(
+        &self,
         name: &BlobName,
-        content: Content,
+        content: Bytes,
         new: NewBlob,
         stamp: Stamp,
-    ) -> Result<Manifest, BlobError> {
-        let mut may_be_small = true;
-        if let Content::Small(content) = &content {
-            let _shared = self.lock(name).read().await;
-            if !self.has_files(name).await? {
-                let new = NewContent {
-                    etag: new_etag(),
-                    headers: new.headers.clone(),
-                    md5: new.md5.clone(),
-                    content: content.clone(),
-                    conditions: new.conditions.clone(),
-                };
-                match self.change(name, BlobChange::Write(Box::new(new)), stamp).await? {
-                    Err(BlobRefusal::NoRoom) => may_be_small = false,
-                    outcome => return to_manifest(name, outcome),
-                }
+    ) -> Result<Blob, BlobError> {
+        let change = to_write(ContentSource::Inline(content.clone()), new.clone());
+        match self.change(name, change, stamp).await? {
+            Err(BlobRefusal::NoRoom) => {
+                self.put_file(name, self.write_small_file(content).await?, new, stamp).await
             }
+            outcome => to_blob(outcome),
         }
-        let write = {
-            let name = name.clone();
-            move |files: &FileStore| {
-                let file = match content {
-                    Content::File(file) => file,
-                    Content::Small(content) => {
-                        let mut file = files.receive()?;
-                        file.write(&content)?;
-                        file
-                    }
-                };
-                files.put(&name, file, new, stamp)
-            }
-        };
-        self.write_files(name, stamp, may_be_small, write).await
     }
 
-    /// Commits the listed blocks as the blob, in this order, and deletes all other uncommitted blocks. Durable when this
-    /// returns.
+    /// Stores the result of [`Container::finish_file`] as the blob.
+    pub async fn put_file(
+        &self,
+        name: &BlobName,
+        file: Segment,
+        new: NewBlob,
+        stamp: Stamp,
+    ) -> Result<Blob, BlobError> {
+        to_blob(self.change(name, to_write(ContentSource::Files(vec![file]), new), stamp).await?)
+    }
+
+    /// Waits until a quorum has a file for a blob of this container.
+    pub(crate) async fn finish_file(&self, writer: FileWriter) -> Result<Segment, BlobError> {
+        writer.finish(self.state.partition_of(&self.id.name), self.deadline()).await
+    }
+
+    /// Stores an uncommitted block.
+    pub async fn stage(
+        &self,
+        name: &BlobName,
+        block: StagedBlock,
+        conditions: Conditions,
+        stamp: Stamp,
+    ) -> Result<(), BlobError> {
+        Ok(self.change(name, BlobChange::Stage { block, conditions }, stamp).await?.map(drop)?)
+    }
+
+    /// Deletes the uncommitted blocks of a blob that expire at the time `expired` or earlier.
+    pub async fn drop_blocks(
+        &self,
+        name: &BlobName,
+        expired: UnixMs,
+        stamp: Stamp,
+    ) -> Result<(), BlobError> {
+        Ok(self.change(name, BlobChange::DropBlocks(expired), stamp).await?.map(drop)?)
+    }
+
+    /// Commits the listed blocks as the blob, in this order, and deletes all other uncommitted blocks.
     pub async fn commit(
-        self: &Arc<Self>,
+        &self,
         name: &BlobName,
-        list: Vec<(Origin, BlockId)>,
+        list: Vec<(BlockOrigin, BlockId)>,
         new: NewBlob,
         stamp: Stamp,
-    ) -> Result<Manifest, BlobError> {
-        let blob_name = name.clone();
-        self.write_files(name, stamp, true, move |files| {
-            files.commit(&blob_name, &list, new, stamp)
-        })
-        .await
+    ) -> Result<Blob, BlobError> {
+        self.files.check_upgraded()?;
+        if self.find(name).await?.is_some_and(|blob| !blob.blocks.is_empty()) {
+            self.move_blocks_to_files(name, stamp).await?;
+        }
+        let list = list.into_iter().map(|(origin, id)| (origin, id.into_bytes())).collect();
+        to_blob(self.change(name, to_write(ContentSource::Blocks(list), new), stamp).await?)
     }
 
-    /// Copies a blob to `name`. The source may be in another container, and must meet `source_conditions`. The copy has
-    /// the headers of the source, except for those that `new` replaces; metadata is replaced as a whole.
-    pub async fn copy(
-        self: &Arc<Self>,
-        name: &BlobName,
-        (source, source_name, source_conditions): (&Arc<Self>, &BlobName, Conditions),
-        new: NewBlob,
-        stamp: Stamp,
-    ) -> Result<Manifest, BlobError> {
-        let blob = source.find_content(source_name).await?.ok_or(BlobError::NotFound)?;
-        if let Some(content) = &blob.content {
-            check_source(&blob, &source_conditions)?;
-            let content = Content::Small(content.clone());
-            return self.put(name, content, with_headers_of(&blob, new), stamp).await;
+    /// Earlier versions stored short blocks in the state, where a block list cannot refer to them.
+    async fn move_blocks_to_files(&self, name: &BlobName, stamp: Stamp) -> Result<(), BlobError> {
+        let (blob, mut content) = self.read(name).await?;
+        let mut segments = Vec::new();
+        for block in &blob.blocks {
+            let part = content.inline.split_to(content.inline.len().min(block.bytes as usize));
+            let block = BlockId::parse(&block.id).map(BlockId::into_bytes).unwrap_or_default();
+            segments.push(Segment { block, ..self.write_small_file(part).await? });
         }
-        let source = source.clone();
-        let source_name = source_name.clone();
-        let blob_name = name.clone();
-        self.write_files(name, stamp, true, move |files| {
-            let source = source.folder.files().ok_or(BlobError::NotFound)?;
-            files.copy(&blob_name, (source, &source_name, &source_conditions), new, stamp)
-        })
-        .await
+        if !segments.is_empty() {
+            // It is refused if the blob was replaced in the meantime.
+            let _ = self
+                .change(name, BlobChange::Import { blob: Box::new(blob), segments }, stamp)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Stores a copy of a blob, which may be in another container. The copy has the headers of the source, except for
+    /// those that `new` replaces; metadata is replaced as a whole.
+    pub async fn copy(
+        &self,
+        name: &BlobName,
+        (source, content): (Blob, Content),
+        mut new: NewBlob,
+        stamp: Stamp,
+    ) -> Result<Blob, BlobError> {
+        let has_metadata = new.headers.keys().any(|name| name.starts_with(METADATA));
+        let mut headers = source.headers;
+        headers.retain(|name, _| {
+            !name.starts_with(OF_COPIES) && (!has_metadata || !name.starts_with(METADATA))
+        });
+        headers.append(&mut new.headers);
+        let new = NewBlob { headers, md5: source.md5, conditions: new.conditions };
+        if content.segments.is_empty() {
+            return self.put_small(name, content.inline, new, stamp).await;
+        }
+        let partition = self.state.partition_of(&self.id.name);
+        let segments = self.files.link(content.segments, partition, self.deadline()).await?;
+        let change = to_write(ContentSource::Files(fit_into_command(segments)), new);
+        to_blob(self.change(name, change, stamp).await?)
     }
 
     /// Changes the headers of a blob, which gets a new ETag and a new time of the last write.
     pub async fn set_headers(
-        self: &Arc<Self>,
+        &self,
         name: &BlobName,
         headers: HeaderChange,
         conditions: Conditions,
         stamp: Stamp,
-    ) -> Result<Manifest, BlobError> {
-        let change = BlobChange::Describe {
-            headers: headers.clone(),
-            etag: new_etag(),
-            conditions: conditions.clone(),
-        };
-        let blob_name = name.clone();
-        self.change_properties(name, change, stamp, move |files: &FileStore| {
-            files.set_headers(&blob_name, headers, &conditions, stamp)
-        })
-        .await
+    ) -> Result<Blob, BlobError> {
+        let change = BlobChange::Describe { headers, etag: new_etag(), conditions };
+        to_blob(self.change(name, change, stamp).await?)
     }
 
     /// Acquires, renews, changes, releases or breaks the lease of a blob. The ETag and the time of the last write do not
     /// change.
     pub async fn lease(
-        self: &Arc<Self>,
+        &self,
         name: &BlobName,
         action: lease::Action,
         conditions: Conditions,
         stamp: Stamp,
-    ) -> Result<Manifest, BlobError> {
-        let change = BlobChange::Lease { action: action.clone(), conditions: conditions.clone() };
-        let blob_name = name.clone();
-        self.change_properties(name, change, stamp, move |files: &FileStore| {
-            files.lease(&blob_name, action, &conditions, stamp)
-        })
-        .await
-    }
-
-    async fn change_properties(
-        self: &Arc<Self>,
-        name: &BlobName,
-        change: BlobChange,
-        stamp: Stamp,
-        change_file: impl FnOnce(&FileStore) -> Result<Manifest, BlobError> + Send + 'static,
-    ) -> Result<Manifest, BlobError> {
-        {
-            let _shared = self.lock(name).read().await;
-            if !self.has_files(name).await? {
-                let outcome = self.change(name, change, stamp).await?;
-                return to_manifest(name, outcome);
-            }
-        }
-        let _exclusive = self.lock(name).write().await;
-        let is_small = self.state.blob(&self.id, name.as_str())?.is_some();
-        if is_small || self.move_to_state(name, stamp).await? {
-            let outcome = self.change(name, change, stamp).await?;
-            return to_manifest(name, outcome);
-        }
-        let container = self.clone();
-        blocking(move || change_file(container.folder.files().ok_or(BlobError::NotFound)?)).await
+    ) -> Result<Blob, BlobError> {
+        to_blob(self.change(name, BlobChange::Lease { action, conditions }, stamp).await?)
     }
 
     /// Deletes a blob and its uncommitted blocks.
     pub async fn delete(
-        self: &Arc<Self>,
+        &self,
         name: &BlobName,
         conditions: Conditions,
         stamp: Stamp,
     ) -> Result<(), BlobError> {
-        {
-            let _shared = self.lock(name).read().await;
-            if !self.has_files(name).await? {
-                return super::check_outcome(
-                    self.change(name, BlobChange::Delete(conditions), stamp).await?,
-                );
-            }
-        }
-        let _exclusive = self.lock(name).write().await;
-        let container = self.clone();
-        let blob_name = name.clone();
-        if self.state.blob(&self.id, name.as_str())?.is_none() {
-            return blocking(move || {
-                let files = container.folder.files().ok_or(BlobError::NotFound)?;
-                files.delete(&blob_name, &conditions, stamp.lease_clock)
-            })
-            .await;
-        }
-        // An older version must not appear again, so its files are deleted first.
-        self.discard_files(name).await?;
-        super::check_outcome(self.change(name, BlobChange::Delete(conditions), stamp).await?)?;
-        blocking(move || match container.folder.files() {
-            Some(files) => Ok(files.discard_pending(&blob_name)?),
-            None => Ok(()),
-        })
-        .await
+        Ok(self.change(name, BlobChange::Delete(conditions), stamp).await?.map(drop)?)
     }
 
-    /// Applies a change of a small blob.
-    pub(super) async fn change(
+    async fn change(
         &self,
         name: &BlobName,
         change: BlobChange,
         stamp: Stamp,
     ) -> Result<Result<BlobOutcome, BlobRefusal>, BlobError> {
+        self.files.wait_for_import(&self.id, Some(name.as_str())).await?;
+        let files = change.new_files();
         let action = BlobAction::Blob { name: name.as_str().to_owned(), change };
-        self.state.apply(BlobCommand { container: self.id.clone(), stamp, action }).await
+        // After an error the command may still be applied, so its files must stay until their deadline.
+        let outcome =
+            self.state.apply(BlobCommand { container: self.id.clone(), stamp, action }).await?;
+        if outcome.is_err() {
+            self.files.discard(&files);
+        }
+        Ok(outcome)
+    }
+
+    /// Writes a file with at most one chunk.
+    async fn write_small_file(&self, content: Bytes) -> Result<Segment, BlobError> {
+        let mut writer = FileWriter::new(&self.files, 0)?;
+        writer.write(content).await?;
+        self.finish_file(writer).await
+    }
+
+    fn deadline(&self) -> UnixMs {
+        UnixMs(self.state.lease_clock().0.saturating_add(COMPLETION_MS_MAX))
     }
 }
 
-/// The properties of a small blob after a change.
-fn to_manifest(
-    name: &BlobName,
-    outcome: Result<BlobOutcome, BlobRefusal>,
-) -> Result<Manifest, BlobError> {
-    match outcome? {
-        BlobOutcome::Blob(blob) => Ok(Manifest::of_small(name, *blob)),
-        BlobOutcome::Container(_) | BlobOutcome::Deleted | BlobOutcome::Remaining => {
-            Err(BlobError::NotFound)
-        }
-    }
+fn to_write(content: ContentSource, NewBlob { headers, md5, conditions }: NewBlob) -> BlobChange {
+    BlobChange::Write(Box::new(NewContent { etag: new_etag(), headers, md5, content, conditions }))
+}
+
+/// The properties of a blob after a change.
+fn to_blob(outcome: Result<BlobOutcome, BlobRefusal>) -> Result<Blob, BlobError> {
+    if let BlobOutcome::Blob(blob) = outcome? { Ok(*blob) } else { Err(BlobError::NotFound) }
 }

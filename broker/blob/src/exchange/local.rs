@@ -8,9 +8,9 @@ use ironhub_domain::time::UnixMs;
 
 use super::url::ContainerUrl;
 use crate::checksum::ExpectedChecksums;
+use crate::containers::writing::NewBlob;
 use crate::containers::{self, ContainerName};
 use crate::error::BlobError;
-use crate::filesystem::NewBlob;
 use crate::name::BlobName;
 use crate::query::Query;
 use crate::reading::Download;
@@ -56,10 +56,9 @@ impl LocalContainer {
         self.grant(Permission::Read, now)?;
         let container = self.service.containers.get(&self.name)?;
         let slot = self.service.own_transfer().await?;
-        let blob = container.read(name).await?.ok_or(BlobError::NotFound)?;
-        let bytes = blob.bytes;
-        let reading = Download::new(container, name.clone(), blob, 0..bytes, slot);
-        Ok(Reader { bytes, reading: Some(reading) })
+        let (blob, content) = container.read(name).await?;
+        let reading = Download::new(&container, &content, 0..blob.bytes, slot);
+        Ok(Reader { bytes: blob.bytes, reading: Box::new(reading) })
     }
 
     pub(super) async fn write(&self, name: &BlobName, now: UnixMs) -> Result<Writer, BlobError> {
@@ -69,11 +68,11 @@ impl LocalContainer {
             found => found?,
         };
         let slot = self.service.own_transfer().await?;
-        let sink = Sink::begin(&self.service, &container, slot, ExpectedChecksums::default(), 0)?;
-        Ok(Writer { container, name: name.clone(), sink, create_only: grant.create_only })
+        let sink = Sink::begin(&container, slot, None, ExpectedChecksums::default(), 0)?;
+        Ok(Writer { name: name.clone(), sink: Box::new(sink), create_only: grant.create_only })
     }
 
-    async fn create(&self, now: UnixMs) -> Result<Arc<containers::Container>, BlobError> {
+    async fn create(&self, now: UnixMs) -> Result<containers::Container, BlobError> {
         if self.grant(Permission::CreateContainer, now).is_err() {
             return Err(BlobError::ContainerNotFound);
         }
@@ -93,8 +92,7 @@ impl LocalContainer {
 
 pub(super) struct Reader {
     bytes: u64,
-    /// `None` after an error.
-    reading: Option<Download>,
+    reading: Box<Download>,
 }
 
 impl Reader {
@@ -103,17 +101,13 @@ impl Reader {
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, BlobError> {
-        let reading = self.reading.take().ok_or(BlobError::Incomplete)?;
-        let (piece, reading) = reading.next_off_thread().await?;
-        self.reading = Some(reading);
-        Ok(piece)
+        self.reading.next().await
     }
 }
 
 pub(super) struct Writer {
-    container: Arc<containers::Container>,
     name: BlobName,
-    sink: Sink,
+    sink: Box<Sink>,
     create_only: bool,
 }
 
@@ -126,7 +120,7 @@ impl Writer {
         let conditions = Conditions::of_token(self.create_only);
         let headers = [("content-type".to_owned(), CONTENT_TYPE.to_owned())].into();
         let new = NewBlob { headers, md5: None, conditions };
-        self.sink.store(&self.name, new, self.container.stamp(now)).await?;
+        self.sink.store(&self.name, new, now).await?;
         Ok(())
     }
 }

@@ -1,11 +1,7 @@
 //! Tests access to a container of the hub by its URL: on disk, and over HTTP as from another hub.
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::FutureExt;
 use hmac::{Hmac, Mac};
 use ironhub_client::percent;
 use ironhub_net::outbound::Networks;
@@ -14,11 +10,9 @@ use sha2::Sha256;
 use super::lines::LINE_BYTES_MAX;
 use super::*;
 use crate::ContainerName;
-use crate::containers::Containers;
 use crate::sas::{ALL, Resource, SasError};
-use crate::service::{ACCOUNT, uploads};
-use crate::signing_key::SigningKey;
-use crate::test_state::TestState;
+use crate::service::ACCOUNT;
+use crate::test_state::{TestNode, TestState};
 
 const NOW: UnixMs = UnixMs(1_767_323_045_678);
 /// A whole second, because tokens expire at whole seconds.
@@ -30,25 +24,13 @@ fn outbound() -> Outbound {
 
 struct TestStorage {
     service: Arc<BlobService>,
-    dir: PathBuf,
+    _node: TestNode,
 }
 
 impl TestStorage {
     fn new() -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let dir = format!("ironhub-exchange-{}-{number}", std::process::id());
-        let dir = std::env::temp_dir().join(dir);
-        let _ = std::fs::remove_dir_all(&dir);
-        std::fs::create_dir_all(&dir).unwrap();
-        let state = TestState::new(NOW);
-        let blobs = dir.join("blobs");
-        let containers = Containers::open(&blobs, uploads(), state, NOW);
-        // The state in memory answers immediately.
-        let containers = containers.now_or_never().unwrap().unwrap();
-        let key = SigningKey::open(dir.join("blob.key")).unwrap();
-        let service = BlobService::new(containers, key, Box::new(|| Ok(1 << 40)), 0);
-        Self { service: Arc::new(service), dir }
+        let node = TestNode::start(&TestState::new(NOW), 1, 1, |_| {});
+        Self { service: node.lead(), _node: node }
     }
 
     fn url(&self, permissions: &str) -> String {
@@ -61,12 +43,6 @@ impl TestStorage {
     fn open(&self, permissions: &str) -> SasContainer {
         SasContainer::open(&self.service, "hub.test", &self.url(permissions), &outbound(), NOW)
             .unwrap()
-    }
-}
-
-impl Drop for TestStorage {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) async fn create(
     service.check_room(0)?;
     let metadata = headers::metadata(&call.head)?;
     let created = service.containers.create(name, metadata, call.now()).await?;
-    Ok(change_reply(StatusCode::CREATED, &created.etag, created.modified.0))
+    Ok(change_reply(StatusCode::CREATED, &created.etag, created.modified))
 }
 
 /// `GET|HEAD {container}?restype=container[&comp=metadata]`.
@@ -37,7 +37,7 @@ pub(super) fn properties(
 ) -> Result<Reply, BlobError> {
     let properties = service.containers.properties(name)?;
     service.containers.check_lease(&properties, lease::lease_id(&call.head.headers))?;
-    let mut reply = change_reply(StatusCode::OK, &properties.etag, properties.modified.0);
+    let mut reply = change_reply(StatusCode::OK, &properties.etag, properties.modified);
     let headers = reply.headers_mut();
     headers.remove("x-ms-request-server-encrypted");
     let clock = service.containers.uploads().stamp(call.now()).lease_clock;
@@ -67,7 +67,7 @@ pub(super) async fn set_metadata(
     service.containers.check_lease(&current, lease::lease_id(&call.head.headers))?;
     let properties =
         service.containers.set_metadata(name, metadata, conditions, call.now()).await?;
-    Ok(change_reply(StatusCode::OK, &properties.etag, properties.modified.0))
+    Ok(change_reply(StatusCode::OK, &properties.etag, properties.modified))
 }
 
 /// `DELETE {container}?restype=container`.
@@ -78,10 +78,7 @@ pub(super) async fn delete(
 ) -> Result<Reply, BlobError> {
     let mut conditions = conditions::from_headers(&call.head.headers);
     conditions.claim = Some(Claim(lease::lease_id(&call.head.headers).map(str::to_owned)));
-    if let Some(gone) = service.containers.delete(name, conditions, call.now()).await? {
-        // Deleting a million files takes long, so the client does not wait. The next start deletes remaining files.
-        tokio::task::spawn_blocking(move || std::fs::remove_dir_all(gone));
-    }
+    service.containers.delete(name, conditions, call.now()).await?;
     Ok(super::reply::empty(StatusCode::ACCEPTED))
 }
 
@@ -98,9 +95,10 @@ pub(super) async fn list_blobs(
         delimiter: options.delimiter.clone(),
         from: options.start_name()?,
         max: options.max,
+        with_uncommitted: options.uncommitted,
     };
     // A whole page is in memory, so the number of simultaneous lists is limited.
-    let _permit = service.blob_lists.acquire().await?;
+    let _permit = service.blob_lists.acquire().await;
     let account = listing::account_url(&call.head);
     let page = container.list(request).await?;
     let lease_clock = container.stamp(call.now()).lease_clock;

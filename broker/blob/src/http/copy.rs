@@ -6,17 +6,14 @@ use hyper::header::{HOST, HeaderName};
 use hyper::http::Uri;
 use hyper::{HeaderMap, StatusCode};
 
-use super::upload::{change_reply, conditions, set_header};
-use super::{
-    BlobCall, Operation, Reply, Target, download, headers, range, tier, unsupported, verify,
-};
+use super::upload::{begin_sink, change_reply, charge, conditions, set_header};
+use super::{BlobCall, Operation, Reply, Target, headers, range, tier, unsupported, verify};
 use crate::conditions::http_date;
 use crate::containers::Container;
+use crate::containers::writing::NewBlob;
 use crate::error::BlobError;
-use crate::filesystem::NewBlob;
 use crate::name::BlobName;
 use crate::query::Query;
-use crate::quota::Charge;
 use crate::reading::Download;
 use crate::sas::Resource;
 use crate::service::BlobService;
@@ -24,6 +21,8 @@ use crate::sink::Sink;
 
 /// The header that makes an upload a copy.
 pub(super) const SOURCE: &str = "x-ms-copy-source";
+/// A copy with more files than this is a long change.
+const SHORT_SEGMENTS_MAX: u32 = 1000;
 const ID: HeaderName = HeaderName::from_static("x-ms-copy-id");
 const STATUS: HeaderName = HeaderName::from_static("x-ms-copy-status");
 
@@ -62,18 +61,19 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
             new.headers.insert(name.to_owned(), value.to_owned());
         }
     }
-    let from_conditions = verify::check_whole_source(call, service, &from, &from_name).await?;
-    let _permit = service.block_lists.acquire().await?;
+    let source = from.read(&from_name).await?;
+    verify::check_whole_source(call, service, &source).await?;
     service.check_room(0)?;
-    let charge = match &call.device {
-        Some(device) => Some(charge(service, device, &from, &from_name).await?),
-        None => None,
-    };
-    let source = (&from, &from_name, from_conditions);
-    let blob = call.container.copy(&call.name, source, new, call.container.stamp(now)).await?;
-    if let Some(charge) = charge {
+    let slot = call.take_slot(service, source.0.is_small())?;
+    // The copy counts like an upload, because the source may be deleted.
+    let mut charge = charge(call, service, &slot, source.0.bytes).await?;
+    if let Some(charge) = &mut charge {
+        charge.add(source.0.bytes, &slot).await?;
         charge.keep();
     }
+    let is_long = source.0.segments > SHORT_SEGMENTS_MAX;
+    let copy = call.container.copy(&call.name, source, new, call.container.stamp(now));
+    let blob = if is_long { service.pace(copy).await? } else { copy.await? };
     if upload_type.is_some() {
         return Ok(change_reply(StatusCode::CREATED, &blob.etag, blob.modified));
     }
@@ -97,37 +97,22 @@ pub(super) async fn to_sink(
 ) -> Result<Sink, BlobError> {
     let request = &call.head.headers;
     let (from, name) = source_blob(call, &source_url(request)?, service)?;
-    let blob = from.find_content(&name).await?.ok_or(BlobError::NotFound)?;
+    let (blob, content) = from.read(&name).await?;
     verify::check_source(call, &blob)?;
     let range = range::from_source_headers(request, blob.bytes)?.unwrap_or(0..blob.bytes);
     let length = range.end - range.start;
     if length > max {
         return Err(BlobError::TooLarge { max });
     }
-    let reading = call.slot(service)?;
-    let writing = call.slot(service)?;
-    let blob = download::with_segments(blob, &from, &name, service).await?;
+    let mut reading = Download::new(&from, &content, range, call.download_slot(service, &blob)?);
+    drop(content);
     let expected = headers::source_checksums(request)?;
-    let mut sink = Sink::begin(service, &call.container, writing, expected, length)?;
-    let mut reading = Download::new(from, name, blob, range, reading);
-    while let (Some(content), rest) = reading.next_off_thread().await? {
+    let mut sink =
+        begin_sink(call, service, call.take_slot(service, false)?, expected, length).await?;
+    while let Some(content) = reading.next().await? {
         sink.write(&content).await?;
-        reading = rest;
     }
     Ok(sink)
-}
-
-/// Counts a copy towards the device's quota like an upload, because the source may be deleted.
-async fn charge(
-    service: &BlobService,
-    device: &Arc<str>,
-    from: &Arc<Container>,
-    name: &BlobName,
-) -> Result<Charge, BlobError> {
-    let bytes = from.find(name).await?.map_or(0, |blob| blob.counted_bytes());
-    let mut charge = service.quota.begin(device, bytes)?;
-    charge.add(bytes)?;
-    Ok(charge)
 }
 
 fn source_url(request: &HeaderMap) -> Result<Uri, BlobError> {
@@ -145,7 +130,7 @@ fn source_blob(
     call: &BlobCall,
     source: &Uri,
     service: &BlobService,
-) -> Result<(Arc<Container>, BlobName), BlobError> {
+) -> Result<(Container, BlobName), BlobError> {
     let head = &call.head;
     let host = head.uri.authority().map(|authority| authority.as_str());
     let host = host.or(head.headers.get(HOST).and_then(|host| host.to_str().ok()));

@@ -4,55 +4,44 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use futures_util::{StreamExt, stream};
-use http_body_util::{BodyExt, StreamBody};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{
     ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
     HeaderName, LAST_MODIFIED,
 };
 use hyper::{HeaderMap, Response, StatusCode};
+use ironhub_domain::blob::Blob;
 use ironhub_domain::blob::lease::check_read;
-use ironhub_domain::time::UnixMs;
 
 use super::reply::{XML, empty, with_body};
 use super::upload::set_header;
 use super::{BlobCall, Reply, headers, lease, range, tier, verify};
 use crate::blocks::write_lists;
 use crate::conditions::{self, http_date};
-use crate::containers::Container;
 use crate::error::BlobError;
-use crate::filesystem::manifest::Manifest;
-use crate::name::BlobName;
 use crate::reading::Download;
 use crate::service::BlobService;
 use crate::structured::{ADDED_BYTES, Encoder, FORMAT};
 
-/// Largest range, in bytes, for which a client may request a checksum (Azure: Get Blob).
-pub(super) const RANGE_CHECKSUM_BYTES_MAX: u64 = 4 << 20;
-
 /// `GET {blob}`: the content or a range of it.
 pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<Reply, BlobError> {
-    let blob = call.container.find_content(&call.name).await?;
-    let blob = check_conditions(call, blob)?;
+    let stored = call.container.read(&call.name).await?;
+    let (blob, content) = &stored;
+    check_conditions(call, blob)?;
     let request = &call.head.headers;
     let range = range::from_headers(request, blob.bytes, blob.current())?;
-    let crc64 = verify::range_crc64(call, service, &blob, range.clone()).await?;
-    let is_partial = range.is_some();
-    let range = range.unwrap_or(0..blob.bytes);
-    let length = range.end - range.start;
     let is_structured = headers::is_structured(request)?;
-    let slot = call.slot(service)?;
-    let blob = with_segments(blob, &call.container, &call.name, service).await?;
-    let mut reply = properties_reply(call, &blob, is_partial);
-    if is_partial {
+    let mut reply = properties_reply(call, blob, range.is_some());
+    if let Some(range) = &range {
         *reply.status_mut() = StatusCode::PARTIAL_CONTENT;
         let content_range = format!("bytes {}-{}/{}", range.start, range.end - 1, blob.bytes);
         set_header(reply.headers_mut(), CONTENT_RANGE, &content_range);
+        verify::add_range_checksums(call, service, &stored, range, reply.headers_mut()).await?;
     }
-    if let Some(crc64) = crc64 {
-        set_header(reply.headers_mut(), headers::CRC64, &crc64);
-    }
+    let range = range.unwrap_or(0..blob.bytes);
+    let length = range.end - range.start;
     let mut sent = length;
     if is_structured {
         sent += ADDED_BYTES;
@@ -61,54 +50,33 @@ pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<R
         set_header(reply.headers_mut(), name, &length.to_string());
     }
     set_header(reply.headers_mut(), CONTENT_LENGTH, &sent.to_string());
-    let range_md5 = headers::text(request, "x-ms-range-get-content-md5")?;
-    let container = call.container.clone();
-    let name = call.name.clone();
-    let mut reading = Download::new(container, name, blob, range, slot);
-    if is_partial && range_md5.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-        if length > RANGE_CHECKSUM_BYTES_MAX {
-            return Err(BlobError::HeaderValue("x-ms-range-get-content-md5".into()));
-        }
-        // The MD5 precedes the content, so the range is read twice instead of being kept in memory.
-        let (again, md5) =
-            service.blocking(move |_| reading.md5().map_err(BlobError::from)).await?;
-        reading = again;
-        set_header(reply.headers_mut(), HeaderName::from_static("content-md5"), &md5);
-    }
-    let (head, _) = reply.into_parts();
-    let begin = is_structured.then(|| Ok(Frame::data(Encoder::begin(length))));
+    let reading =
+        Download::new(&call.container, content, range, call.download_slot(service, blob)?);
+    drop(stored);
     let encoder = is_structured.then(Encoder::default);
-    let frames = stream::try_unfold((reading, encoder), |(reading, mut encoder)| async move {
-        let (read, reading) = reading.next_off_thread().await?;
-        if let (Some(content), Some(encoder)) = (&read, &mut encoder) {
-            encoder.update(content);
-        }
-        let next = read.or_else(|| encoder.take().map(Encoder::end));
-        Ok::<_, io::Error>(next.map(|bytes| (Frame::data(bytes), (reading, encoder))))
-    });
-    let frames = stream::iter(begin).chain(frames);
-    Ok(Response::from_parts(head, StreamBody::new(frames).boxed_unsync()))
-}
-
-/// Reads the segments of a blob that has a long list of them.
-pub(super) async fn with_segments(
-    blob: Manifest,
-    container: &Arc<Container>,
-    name: &BlobName,
-    service: &BlobService,
-) -> Result<Manifest, BlobError> {
-    if blob.segment_file.is_none() {
-        return Ok(blob);
-    }
-    let _permit = service.block_lists.acquire().await?;
-    let read = container.read(name).await?;
-    // It may have been replaced since it was found. Clients retry after this error.
-    read.filter(|read| read.etag == blob.etag).ok_or(BlobError::Busy)
+    let mut frames = Box::pin(
+        stream::try_unfold((reading, encoder), |(mut reading, mut encoder)| async move {
+            let read = reading.next().await?;
+            if let (Some(content), Some(encoder)) = (&read, &mut encoder) {
+                encoder.update(content);
+            }
+            let next = read.or_else(|| encoder.take().map(Encoder::end));
+            Ok::<_, BlobError>(next.map(|bytes| (bytes, (reading, encoder))))
+        })
+        .fuse(),
+    );
+    // An error in the first chunk can still be a response. Later ones end the connection before the announced length.
+    let first = frames.try_next().await?;
+    let begin = is_structured.then(|| Encoder::begin(length));
+    let frames = stream::iter(begin.into_iter().chain(first)).map(Ok).chain(frames);
+    let body = StreamBody::new(frames.map_ok(Frame::data).map_err(io::Error::other));
+    Ok(Response::from_parts(reply.into_parts().0, super::ReplyBody::new(body)))
 }
 
 /// `HEAD {blob}`.
 pub(super) async fn properties(call: &BlobCall) -> Result<Reply, BlobError> {
-    let blob = check_conditions(call, call.container.find(&call.name).await?)?;
+    let blob = call.container.find(&call.name).await?.ok_or(BlobError::NotFound)?;
+    check_conditions(call, &blob)?;
     let mut reply = properties_reply(call, &blob, false);
     set_header(reply.headers_mut(), CONTENT_LENGTH, &blob.bytes.to_string());
     Ok(reply)
@@ -126,8 +94,7 @@ pub(super) async fn block_list(
         "all" => (true, true),
         _ => return Err(BlobError::QueryValue("blocklisttype")),
     };
-    let _slot = call.slot(service)?;
-    let _permit = service.block_lists.acquire().await?;
+    let _slot = call.take_slot(service, false)?;
     let (committed, uncommitted) = call.container.blocks(&call.name).await?;
     let bytes: u64 = committed.iter().map(|(_, bytes)| bytes).sum();
     let xml = write_lists(
@@ -142,12 +109,10 @@ pub(super) async fn block_list(
 }
 
 /// Checks the conditions of a request for the blob that was found.
-fn check_conditions(call: &BlobCall, found: Option<Manifest>) -> Result<Manifest, BlobError> {
-    let blob = found.ok_or(BlobError::NotFound)?;
+fn check_conditions(call: &BlobCall, blob: &Blob) -> Result<(), BlobError> {
     let request = &call.head.headers;
     conditions::from_headers(request).check_read(Some(blob.current()))?;
-    check_read(blob.lease.as_ref(), lease::lease_id(request), call.stamp().lease_clock)?;
-    Ok(blob)
+    Ok(check_read(blob.lease.as_ref(), lease::lease_id(request), call.stamp().lease_clock)?)
 }
 
 /// Returns whether a browser would show the blob as a document that can run scripts: HTML, SVG or other XML, unless it
@@ -160,7 +125,7 @@ fn is_document(headers: &BTreeMap<String, String>) -> bool {
 }
 
 /// The headers that describe a blob. For a range, the MD5 of the whole blob has another header name.
-fn properties_reply(call: &BlobCall, blob: &Manifest, is_partial: bool) -> Reply {
+fn properties_reply(call: &BlobCall, blob: &Blob, is_partial: bool) -> Reply {
     let mut reply = empty(StatusCode::OK);
     let mut stored = blob.headers.clone();
     headers::replace_signed(call, &mut stored);
@@ -168,7 +133,7 @@ fn properties_reply(call: &BlobCall, blob: &Manifest, is_partial: bool) -> Reply
     headers::add_headers(&mut reply, &stored);
     let headers: &mut HeaderMap = reply.headers_mut();
     set_header(headers, ETAG, &blob.etag);
-    set_header(headers, LAST_MODIFIED, &http_date(UnixMs(blob.modified)));
+    set_header(headers, LAST_MODIFIED, &http_date(blob.modified));
     set_header(headers, ACCEPT_RANGES, "bytes");
     if let Some(md5) = &blob.md5 {
         let name = if is_partial { "x-ms-blob-content-md5" } else { "content-md5" };
@@ -192,7 +157,7 @@ fn properties_reply(call: &BlobCall, blob: &Manifest, is_partial: bool) -> Reply
     if is_document(&stored) {
         set_header(headers, CONTENT_DISPOSITION, "attachment");
     }
-    let created = http_date(UnixMs(blob.created));
+    let created = http_date(blob.created);
     set_header(headers, HeaderName::from_static("x-ms-creation-time"), &created);
     reply
 }

@@ -42,7 +42,7 @@ pub(super) async fn lease_container(
         service.containers.lease(name, action, conditions, call.now()).await?;
     let clock = service.containers.uploads().stamp(call.now()).lease_clock;
     Ok(lease_reply(
-        change_reply(status, &properties.etag, properties.modified.0),
+        change_reply(status, &properties.etag, properties.modified),
         lease.as_ref(),
         clock,
     ))

@@ -6,9 +6,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::request::Parts;
 use hyper::header::HOST;
-use ironhub_domain::blob::Container;
 use ironhub_domain::blob::lease::Lease;
 use ironhub_domain::blob::record::METADATA;
+use ironhub_domain::blob::{Blob, Container};
 use ironhub_domain::time::UnixMs;
 
 use super::{lease, tier};
@@ -16,13 +16,12 @@ use crate::conditions::http_date;
 use crate::containers::ContainerName;
 use crate::containers::listing::{Entry, Page};
 use crate::error::BlobError;
-use crate::filesystem::manifest::Manifest;
 use crate::name::NAME_CHARS_MAX;
 use crate::query::Query;
 use crate::service::ACCOUNT;
 use crate::xml::{self, escape};
 
-/// Accepted values of `include`. This storage supports only `metadata` and `copy`; it has no data for the other values.
+/// Accepted values of `include`. This storage supports only `metadata`, `copy` and `uncommittedblobs`; it has no data for the other values.
 const INCLUDED: &[&str] = &[
     "metadata",
     "snapshots",
@@ -43,6 +42,7 @@ pub(super) struct ListOptions {
     pub prefix: String,
     pub delimiter: Option<String>,
     pub max: usize,
+    pub uncommitted: bool,
     marker: Option<String>,
     start_from: String,
     metadata: bool,
@@ -75,6 +75,7 @@ impl ListOptions {
             marker: parameter(query, "marker")?,
             start_from: parameter(query, "startfrom")?.unwrap_or_default(),
             metadata: included.contains(&"metadata"),
+            uncommitted: included.contains(&"uncommittedblobs"),
             copies: included.contains(&"copy"),
         })
     }
@@ -117,7 +118,7 @@ pub(super) fn blobs(
                 xml.name(prefix);
                 xml.end("BlobPrefix");
             }
-            Entry::Blob(blob) => xml.blob(blob, options, now),
+            Entry::Blob(name, blob) => xml.blob(name, blob, options, now),
         }
     }
     xml.end("Blobs");
@@ -208,12 +209,12 @@ impl Xml {
         }
     }
 
-    fn blob(&mut self, blob: &Manifest, options: &ListOptions, now: UnixMs) {
+    fn blob(&mut self, name: &str, blob: &Blob, options: &ListOptions, now: UnixMs) {
         self.text("<Blob>");
-        self.name(&blob.name);
+        self.name(name);
         self.text("<Properties>");
-        self.element("Creation-Time", &http_date(UnixMs(blob.created)));
-        self.element("Last-Modified", &http_date(UnixMs(blob.modified)));
+        self.element("Creation-Time", &http_date(blob.created));
+        self.element("Last-Modified", &http_date(blob.modified));
         // Without quotes, as in Azure's lists.
         self.element("Etag", blob.etag.trim_matches('"'));
         self.element("Content-Length", &blob.bytes.to_string());

@@ -39,7 +39,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Body;
 use hyper::header::EXPECT;
 use hyper::{Request, Response};
-use ironhub_domain::blob::Stamp;
+use ironhub_domain::blob::{Blob, Stamp};
 use ironhub_domain::time::UnixMs;
 use ironhub_net::metrics::http::count_response;
 use ironhub_net::{Abort, Login};
@@ -79,18 +79,22 @@ struct Call {
 /// An authorized request for a blob in an existing container.
 struct BlobCall {
     call: Call,
-    container: Arc<Container>,
+    container: Container,
     name: BlobName,
     /// The device whose upload URL the request uses, if it uses one.
     device: Option<Arc<str>>,
 }
 
 impl BlobCall {
-    /// Takes a slot for the transfer of a large blob, or returns `Busy`.
-    fn slot(&self, service: &BlobService) -> Result<TransferSlot, BlobError> {
-        self.take_slot(service, false)
+    /// Takes a slot for the download of this blob, or returns `Busy`.
+    fn download_slot(&self, service: &BlobService, blob: &Blob) -> Result<TransferSlot, BlobError> {
+        match &self.device {
+            Some(_) => self.take_slot(service, blob.is_small()),
+            None => service.slots.take_download(blob.is_small()),
+        }
     }
 
+    /// Takes a slot for any other transfer, or returns `Busy`.
     fn take_slot(&self, service: &BlobService, is_small: bool) -> Result<TransferSlot, BlobError> {
         let connection = self.head.extensions.get::<Abort>().cloned();
         match &self.device {
@@ -256,19 +260,11 @@ where
             _ => Err(BlobError::Unsupported),
         },
         Target::Blob(container, name) => {
-            let files = service.containers.get(&container)?;
+            let found = service.containers.get(&container)?;
             let is_upload = call.grant.one_blob && container == *service.containers.uploads_name();
             let device = is_upload.then(|| name.device().into());
-            let call = BlobCall { call, container: files, name, device };
-            let outcome = dispatch_blob(operation, &call, body, service).await;
-            // The container was deleted during the request, including the files in use.
-            let lost =
-                matches!(&outcome, Err(BlobError::Io(e)) if e.kind() == io::ErrorKind::NotFound);
-            let current = service.containers.get(&container);
-            if lost && !current.is_ok_and(|current| Arc::ptr_eq(&current, &call.container)) {
-                return Err(BlobError::ContainerNotFound);
-            }
-            outcome
+            let call = BlobCall { call, container: found, name, device };
+            dispatch_blob(operation, &call, body, service).await
         }
     }
 }

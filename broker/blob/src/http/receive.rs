@@ -1,5 +1,7 @@
 //! Receives request bodies with limits on size and time.
 
+use std::fs::File;
+use std::io::Write;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +12,14 @@ use hyper::body::{Body, Frame};
 use ironhub_domain::blob::record::SMALL_BLOB_BYTES_MAX;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{BlobCall, headers};
+use super::{BlobCall, headers, upload};
+use crate::blocking;
 use crate::checksum::{Checksums, ExpectedChecksums};
 use crate::error::BlobError;
 use crate::service::BlobService;
 use crate::sink::Sink;
 use crate::structured::Decoder;
+use crate::transfer_slots::TransferSlot;
 
 /// Time limit for the next [`PROGRESS_BYTES`] of a body, or for its end.
 pub const PROGRESS_TIME: Duration = Duration::from_secs(30);
@@ -36,7 +40,7 @@ const DISCARD_TIME_MAX: Duration = Duration::from_secs(60);
 /// Receives the content of a blob or block, of at most `max` bytes. If the transfer ends early, for example because the
 /// connection was lost, nothing stays on disk.
 pub(super) async fn to_sink<B>(
-    mut body: Pin<&mut B>,
+    body: Pin<&mut B>,
     max: u64,
     expected: ExpectedChecksums,
     service: &Arc<BlobService>,
@@ -46,29 +50,12 @@ where
     B: Body<Data = Bytes>,
 {
     let announced = body.size_hint().lower();
-    if announced > max {
-        return Err(BlobError::TooLarge { max });
-    }
     let is_small = body.size_hint().upper().is_some_and(|bytes| bytes <= SMALL_BYTES);
+    let mut body = LongBody::new(body, max)?;
     let slot = call.take_slot(service, is_small)?;
-    let mut sink = Sink::begin(service, &call.container, slot, expected, announced)?;
+    let mut sink = upload::begin_sink(call, service, slot, expected, announced).await?;
     let mut decoder = headers::is_structured(&call.head.headers)?.then(Decoder::default);
-    let mut deadline = Instant::now() + PROGRESS_TIME;
-    let mut received = 0u64;
-    let mut progress = 0;
-    loop {
-        let frame = timeout_at(deadline, body.frame()).await.map_err(|_| BlobError::TooSlow)?;
-        let Some(frame) = frame else { break };
-        let Some(data) = frame_data(frame)? else { continue };
-        received += data.len() as u64;
-        if received > max {
-            return Err(BlobError::TooLarge { max });
-        }
-        progress += data.len();
-        if progress >= PROGRESS_BYTES {
-            progress = 0;
-            deadline = Instant::now() + PROGRESS_TIME;
-        }
+    while let Some(data) = body.next().await? {
         match &mut decoder {
             None => sink.write(&data).await?,
             Some(decoder) => {
@@ -81,6 +68,71 @@ where
     }
     decoder.map_or(Ok(()), Decoder::finish)?;
     Ok(sink)
+}
+
+/// Receives a body of at most `max` bytes in a temporary file on this node.
+pub(super) async fn to_temporary<B>(
+    body: Pin<&mut B>,
+    max: u64,
+    expected: ExpectedChecksums,
+    call: &BlobCall,
+    slot: &TransferSlot,
+) -> Result<File, BlobError>
+where
+    B: Body<Data = Bytes>,
+{
+    let announced = body.size_hint().lower();
+    let mut body = LongBody::new(body, max)?;
+    let files = call.container.files().clone();
+    let mut file = blocking(move || Ok(files.create_temporary(announced)?)).await?;
+    let mut sums = Checksums::new(expected);
+    while let Some(data) = body.next().await? {
+        slot.progress(data.len());
+        sums.update(&data);
+        file = blocking(move || Ok(file.write_all(&data).map(|()| file)?)).await?;
+    }
+    sums.finish()?;
+    Ok(file)
+}
+
+/// A body with a maximum length and a minimum speed.
+struct LongBody<'a, B> {
+    body: Pin<&'a mut B>,
+    max: u64,
+    received: u64,
+    /// The bytes that were received since `time_left` was set.
+    progress: usize,
+    /// Only the time in which the hub waits for the client counts.
+    time_left: Duration,
+}
+
+impl<'a, B: Body<Data = Bytes>> LongBody<'a, B> {
+    fn new(body: Pin<&'a mut B>, max: u64) -> Result<Self, BlobError> {
+        if body.size_hint().lower() > max {
+            return Err(BlobError::TooLarge { max });
+        }
+        Ok(Self { body, max, received: 0, progress: 0, time_left: PROGRESS_TIME })
+    }
+
+    /// Returns the next bytes; `None` at the end.
+    async fn next(&mut self) -> Result<Option<Bytes>, BlobError> {
+        let deadline = Instant::now() + self.time_left;
+        let frame =
+            timeout_at(deadline, self.body.frame()).await.map_err(|_| BlobError::TooSlow)?;
+        let Some(frame) = frame else { return Ok(None) };
+        let data = frame_data(frame)?.unwrap_or_default();
+        self.received += data.len() as u64;
+        if self.received > self.max {
+            return Err(BlobError::TooLarge { max: self.max });
+        }
+        self.progress += data.len();
+        self.time_left = deadline.saturating_duration_since(Instant::now());
+        if self.progress >= PROGRESS_BYTES {
+            self.progress = 0;
+            self.time_left = PROGRESS_TIME;
+        }
+        Ok(Some(data))
+    }
 }
 
 /// Receives a body of at most `max` bytes in memory. Allocates memory only for received bytes, not for the announced

@@ -125,8 +125,10 @@ pub(super) fn status_and_code(error: &BlobError) -> (StatusCode, &'static str) {
         BlobError::Full => (StatusCode::INSUFFICIENT_STORAGE, "InsufficientStorage"),
         // Storage clients do not retry after this status.
         BlobError::Quota { .. } => (StatusCode::FORBIDDEN, "UploadQuotaExceeded"),
-        BlobError::Busy => (StatusCode::SERVICE_UNAVAILABLE, "ServerBusy"),
-        BlobError::Io(_) | BlobError::Remote(_) => {
+        BlobError::Busy | BlobError::Unavailable(_) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "ServerBusy")
+        }
+        BlobError::Io(_) | BlobError::Remote(_) | BlobError::Lost => {
             (StatusCode::INTERNAL_SERVER_ERROR, "InternalError")
         }
     }

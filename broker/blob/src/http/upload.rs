@@ -1,5 +1,6 @@
 //! Put Blob, Put Block, Put Block From URL, Put Block List, Delete Blob.
 
+use std::io::{Read, Seek};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -7,17 +8,21 @@ use bytes::Bytes;
 use hyper::body::Body;
 use hyper::header::{ETAG, HeaderName, HeaderValue, LAST_MODIFIED};
 use hyper::{HeaderMap, StatusCode};
-use ironhub_domain::blob::{Claim, Conditions};
+use ironhub_domain::blob::{Blob, Claim, Conditions};
 use ironhub_domain::time::UnixMs;
 
 use super::reply::empty;
 use super::{BlobCall, Reply, SHORT_LIST_BYTES, copy, headers, lease, receive};
+use crate::blocking;
 use crate::blocks::{BlockId, LIST_BYTES_MAX, parse_list};
+use crate::checksum::ExpectedChecksums;
 use crate::conditions::{self, http_date};
+use crate::containers::writing::NewBlob;
 use crate::error::BlobError;
-use crate::filesystem::NewBlob;
-use crate::filesystem::manifest::Manifest;
+use crate::quota::{Charge, Upload};
 use crate::service::BlobService;
+use crate::sink::Sink;
+use crate::transfer_slots::TransferSlot;
 
 /// Largest content of Put Blob (Azure Blob Storage, versions from 2019-12-12).
 pub const PUT_BLOB_BYTES_MAX: u64 = 5000 << 20;
@@ -49,7 +54,7 @@ pub(super) async fn put_blob<B: Body<Data = Bytes>>(
     }
     let max = PUT_BLOB_BYTES_MAX;
     let sink = receive::to_sink(body, max, expected, service, call).await?;
-    let stored = sink.store(&call.name, new, call.stamp()).await?;
+    let stored = sink.store(&call.name, new, call.now()).await?;
     let mut reply = write_reply(&stored);
     if let Some(md5) = &stored.md5 {
         set_header(reply.headers_mut(), CONTENT_MD5, md5);
@@ -76,14 +81,8 @@ pub(super) async fn put_block<B: Body<Data = Bytes>>(
         let expected = headers::checksums(request)?;
         receive::to_sink(body, BLOCK_BYTES_MAX, expected, service, call).await?
     };
-    let (file, md5) = sink.finish().await?;
-    let container = call.container.clone();
-    let name = call.name.clone();
-    // Blocks are kept for a week at most, even if the token is valid for longer.
-    let until = call.grant.expires.min(UnixMs(call.now().0.saturating_add(PENDING_BLOCK_MS_MAX)));
-    service
-        .blocking(move |_| container.folder().create()?.put_block(&name, &id, file, until))
-        .await?;
+    let block = (id, block_expiry(call));
+    let md5 = sink.stage(&call.name, block, conditions(call).lease_only(), call.now()).await?;
     let mut reply = empty(StatusCode::CREATED);
     set_encrypted(reply.headers_mut());
     set_header(reply.headers_mut(), CONTENT_MD5, &md5);
@@ -105,24 +104,64 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
     let new = NewBlob { headers: call.blob_headers(false)?, md5, conditions: conditions(call) };
     check_early(call, &new.conditions).await?;
     let expected = headers::checksums(request)?;
+    service.check_room(0)?;
     // A list of unknown length is treated as a long one.
-    let (short, long) = if body.size_hint().upper().is_some_and(|bytes| bytes <= SHORT_LIST_BYTES) {
-        (receive::to_memory(body, LIST_BYTES_MAX, expected).await?, None)
-    } else {
-        let sink = receive::to_sink(body, LIST_BYTES_MAX as u64, expected, service, call).await?;
-        (Vec::new(), Some(sink.finish().await?.0))
-    };
-    // Wait for a permit only after the list was received, so that a slow client does not block others.
-    let _permit = service.block_lists.acquire().await?;
-    let list = service
-        .blocking(move |service| {
-            service.check_room(0)?;
-            let xml = long.map_or(Ok(short), |file| file.read())?;
+    if body.size_hint().upper().is_some_and(|bytes| bytes <= SHORT_LIST_BYTES) {
+        let list = parse_list(&receive::to_memory(body, LIST_BYTES_MAX, expected).await?)?;
+        return Ok(write_reply(&call.container.commit(&call.name, list, new, call.stamp()).await?));
+    }
+    let slot = call.take_slot(service, false)?;
+    let mut file =
+        receive::to_temporary(body, LIST_BYTES_MAX as u64, expected, call, &slot).await?;
+    let commit = service.pace(async {
+        let list = blocking(move || {
+            let mut xml = Vec::new();
+            file.rewind()?;
+            file.read_to_end(&mut xml)?;
             Ok(parse_list(&xml)?)
-        })
-        .await?;
-    let stored = call.container.commit(&call.name, list, new, call.stamp()).await?;
-    Ok(write_reply(&stored))
+        });
+        call.container.commit(&call.name, list.await?, new, call.stamp()).await
+    });
+    Ok(write_reply(&commit.await?))
+}
+
+/// Blocks are kept for a week at most, even if the token is valid for longer.
+fn block_expiry(call: &BlobCall) -> UnixMs {
+    call.grant.expires.min(UnixMs(call.now().0.saturating_add(PENDING_BLOCK_MS_MAX)))
+}
+
+/// Starts receiving at least `announced` bytes for the blob or the block of a request.
+pub(super) async fn begin_sink(
+    call: &BlobCall,
+    service: &BlobService,
+    slot: TransferSlot,
+    expected: ExpectedChecksums,
+    announced: u64,
+) -> Result<Sink, BlobError> {
+    let charge = charge(call, service, &slot, announced).await?;
+    Sink::begin(&call.container, slot, charge, expected, announced)
+}
+
+/// Starts counting the content of a request towards the quota of its device, if it has one.
+pub(super) async fn charge(
+    call: &BlobCall,
+    service: &BlobService,
+    slot: &TransferSlot,
+    announced: u64,
+) -> Result<Option<Charge>, BlobError> {
+    if call.device.is_none() {
+        return Ok(None);
+    }
+    let blob = call.container.find(&call.name).await?.map(|blob| blob.bytes);
+    let id = call.query.only("blockid").and_then(BlockId::parse).filter(|_| call.query.has("comp"));
+    let block = id.map(|id| call.container.find_block(&call.name, &id)).transpose()?.flatten();
+    let upload = Upload {
+        container: call.container.clone(),
+        name: call.name.clone(),
+        expires: block_expiry(call),
+        replaced: [blob, block.map(|block| block.segment.bytes)],
+    };
+    service.quota.begin(upload, announced, slot).await
 }
 
 /// `DELETE {blob}`.
@@ -163,23 +202,23 @@ pub(super) fn conditions(call: &BlobCall) -> Conditions {
 /// Refuses a request before its body is received. The write checks the conditions again.
 async fn check_early(call: &BlobCall, conditions: &Conditions) -> Result<(), BlobError> {
     let blob = call.container.find(&call.name).await?;
-    let current = blob.as_ref().map(Manifest::current);
+    let current = blob.as_ref().map(Blob::current);
     let now = call.stamp().lease_clock;
     // A missing lease id is reported first, as by the service: the client learns why it cannot replace the blob.
     conditions.clone().lease_only().check_write(current, now)?;
     Ok(conditions.check_write(current, now)?)
 }
 
-fn write_reply(blob: &Manifest) -> Reply {
+fn write_reply(blob: &Blob) -> Reply {
     change_reply(StatusCode::CREATED, &blob.etag, blob.modified)
 }
 
 /// The response to a change of a blob or container.
-pub(super) fn change_reply(status: StatusCode, etag: &str, modified: u64) -> Reply {
+pub(super) fn change_reply(status: StatusCode, etag: &str, modified: UnixMs) -> Reply {
     let mut reply = empty(status);
     let headers = reply.headers_mut();
     set_header(headers, ETAG, etag);
-    set_header(headers, LAST_MODIFIED, &http_date(UnixMs(modified)));
+    set_header(headers, LAST_MODIFIED, &http_date(modified));
     set_encrypted(headers);
     reply
 }

@@ -1,48 +1,65 @@
-//! Checks that need a stored blob: the CRC-64 of a range, and the conditions and checksums for the source of a copy.
+//! Checks that need a stored blob: the checksums of a range, and the conditions and checksums for the source of a copy.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ironhub_domain::blob::Conditions;
+use hyper::HeaderMap;
+use hyper::header::HeaderName;
 use ironhub_domain::blob::lease::check_read;
+use ironhub_domain::blob::{Blob, Content};
+use md5::{Digest, Md5};
 
-use super::{BlobCall, download, headers};
+use super::upload::set_header;
+use super::{BlobCall, headers};
+use crate::blocking;
 use crate::checksum::{Checksums, Crc64, ExpectedChecksums};
 use crate::conditions;
-use crate::containers::Container;
 use crate::error::BlobError;
-use crate::filesystem::manifest::Manifest;
-use crate::name::BlobName;
 use crate::reading::Download;
 use crate::service::BlobService;
 
-/// The CRC-64 of a range in base64, if the request asks for it.
-pub(super) async fn range_crc64(
+/// Largest range, in bytes, for which a client may request a checksum (Azure: Get Blob).
+const RANGE_CHECKSUM_BYTES_MAX: u64 = 4 << 20;
+
+/// Adds the checksums of a range to a reply, if the request asks for them. They precede the content, so the range is read
+/// twice instead of being kept in memory.
+pub(super) async fn add_range_checksums(
     call: &BlobCall,
     service: &BlobService,
-    blob: &Manifest,
-    range: Option<Range<u64>>,
-) -> Result<Option<String>, BlobError> {
-    const HEADER: &str = "x-ms-range-get-content-crc64";
-    let wanted = headers::text(&call.head.headers, HEADER)?;
-    let Some(range) =
-        range.filter(|_| wanted.is_some_and(|text| text.eq_ignore_ascii_case("true")))
-    else {
-        return Ok(None);
-    };
-    if range.end - range.start > download::RANGE_CHECKSUM_BYTES_MAX {
-        return Err(BlobError::HeaderValue(HEADER.into()));
+    blob: &(Blob, Content),
+    range: &Range<u64>,
+    reply: &mut HeaderMap,
+) -> Result<(), BlobError> {
+    if is_requested(call, "x-ms-range-get-content-crc64", range)? {
+        let crc =
+            digest(call, service, blob, range.clone(), Crc64::default(), Crc64::update).await?;
+        set_header(reply, headers::CRC64, &STANDARD.encode(crc.value().to_le_bytes()));
     }
-    let mut crc = Crc64::default();
-    let blob = (&call.container, &call.name, blob.clone());
-    read(call, service, blob, range, |content| crc.update(content)).await?;
-    Ok(Some(STANDARD.encode(crc.value().to_le_bytes())))
+    if is_requested(call, "x-ms-range-get-content-md5", range)? {
+        let md5 =
+            digest(call, service, blob, range.clone(), Md5::new(), |md5, bytes| md5.update(bytes))
+                .await?;
+        set_header(reply, HeaderName::from_static("content-md5"), &STANDARD.encode(md5.finalize()));
+    }
+    Ok(())
+}
+
+fn is_requested(
+    call: &BlobCall,
+    header: &'static str,
+    range: &Range<u64>,
+) -> Result<bool, BlobError> {
+    let value = headers::text(&call.head.headers, header)?;
+    let is_requested = value.is_some_and(|text| text.eq_ignore_ascii_case("true"));
+    if is_requested && range.end - range.start > RANGE_CHECKSUM_BYTES_MAX {
+        return Err(BlobError::HeaderValue(header.into()));
+    }
+    Ok(is_requested)
 }
 
 /// Checks the conditions and the lease id that a request sets for the source of its copy.
-pub(super) fn check_source(call: &BlobCall, source: &Manifest) -> Result<(), BlobError> {
+pub(super) fn check_source(call: &BlobCall, source: &Blob) -> Result<(), BlobError> {
     let request = &call.head.headers;
     if conditions::from_source_headers(request).check_read(Some(source.current())).is_err() {
         // Azure has another error code for the operations that are named "From URL".
@@ -55,42 +72,41 @@ pub(super) fn check_source(call: &BlobCall, source: &Manifest) -> Result<(), Blo
     Ok(check_read(source.lease.as_ref(), lease, call.stamp().lease_clock)?)
 }
 
-/// Checks the source of a copy of a whole blob. Returns the conditions that it must still meet when it is copied.
+/// Checks the source of a copy of a whole blob.
 pub(super) async fn check_whole_source(
     call: &BlobCall,
     service: &BlobService,
-    container: &Arc<Container>,
-    name: &BlobName,
-) -> Result<Conditions, BlobError> {
-    check_source(call, &container.find(name).await?.ok_or(BlobError::NotFound)?)?;
-    let mut conditions = conditions::from_source_headers(&call.head.headers);
+    source: &(Blob, Content),
+) -> Result<(), BlobError> {
+    check_source(call, &source.0)?;
     let expected = headers::source_checksums(&call.head.headers)?;
     if expected != ExpectedChecksums::default() {
         // The stored MD5 is no proof: clients can set it to any value.
-        let blob = container.find_content(name).await?.ok_or(BlobError::NotFound)?;
-        check_source(call, &blob)?;
-        conditions = Conditions::if_match(blob.etag.clone());
-        let mut sums = Checksums::new(expected);
-        let range = 0..blob.bytes;
-        read(call, service, (container, name, blob), range, |content| sums.update(content)).await?;
-        sums.finish()?;
-    }
-    Ok(conditions)
-}
-
-async fn read(
-    call: &BlobCall,
-    service: &BlobService,
-    (container, name, blob): (&Arc<Container>, &BlobName, Manifest),
-    range: Range<u64>,
-    mut each: impl FnMut(&[u8]),
-) -> Result<(), BlobError> {
-    let slot = call.slot(service)?;
-    let blob = download::with_segments(blob, container, name, service).await?;
-    let mut reading = Download::new(container.clone(), name.clone(), blob, range, slot);
-    while let (Some(content), rest) = reading.next_off_thread().await? {
-        each(&content);
-        reading = rest;
+        let sums = Checksums::new(expected);
+        digest(call, service, source, 0..source.0.bytes, sums, Checksums::update)
+            .await?
+            .finish()?;
     }
     Ok(())
+}
+
+/// Adds a range to a checksum, on threads for blocking work.
+async fn digest<S: Send + 'static>(
+    call: &BlobCall,
+    service: &BlobService,
+    (blob, content): &(Blob, Content),
+    range: Range<u64>,
+    mut sum: S,
+    update: fn(&mut S, &[u8]),
+) -> Result<S, BlobError> {
+    let mut reading =
+        Download::new(&call.container, content, range, call.download_slot(service, blob)?);
+    while let Some(bytes) = reading.next().await? {
+        let updated = blocking(move || {
+            update(&mut sum, &bytes);
+            Ok(sum)
+        });
+        sum = updated.await?;
+    }
+    Ok(sum)
 }

@@ -120,7 +120,7 @@ pub(super) fn obstacle(status: &Value, node: u64) -> Option<String> {
         return None;
     }
     let staying = nodes_that_stay(status, node);
-    list(&status["partitions"]).find_map(|partition| {
+    let without_majority = list(&status["partitions"]).find_map(|partition| {
         let voters = ids(&partition["replicas"]);
         let behind = ids(&partition["behind"]);
         let left = voters
@@ -135,6 +135,11 @@ pub(super) fn obstacle(status: &Value, node: u64) -> Option<String> {
                 voters.len()
             )
         })
+    });
+    without_majority.or_else(|| {
+        let mut others = list(&status["nodes"]).filter(|it| it["id"] != node);
+        let all_lack_files = others.all(|it| it["missing_files"].as_u64() > Some(0));
+        all_lack_files.then(|| format!("node {node} may have the only copies of some files"))
     })
 }
 

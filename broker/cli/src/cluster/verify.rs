@@ -1,6 +1,7 @@
-//! Compares the replicas of all partitions, one partition after another. Each request is short enough for the time
-//! limits of load balancers, and a change of the leader costs only one repetition.
+//! Compares the replicas of all partitions, one after another, and verifies the files in parts. Each request is short
+//! enough for the time limits of load balancers, and a change of the leader costs only one repetition.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -15,44 +16,99 @@ use crate::output::print_json;
 const RETRY_TIME: Duration = Duration::from_secs(60);
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
-/// Returns the partitions whose replicas differ, with the reasons.
+/// Returns the partitions whose replicas differ and the nodes with damaged files, with the reasons.
 pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> {
-    let result = verify(&args.source.connection.rest()?).await?;
+    let rest = args.source.connection.rest()?;
+    let partitions = compare_partitions(&rest).await?;
+    let files = verify_files(&rest).await?;
+    let differ = partitions.iter().filter(|partition| partition["equal"] != true);
+    let mut problems: Vec<String> =
+        differ.map(|it| format!("partition {}: {}", it["id"], it["reason"])).collect();
+    for node in &files {
+        if !node["reason"].is_null() {
+            problems.push(format!(
+                "the files of node {} were not verified: {}",
+                node["id"], node["reason"]
+            ));
+        } else if node["failed"] != 0 {
+            problems.push(format!(
+                "node {} has no intact copy of {} files; see its log",
+                node["id"], node["failed"]
+            ));
+        }
+    }
     if args.json {
-        print_json(&result)?;
+        print_json(&json!({ "partitions": partitions, "files": files }))?;
+    } else if problems.is_empty() {
+        eprintln!("all replicas of {} partitions are equal", partitions.len());
+        let [checked, repaired] = ["checked", "repaired"]
+            .map(|count| files.iter().filter_map(|it| it[count].as_u64()).sum::<u64>());
+        if checked > 0 {
+            eprintln!("all {checked} copies of files are intact; {repaired} had to be replaced");
+        }
     }
-    let differ: Vec<String> = list(&result["partitions"])
-        .filter(|partition| partition["equal"] != true)
-        .map(|partition| format!("partition {}: {}", partition["id"], partition["reason"]))
-        .collect();
-    if differ.is_empty() && !args.json {
-        eprintln!("all replicas of {} partitions are equal", list(&result["partitions"]).count());
-    }
-    Ok(differ)
+    Ok(problems)
 }
 
-/// Returns the result of each partition. The progress bar is visible only if standard error is a terminal.
-async fn verify(rest: &RestClient) -> Result<Value, ClientError> {
+/// Returns the result of each partition.
+async fn compare_partitions(rest: &RestClient) -> Result<Vec<Value>, ClientError> {
     let status = rest.cluster().await?;
-    let bar = ProgressBar::new(list(&status["partitions"]).count() as u64);
-    let template = "comparing {bar:40} {pos}/{len} partitions, {elapsed}";
-    let bar = match ProgressStyle::with_template(template) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    };
+    let bar = create_bar("comparing {bar:40} {pos}/{len} partitions, {elapsed}");
+    bar.set_length(list(&status["partitions"]).count() as u64);
     let mut results = Vec::new();
     for partition in list(&status["partitions"]) {
-        results.push(compare(rest, &partition["id"]).await?);
+        results.push(retry(|| rest.verify_partition(&partition["id"])).await?);
         bar.inc(1);
     }
     bar.finish_and_clear();
-    Ok(json!({ "partitions": results }))
+    Ok(results)
 }
 
-async fn compare(rest: &RestClient, partition: &Value) -> Result<Value, ClientError> {
+/// Returns the sums of each node.
+async fn verify_files(rest: &RestClient) -> Result<Vec<Value>, ClientError> {
+    let bar = create_bar("reading files {bar:40} {percent} %, {elapsed}");
+    let mut nodes = BTreeMap::new();
+    for part in 0.. {
+        let result = match retry(|| rest.verify_files(part)).await {
+            // The previous version does not replicate files.
+            Err(ClientError::Refused { status: 404, .. }) => break,
+            result => result?,
+        };
+        for node in list(&result["nodes"]) {
+            let sums =
+                nodes.entry(node["id"].as_u64()).or_insert_with(|| json!({ "id": node["id"] }));
+            for count in ["checked", "repaired", "failed"] {
+                sums[count] =
+                    json!(sums[count].as_u64().unwrap_or(0) + node[count].as_u64().unwrap_or(0));
+            }
+            if let Some(reason) = node.get("reason") {
+                sums["reason"] = reason.clone();
+            }
+        }
+        let parts = result["parts"].as_u64().unwrap_or(0);
+        bar.set_length(parts);
+        bar.inc(1);
+        if part + 1 >= parts {
+            break;
+        }
+    }
+    bar.finish_and_clear();
+    Ok(nodes.into_values().collect())
+}
+
+/// The bar is visible only if standard error is a terminal.
+fn create_bar(template: &str) -> ProgressBar {
+    ProgressBar::new(1).with_style(
+        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
+    )
+}
+
+async fn retry<F: Future<Output = Result<Value, ClientError>>>(
+    request: impl Fn() -> F,
+) -> Result<Value, ClientError> {
     let end = Instant::now() + RETRY_TIME;
     loop {
-        match rest.verify_partition(partition).await {
+        match request().await {
             Err(ClientError::Refused { status, .. }) if status >= 500 && Instant::now() < end => {}
             Err(error @ ClientError::Refused { .. }) => return Err(error),
             Err(_) if Instant::now() < end => {}

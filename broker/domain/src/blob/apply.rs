@@ -1,13 +1,11 @@
-//! Applies the commands for containers and small blobs.
+//! Applies the commands for containers and blobs.
 
-use bytes::Bytes;
-
-use super::command::{
-    BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, NewContent, Stamp,
-};
+use super::command::{BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Stamp};
 use super::conditions::Conditions;
+use super::content::BlobEntry;
+use super::file::{FileId, FileRecord};
 use super::lease;
-use super::record::{Blob, Container, ContainerId, SMALL_BLOBS_BYTES_MAX, SMALL_BLOBS_MAX, Usage};
+use super::record::{Blob, Container, ContainerId, Content, Segment, StagedBlock, Staging, Usage};
 use crate::time::UnixMs;
 
 /// Precision of the stored lease clock, in milliseconds. A leader change can prolong leases by this time, and the clock
@@ -15,8 +13,10 @@ use crate::time::UnixMs;
 const CLOCK_STEP_MS: u64 = 1000;
 /// Most blobs that one command deletes from a deleted container, so that other commands do not wait long.
 const CLEARED_MAX: usize = 500;
+/// Such a command also ends after the blob with which it has released this many files.
+const RELEASED_MAX: usize = 2000;
 
-/// The records of containers and small blobs in a partition, including the changes of the command that is being applied.
+/// The records of containers and blobs in a partition, including the changes of the command that is being applied.
 pub trait BlobRecords {
     /// The error if a record cannot be read. It stops the partition.
     type Error;
@@ -29,10 +29,11 @@ pub trait BlobRecords {
     fn put_container(&mut self, container: &Container);
     /// Deletes a container, and remembers that it may still have blobs.
     fn delete_container(&mut self, id: &ContainerId);
-    /// Deletes up to `max` blobs of a deleted container. Returns false when there are no more, and then forgets the
-    /// container.
-    fn clear_container(&mut self, id: &ContainerId, max: usize) -> Result<bool, Self::Error>;
-    /// The size of a container's blobs.
+    /// Deletes the last records of a deleted container.
+    fn forget_container(&mut self, id: &ContainerId);
+    /// Up to `max` names of a container that have a blob or uncommitted blocks. A name with both may appear twice.
+    fn names(&self, id: &ContainerId, max: usize) -> Result<Vec<String>, Self::Error>;
+    /// The size of a container's small blobs.
     fn usage(&self, id: &ContainerId) -> Result<Usage, Self::Error>;
     fn put_usage(&mut self, id: &ContainerId, usage: Usage);
 
@@ -44,13 +45,35 @@ pub trait BlobRecords {
         container: &ContainerId,
         name: &str,
         blob: &Blob,
-        content: Option<Bytes>,
+        content: Option<Content>,
     );
     /// Deletes a blob with its content.
     fn delete_blob(&mut self, container: &ContainerId, name: &str);
+    /// The [`Content::segments`] of a blob.
+    fn segments(&self, container: &ContainerId, name: &str) -> Result<Vec<Segment>, Self::Error>;
+
+    fn staging(&self, container: &ContainerId, name: &str) -> Result<Option<Staging>, Self::Error>;
+    /// `None` deletes the record.
+    fn set_staging(&mut self, container: &ContainerId, name: &str, staging: Option<Staging>);
+    /// The uncommitted block of a blob with this id.
+    fn block(
+        &self,
+        container: &ContainerId,
+        name: &str,
+        id: &[u8],
+    ) -> Result<Option<StagedBlock>, Self::Error>;
+    /// All uncommitted blocks of a blob.
+    fn blocks(&self, container: &ContainerId, name: &str) -> Result<Vec<StagedBlock>, Self::Error>;
+    fn put_block(&mut self, container: &ContainerId, name: &str, block: &StagedBlock);
+    fn delete_block(&mut self, container: &ContainerId, name: &str, id: &[u8]);
+
+    /// Makes the nodes of a file keep their copies, or fetch them.
+    fn put_file(&mut self, id: FileId, file: &FileRecord);
+    /// Makes all nodes delete their copies of a file.
+    fn release_file(&mut self, id: FileId);
 }
 
-type ApplyResult<E> = Result<Result<BlobOutcome, BlobRefusal>, E>;
+pub(super) type ApplyResult<E> = Result<Result<BlobOutcome, BlobRefusal>, E>;
 
 pub fn apply<R: BlobRecords + ?Sized>(
     command: BlobCommand,
@@ -81,15 +104,12 @@ pub fn apply<R: BlobRecords + ?Sized>(
             BlobOutcome::Deleted
         }),
         BlobAction::Clear if current.is_some() => Err(BlobRefusal::ContainerExists),
-        BlobAction::Clear => {
-            let has_more = records.clear_container(&id, CLEARED_MAX)?;
-            Ok(if has_more { BlobOutcome::Remaining } else { BlobOutcome::Deleted })
-        }
+        BlobAction::Clear => Ok(clear_container(&id, records)?),
+        BlobAction::Blob { .. } if current.is_none() => Err(BlobRefusal::ContainerNotFound),
         BlobAction::Blob { name, change } => {
-            match check_container(current, &Conditions::default(), stamp) {
-                Ok(()) => return change_blob(&id, &name, change, stamp, records),
-                Err(refusal) => Err(refusal),
-            }
+            let existing = records.blob(&id, &name)?;
+            let entry = BlobEntry { records, container: &id, name: &name, existing };
+            change_blob(entry, change, stamp)?
         }
     })
 }
@@ -108,100 +128,93 @@ fn put_container<R: BlobRecords + ?Sized>(container: Container, records: &mut R)
     BlobOutcome::Container(container)
 }
 
+/// Deletes some blobs and uncommitted blocks of a deleted container.
+fn clear_container<R: BlobRecords + ?Sized>(
+    container: &ContainerId,
+    records: &mut R,
+) -> Result<BlobOutcome, R::Error> {
+    let names = records.names(container, CLEARED_MAX)?;
+    let mut released = 0;
+    for name in &names {
+        if released >= RELEASED_MAX {
+            return Ok(BlobOutcome::Remaining);
+        }
+        let existing = records.blob(container, name)?;
+        released += BlobEntry { records, container, name, existing }.delete()?;
+    }
+    if names.len() == CLEARED_MAX {
+        return Ok(BlobOutcome::Remaining);
+    }
+    records.forget_container(container);
+    Ok(BlobOutcome::Deleted)
+}
+
 fn change_blob<R: BlobRecords + ?Sized>(
-    id: &ContainerId,
-    name: &str,
+    mut entry: BlobEntry<'_, R>,
     change: BlobChange,
     stamp: Stamp,
-    records: &mut R,
 ) -> ApplyResult<R::Error> {
-    let existing = records.blob(id, name)?;
-    let current = existing.as_ref().map(Blob::current);
+    let existing = entry.existing.clone();
     let clock = stamp.lease_clock;
-    let conditions = match &change {
-        BlobChange::Write(new) => Some(&new.conditions),
+    if let Err(refusal) = check_change(&change, existing.as_ref(), clock) {
+        return Ok(Err(refusal));
+    }
+    match (change, existing) {
+        (BlobChange::Write(new), _) => entry.write(*new, stamp),
+        (BlobChange::Stage { block, .. }, _) => entry.stage(block),
+        (BlobChange::DropBlocks(expired), _) => {
+            entry.drop_blocks(expired)?;
+            Ok(Ok(BlobOutcome::Deleted))
+        }
+        (BlobChange::Import { blob, segments }, _) => entry.import(*blob, segments),
+        (BlobChange::Place { blob, content }, _) => {
+            entry.put(*blob, Some(Content { inline: content, segments: Vec::new() }))
+        }
+        (BlobChange::Describe { headers, etag, .. }, Some(mut blob)) => {
+            headers.apply(&mut blob.headers, &mut blob.md5);
+            blob.lease = lease::after_write(blob.lease.as_ref(), clock);
+            entry.put(Blob { etag, modified: stamp.now, ..blob }, None)
+        }
+        (BlobChange::Lease { action, .. }, Some(blob)) => {
+            match lease::act(blob.lease.clone(), action, clock) {
+                Ok(lease) => entry.put(Blob { lease, ..blob }, None),
+                Err(refusal) => Ok(Err(refusal.into())),
+            }
+        }
+        (BlobChange::Delete(_) | BlobChange::Remove, Some(_)) => {
+            entry.update_usage(None, false)?;
+            entry.delete()?;
+            Ok(Ok(BlobOutcome::Deleted))
+        }
+        (BlobChange::Remove, None) => Ok(Ok(BlobOutcome::Deleted)),
+        (BlobChange::Describe { .. } | BlobChange::Lease { .. } | BlobChange::Delete(_), None) => {
+            Ok(Err(BlobRefusal::NotFound))
+        }
+    }
+}
+
+/// Checks the conditions of a change, and the deadlines of its files.
+fn check_change(
+    change: &BlobChange,
+    existing: Option<&Blob>,
+    clock: UnixMs,
+) -> Result<(), BlobRefusal> {
+    let current = existing.map(Blob::current);
+    match change {
+        BlobChange::Write(new) => new.conditions.check_write(current, clock)?,
+        BlobChange::Stage { conditions, .. } => conditions.check_write(current, clock)?,
         BlobChange::Describe { conditions, .. }
         | BlobChange::Lease { conditions, .. }
         | BlobChange::Delete(conditions) => {
-            if existing.is_none() {
-                return Ok(Err(BlobRefusal::NotFound));
-            }
-            Some(conditions)
+            conditions.check_write(Some(current.ok_or(BlobRefusal::NotFound)?), clock)?;
         }
-        BlobChange::Place { .. } | BlobChange::Remove => None,
-    };
-    if let Some(Err(refusal)) = conditions.map(|conditions| conditions.check_write(current, clock))
-    {
-        return Ok(Err(refusal));
+        BlobChange::DropBlocks(_)
+        | BlobChange::Import { .. }
+        | BlobChange::Place { .. }
+        | BlobChange::Remove => {}
     }
-    let (blob, content) = match (change, &existing) {
-        (BlobChange::Write(new), _) => {
-            let (blob, content) = write_blob(*new, existing.as_ref(), stamp);
-            (blob, Some(content))
-        }
-        (BlobChange::Place { blob, content }, _) => (*blob, Some(content)),
-        (BlobChange::Describe { headers, etag, .. }, Some(existing)) => {
-            let mut blob = existing.clone();
-            headers.apply(&mut blob.headers, &mut blob.md5);
-            blob.lease = lease::after_write(blob.lease.as_ref(), clock);
-            (Blob { etag, modified: stamp.now, ..blob }, None)
-        }
-        (BlobChange::Lease { action, .. }, Some(existing)) => {
-            match lease::act(existing.lease.clone(), action, clock) {
-                Ok(lease) => (Blob { lease, ..existing.clone() }, None),
-                Err(refusal) => return Ok(Err(refusal.into())),
-            }
-        }
-        (_, Some(existing)) => {
-            let usage = update_usage(records.usage(id)?, Some(existing), None, name);
-            records.put_usage(id, usage);
-            records.delete_blob(id, name);
-            return Ok(Ok(BlobOutcome::Deleted));
-        }
-        (_, None) => return Ok(Ok(BlobOutcome::Deleted)),
-    };
-    let before = records.usage(id)?;
-    let usage = update_usage(before, existing.as_ref(), Some(&blob), name);
-    let too_many = usage.blobs > SMALL_BLOBS_MAX && usage.blobs > before.blobs;
-    let too_large = usage.bytes > SMALL_BLOBS_BYTES_MAX && usage.bytes > before.bytes;
-    // Headers are always accepted: the blob has its place already, and they are short.
-    if content.is_some() && (too_many || too_large) {
-        return Ok(Err(BlobRefusal::NoRoom));
+    if change.new_files().iter().any(|file| file.deadline() < clock) {
+        return Err(BlobRefusal::DeadlinePassed);
     }
-    if usage != before {
-        records.put_usage(id, usage);
-    }
-    records.put_blob(id, name, &blob, content);
-    Ok(Ok(BlobOutcome::Blob(Box::new(blob))))
-}
-
-/// The blob after a write. It keeps the creation time and an active lease.
-fn write_blob(new: NewContent, existing: Option<&Blob>, stamp: Stamp) -> (Blob, Bytes) {
-    let lease = existing.and_then(|existing| existing.lease.as_ref());
-    let blob = Blob {
-        created: existing.map_or(stamp.now, |existing| existing.created),
-        modified: stamp.now,
-        md5: new.md5,
-        headers: new.headers,
-        lease: lease::after_write(lease, stamp.lease_clock),
-        // Proposers limit the content to far less than 4 GiB.
-        bytes: new.content.len() as u32,
-        content_tag: new.etag.clone(),
-        etag: new.etag,
-        blocks: Vec::new(),
-    };
-    (blob, new.content)
-}
-
-/// The usage after `old` was replaced by `new`.
-fn update_usage(mut usage: Usage, old: Option<&Blob>, new: Option<&Blob>, name: &str) -> Usage {
-    if let Some(new) = new {
-        usage.blobs += 1;
-        usage.bytes += new.size(name);
-    }
-    if let Some(old) = old {
-        usage.blobs = usage.blobs.saturating_sub(1);
-        usage.bytes = usage.bytes.saturating_sub(old.size(name));
-    }
-    usage
+    Ok(())
 }

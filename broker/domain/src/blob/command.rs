@@ -1,12 +1,13 @@
-//! The commands for containers and small blobs, and their outcomes.
+//! The commands for containers and blobs, and their outcomes.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use super::conditions::Conditions;
+use super::file::FileId;
 use super::lease::{self, LeaseError};
-use super::record::{Blob, Container, ContainerId, HeaderChange};
+use super::record::{Blob, Container, ContainerId, HeaderChange, Segment, StagedBlock};
 use crate::time::UnixMs;
 
 /// The time of a change.
@@ -19,7 +20,7 @@ pub struct Stamp {
     pub lease_clock: UnixMs,
 }
 
-/// A change of a container or of one of its small blobs.
+/// A change of a container or of one of its blobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlobCommand {
     /// The container. The command fails if the container was deleted since it was proposed.
@@ -57,15 +58,28 @@ pub enum BlobAction {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlobChange {
-    /// Creates or replaces the blob.
+    /// Creates or replaces the blob, and deletes its uncommitted blocks.
     Write(Box<NewContent>),
-    /// Stores a blob that was a file, with all its properties.
+    /// Adds an uncommitted block, or replaces the one with the same id.
+    Stage {
+        block: StagedBlock,
+        conditions: Conditions,
+    },
+    /// Deletes the uncommitted blocks that expire at this time or earlier.
+    DropBlocks(UnixMs),
+    /// Stores a blob of an earlier version with all its properties, unless the state has a newer one. If the state has the
+    /// same content as a small blob, only the place of this content changes.
+    Import {
+        blob: Box<Blob>,
+        segments: Vec<Segment>,
+    },
+    /// Stores a small blob with all its properties. Only earlier versions propose this.
     Place {
         /// The blob. `content_tag` is its ETag.
         blob: Box<Blob>,
         content: Bytes,
     },
-    /// Removes the record of the blob, because a larger version was stored as a file.
+    /// Removes the record of the blob, because one node has a larger version. Only earlier versions propose this.
     Remove,
     Describe {
         headers: HeaderChange,
@@ -81,6 +95,22 @@ pub enum BlobChange {
     Delete(Conditions),
 }
 
+impl BlobChange {
+    /// The files that the change adds.
+    pub fn new_files(&self) -> Vec<FileId> {
+        let segments = match self {
+            Self::Write(new) => match &new.content {
+                ContentSource::Files(segments) => segments,
+                ContentSource::Inline(_) | ContentSource::Blocks(_) => &[][..],
+            },
+            Self::Stage { block, .. } => std::slice::from_ref(&block.segment),
+            Self::Import { segments, .. } => segments,
+            _ => &[],
+        };
+        segments.iter().map(|segment| segment.file).collect()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewContent {
     /// The new ETag, quoted.
@@ -89,8 +119,30 @@ pub struct NewContent {
     pub headers: BTreeMap<String, String>,
     /// See [`Blob::md5`].
     pub md5: Option<String>,
-    pub content: Bytes,
+    pub content: ContentSource,
     pub conditions: Conditions,
+}
+
+/// The content that a write stores.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ContentSource {
+    /// At most [`SMALL_BLOB_BYTES_MAX`](super::record::SMALL_BLOB_BYTES_MAX) bytes.
+    Inline(Bytes),
+    /// New files, each of which is on a quorum of its nodes.
+    Files(Vec<Segment>),
+    /// The decoded ids of blocks of the blob.
+    Blocks(Vec<(BlockOrigin, Bytes)>),
+}
+
+/// Where to look for a listed block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BlockOrigin {
+    /// Among the uncommitted blocks first, then among the committed ones.
+    Latest,
+    /// Among the uncommitted blocks.
+    Uncommitted,
+    /// Among the committed blocks.
+    Committed,
 }
 
 /// The outcome of a successful [`BlobCommand`].
@@ -98,7 +150,9 @@ pub struct NewContent {
 pub enum BlobOutcome {
     Container(Container),
     Blob(Box<Blob>),
-    /// The container, blob or record was deleted.
+    /// The block was stored.
+    Staged,
+    /// The container, the blob or its blocks were deleted.
     Deleted,
     /// Some blobs of a deleted container remain.
     Remaining,
@@ -123,7 +177,16 @@ pub enum BlobRefusal {
     NotModified,
     #[error("{0}")]
     Lease(#[from] LeaseError),
-    /// The container has as many replicated blobs as it may have. The blob can be stored as a file.
+    /// The container has as many small blobs as it may have. The blob can be stored as a file.
     #[error("the container has too many small blobs")]
     NoRoom,
+    #[error("the block list contains a block that was not uploaded")]
+    UnknownBlock,
+    #[error("the ids of the uncommitted blocks of a blob must have the same length")]
+    BlockIdLength,
+    #[error("the blob has too many uncommitted blocks")]
+    TooManyBlocks,
+    /// The [deadline](FileId::deadline) of a file has passed, so its copies may have been deleted.
+    #[error("the upload took too long to complete")]
+    DeadlinePassed,
 }

@@ -1,12 +1,14 @@
-//! Containers and small blobs of the hub's own storage, which are replicated. Event processors keep their checkpoints in
-//! such blobs.
+//! Containers and blobs of the hub's own storage, which are replicated.
 //!
-//! A container and its small blobs belong to one partition. [`apply()`] decides there whether a change meets its
-//! [`Conditions`] and the [`lease`] of the blob. Larger blobs are files; the storage moves a blob when its size changes.
+//! A container and its blobs belong to one partition. [`apply()`] decides there whether a change meets its
+//! [`Conditions`] and the [`lease`] of the blob. The content of a small blob, such as the checkpoint of an event processor,
+//! is part of the state. A larger blob is a list of [`file`]s.
 
 pub mod apply;
 pub mod command;
 pub mod conditions;
+mod content;
+pub mod file;
 pub mod lease;
 pub mod memory;
 pub mod record;
@@ -15,7 +17,12 @@ mod tests;
 
 pub use apply::{BlobRecords, apply};
 pub use command::{
-    BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, NewContent, Stamp,
+    BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, BlockOrigin, ContentSource,
+    NewContent, Stamp,
 };
 pub use conditions::{Claim, Conditions, Current};
-pub use record::{Blob, Block, Container, ContainerId, HeaderChange, Usage};
+pub use file::{FileChange, FileId, FileRecord};
+pub use record::{
+    Blob, Block, Container, ContainerId, Content, HeaderChange, Segment, StagedBlock, Staging,
+    Usage,
+};

@@ -1,19 +1,22 @@
-//! The records of containers and small blobs, and their limits.
+//! The records of containers and blobs, and their limits.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use super::conditions::Current;
+use super::file::FileId;
 use super::lease::Lease;
 use crate::time::UnixMs;
 
-/// Largest content of a replicated blob, in bytes. Checkpoints are smaller than 1 KiB; larger blobs would make the log
+/// Largest content in the replicated state, in bytes. Checkpoints are smaller than 1 KiB; larger blobs would make the log
 /// of the partition, and the snapshots of its state, expensive.
 pub const SMALL_BLOB_BYTES_MAX: usize = 64 << 10;
-/// Most blocks of a replicated blob.
-pub const SMALL_BLOB_BLOCKS_MAX: usize = 64;
-/// Most replicated blobs of a container. Further blobs are stored as files.
+/// Most blocks of a blob, as in Azure Blob Storage. It can have as many uncommitted ones.
+pub const BLOCKS_MAX: usize = 50_000;
+/// Most small blobs of a container. Further blobs are stored as files.
 pub const SMALL_BLOBS_MAX: u64 = 100_000;
-/// Most bytes of all replicated blobs of a container, including their names and headers. Further blobs are stored as
+/// Most bytes of all small blobs of a container, including their names and headers. Further blobs are stored as
 /// files.
 pub const SMALL_BLOBS_BYTES_MAX: u64 = 256 << 20;
 /// Added to the size of each blob, for its keys and the remaining properties.
@@ -50,9 +53,9 @@ impl Container {
     }
 }
 
-/// The properties of a replicated blob. Its content is a record of its own, so that a renewed lease does not write the
+/// The properties of a blob. Its content is a record of its own, so that a renewed lease does not write the
 /// content again.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Blob {
     /// Quoted. Changes with every write.
     pub etag: String,
@@ -65,12 +68,52 @@ pub struct Blob {
     /// The lease, if one was acquired and not released.
     pub lease: Option<Lease>,
     /// Length of the content in bytes.
-    pub bytes: u32,
+    pub bytes: u64,
     /// The ETag with which the content was written. The record of the content contains it, too, so that readers never
     /// combine two versions.
     pub content_tag: String,
-    /// The blocks of the content, in order. Empty if it was written in one request.
+    /// The blocks of a small blob, in order. Only earlier versions stored blocks in the state.
     pub blocks: Vec<Block>,
+    /// The number of [`Content::segments`]; 0 for a small blob.
+    pub segments: u32,
+}
+
+/// The content of a blob. At least one of the fields is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Content {
+    /// The content of a small blob.
+    pub inline: Bytes,
+    /// The parts of any other blob, in order. A block that is listed twice has two segments with the same file.
+    pub segments: Vec<Segment>,
+}
+
+/// A part of a blob.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Segment {
+    pub file: FileId,
+    /// Length of the file's content in bytes.
+    pub bytes: u64,
+    /// The decoded block id. Empty if the blob was written in one request.
+    pub block: Bytes,
+}
+
+/// An uncommitted block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StagedBlock {
+    pub segment: Segment,
+    /// The expiry of the URL with which it was uploaded.
+    pub expires: UnixMs,
+}
+
+/// The sums of the uncommitted blocks of a blob, if it has any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Staging {
+    pub blocks: u32,
+    pub bytes: u64,
+    /// The length of each block id in bytes.
+    pub id_bytes: usize,
+    /// No block expires before this time.
+    pub expires: UnixMs,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,16 +130,21 @@ impl Blob {
         Current { etag: &self.etag, modified: self.modified, lease: self.lease.as_ref() }
     }
 
-    /// The bytes that the blob adds to the [`Usage`] of its container.
+    /// Whether the content is in the replicated state.
+    pub fn is_small(&self) -> bool {
+        self.segments == 0
+    }
+
+    /// The bytes that a small blob adds to the [`Usage`] of its container.
     pub fn size(&self, name: &str) -> u64 {
         let headers: usize =
             self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         let blocks: usize = self.blocks.iter().map(|block| block.id.len() + 4).sum();
-        RECORD_BYTES + u64::from(self.bytes) + (name.len() + headers + blocks) as u64
+        RECORD_BYTES + self.bytes + (name.len() + headers + blocks) as u64
     }
 }
 
-/// The replicated blobs of a container.
+/// The small blobs of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub blobs: u64,

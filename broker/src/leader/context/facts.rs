@@ -14,7 +14,6 @@ use super::gateway_changes::GatewayChanges;
 use super::routes::Routes;
 use crate::config::LiveSettings;
 use crate::net::ClientMemory;
-use crate::partition::blob_state::RunningBackups;
 
 /// Finds the certificate authority that signed a client certificate, or the reason for its rejection.
 pub(crate) type ChainVerifier = fn(&[Authority], &PeerCertificate, UnixMs) -> Verdict;
@@ -28,7 +27,6 @@ pub(crate) struct NodeCondition {
     pub(crate) disk: Arc<DiskShares>,
     /// Other nodes of the hub may know only the [previous format](crate::leader::previous_format).
     pub(crate) old_nodes: Arc<AtomicBool>,
-    pub(crate) backups: RunningBackups,
 }
 
 impl NodeCondition {

@@ -1,59 +1,60 @@
 //! Writes the entries of a backup. Everything here blocks, and runs in the thread of a session.
 
-use std::fs::File;
-use std::io::Read;
 use std::ops::ControlFlow;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
 use ironhub_api::commands::COMMANDS_VERSION;
-use ironhub_api::wire;
+use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{Area, StateView};
-use ironhub_cluster::{GroupId, NodeId};
+use ironhub_domain::blob::{FileId, FileRecord};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::time::UnixMs;
 
-use super::READ_FILES;
-use super::format::{BackupEntry, Decoder, ENTRY_BYTES, Header, Missing, PartReader, Piece};
+use super::format::{BackupEntry, ENTRY_BYTES, FilePart, Header, Missing};
 use super::sessions::Output;
-use crate::blob::backup::BlobFiles;
+use crate::blob::BlobError;
+use crate::blob::files::FileExport;
 use crate::leader::stored_settings;
 use crate::node::cluster::Cluster;
 use crate::node::membership::{self, Membership};
 use crate::node::shared_files::NODE_SECRETS;
 use crate::partition::backup;
-use crate::partition::blob_state::RunningBackup;
 
 /// Typical size of the records of a device with a small twin.
 const DEVICE_BYTES: u64 = 300;
-/// Time limit for a part of another node's files.
-const CALL_TIME: Duration = Duration::from_secs(15);
+/// Pause before a second attempt to read a part of a file from another node.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// The hub at the start of a backup.
 pub(super) struct Export {
     cluster: Arc<Cluster>,
-    running: RunningBackup,
     view: Box<dyn StateView>,
     membership: Membership,
+    /// The nodes that may have large blobs of the previous version, which have no records.
+    unreplicated: Vec<u64>,
     created: UnixMs,
 }
 
 impl Export {
-    pub(super) fn new(cluster: Arc<Cluster>, created: UnixMs) -> anyhow::Result<Self> {
-        // Before the view: each blob is then either small in the view, or keeps its files.
-        let running = cluster.condition.backups.begin();
-        let view = cluster.store.view()?;
+    pub(super) async fn new(cluster: Arc<Cluster>, created: UnixMs) -> anyhow::Result<Self> {
         let (membership, _) = cluster.membership()?.context("the list of nodes is missing")?;
-        Ok(Self { cluster, running, view, membership, created })
+        let reports = cluster.reports(&membership).await;
+        let unreplicated = membership.nodes.keys().copied().filter(|node| {
+            reports
+                .get(node)
+                .map_or(!membership.has_files, |it| it.has_previous_files || !it.has_files)
+        });
+        let unreplicated = unreplicated.collect();
+        cluster.keep_files_for_backup();
+        let view = cluster.store.view()?;
+        Ok(Self { cluster, view, membership, unreplicated, created })
     }
 
-    /// Files come first, because they are not part of the view and may be deleted in the meantime.
     pub(super) fn write(self, output: &mut Output) -> anyhow::Result<()> {
-        let Self { cluster, running, view, membership, created } = self;
+        let Self { cluster, view, membership, unreplicated, created } = self;
         let (settings, _) = stored_settings::load(&*cluster.store)?.context("no settings")?;
         let totals = backup::measure(&*view, cluster.partitions)?;
         output.send(&BackupEntry::Header(Header {
@@ -64,21 +65,15 @@ impl Export {
             partitions: cluster.partitions,
             devices: totals.devices,
             events: totals.events,
-            bytes: totals.event_bytes + totals.devices * DEVICE_BYTES,
+            bytes: totals.event_bytes + totals.large_blob_bytes + totals.devices * DEVICE_BYTES,
+            large_blobs: totals.large_blobs,
             clock: membership.clock.to_string(),
         }))?;
-        write_files(&cluster.data_dir, cluster.node, output)?;
-        drop(running);
-        for node in membership.nodes.into_keys().filter(|node| *node != cluster.node.0) {
-            if let Err(error) = copy_files(&cluster, NodeId(node), output) {
-                let reason = format!("{error:#}");
-                output.send(&BackupEntry::Missing(Missing {
-                    node,
-                    file: String::new(),
-                    reason,
-                }))?;
-            }
+        for node in unreplicated {
+            let reason = "the previous version stored them, and they are not replicated yet".into();
+            output.send(&BackupEntry::Missing(Missing { node, file: String::new(), reason }))?;
         }
+        write_files(&cluster, &*view, output)?;
         for area in [Area::Records, Area::Events] {
             write_rows(&*view, area, cluster.partitions, output)?;
         }
@@ -124,84 +119,58 @@ fn rows_entry(area: Area, rows: Vec<(Bytes, Bytes)>) -> BackupEntry {
     }
 }
 
-/// Writes the stream that [`copy_files`] reads on the leader.
-pub(super) fn write_files_only(
-    dir: &Path,
-    node: NodeId,
-    output: &mut Output,
-) -> anyhow::Result<()> {
-    write_files(dir, node, output)?;
-    output.send(&BackupEntry::End)
-}
-
-/// Writes the large blobs of this node. A blob that cannot be read is listed as missing.
-fn write_files(dir: &Path, node: NodeId, output: &mut Output) -> anyhow::Result<()> {
-    let files = BlobFiles::new(dir);
-    output.send(&BackupEntry::FilesOfNode { bytes: files.measure()? })?;
-    let mut batch = FileBatch { output, pieces: Vec::new(), bytes: 0 };
-    files.visit_folders(|folder| match batch.add_blob(&files, folder) {
-        Err(error) if !batch.output.is_closed() => {
-            let file = files.describe(folder);
-            let reason = format!("{error:#}");
-            batch.output.send(&BackupEntry::Missing(Missing { node: node.0, file, reason }))
+/// Writes the files that have a record in the view. A file that cannot be read is listed as missing.
+fn write_files(cluster: &Cluster, view: &dyn StateView, output: &mut Output) -> anyhow::Result<()> {
+    let mut batch = FileBatch { cluster, output, parts: Vec::new(), bytes: 0 };
+    for group in (1..=cluster.partitions).map(GroupId) {
+        for shard in 0..=u8::MAX {
+            for (id, file) in backup::read_files(view, group, shard)? {
+                batch.add(id, file)?;
+            }
         }
-        added => added,
-    })?;
+    }
     batch.flush()
 }
 
-/// Collects pieces of files until they fill an entry.
+/// Collects parts of files until they fill an entry.
 struct FileBatch<'a> {
+    cluster: &'a Cluster,
     output: &'a mut Output,
-    pieces: Vec<Piece>,
+    parts: Vec<FilePart>,
     bytes: usize,
 }
 
 impl FileBatch<'_> {
-    fn add_blob(&mut self, files: &BlobFiles, folder: &str) -> anyhow::Result<()> {
-        let Some(blob) = files.pin(folder)? else { return Ok(()) };
-        for (name, path) in blob.files() {
-            let file = File::open(path)?;
-            let mut rest = file.metadata()?.len();
-            // An empty file needs a piece, too.
-            for _ in 0..rest.div_ceil(ENTRY_BYTES as u64).max(1) {
-                let mut content = vec![0; rest.min(ENTRY_BYTES as u64) as usize];
-                (&file).read_exact(&mut content)?;
-                rest -= content.len() as u64;
-                self.bytes += folder.len() + name.len() + content.len();
-                let content = content.into();
-                self.pieces.push(Piece { folder: folder.into(), file: name.into(), content });
-                if self.bytes >= ENTRY_BYTES {
-                    self.flush()?;
+    fn add(&mut self, id: FileId, file: FileRecord) -> anyhow::Result<()> {
+        let mut export = FileExport::new(self.cluster.files()?, id, file.bytes);
+        loop {
+            let mut next = self.output.runtime.block_on(export.next());
+            if matches!(next, Err(BlobError::Unavailable(_))) {
+                std::thread::sleep(RETRY_DELAY);
+                next = self.output.runtime.block_on(export.next());
+            }
+            let content = match next {
+                Ok(Some(content)) => content,
+                Ok(None) => return Ok(()),
+                Err(error) => {
+                    let missing = Missing {
+                        node: self.cluster.node.0,
+                        file: file.owner,
+                        reason: error.to_string(),
+                    };
+                    return self.output.send(&BackupEntry::Missing(missing));
                 }
+            };
+            self.bytes += id.0.len() + content.len();
+            self.parts.push(FilePart { id, content });
+            if self.bytes >= ENTRY_BYTES {
+                self.flush()?;
             }
         }
-        Ok(())
     }
 
     fn flush(&mut self) -> anyhow::Result<()> {
         self.bytes = 0;
-        self.output.send(&BackupEntry::Files { pieces: std::mem::take(&mut self.pieces) })
+        self.output.send(&BackupEntry::Files { parts: std::mem::take(&mut self.parts) })
     }
-}
-
-/// Copies the large blobs of another node.
-fn copy_files(cluster: &Cluster, node: NodeId, output: &mut Output) -> anyhow::Result<()> {
-    let peers = cluster.peers.get().context("the cluster port is not open")?;
-    let runtime = output.runtime.clone();
-    let id: u64 = rand::random();
-    let mut decoder = Decoder::new(PartReader::new(|part| {
-        let body = Bytes::from(wire::encode(&(id, part)));
-        let mut answer = runtime.block_on(peers.call(node, READ_FILES, body.clone(), CALL_TIME));
-        // The node has answered before, so the connection may only have been interrupted.
-        if answer.is_err() && part > 0 {
-            std::thread::sleep(RETRY_DELAY);
-            answer = runtime.block_on(peers.call(node, READ_FILES, body, CALL_TIME));
-        }
-        Ok(wire::decode(answer?)?)
-    }))?;
-    while let Some(entry) = decoder.read()? {
-        output.send(&entry)?;
-    }
-    Ok(())
 }

@@ -13,6 +13,7 @@ use std::io::{self, ErrorKind, Read};
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use ironhub_api::{choice, message, wire};
+use ironhub_domain::blob::FileId;
 use ring::digest::{self, SHA256, SHA256_OUTPUT_LEN};
 
 const MAGIC: &[u8; 17] = b"ironhub backup 1\n";
@@ -25,12 +26,8 @@ pub const ENTRY_BYTES_MAX: usize = 64 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupEntry {
     Header(Header),
-    /// The files of a node follow, with about this number of bytes.
-    FilesOfNode {
-        bytes: u64,
-    },
     Files {
-        pieces: Vec<Piece>,
+        parts: Vec<FilePart>,
     },
     Missing(Missing),
     /// Keys and values of the state store.
@@ -57,17 +54,18 @@ pub struct Header {
     pub partitions: u32,
     pub devices: u64,
     pub events: u64,
-    /// Estimated size of records and events, for progress bars.
+    /// Estimated size of records, events and files, for progress bars.
     pub bytes: u64,
     /// The history of the hub's clock as JSON, which keeps events from expiring early.
     pub clock: String,
+    /// Blobs that consist of files.
+    pub large_blobs: u64,
 }
 
-/// The next bytes of a file of a large blob.
+/// The next bytes of a file, whose checksums follow its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
-    pub folder: String,
-    pub file: String,
+pub struct FilePart {
+    pub id: FileId,
     pub content: Bytes,
 }
 
@@ -82,17 +80,17 @@ pub struct Missing {
 
 choice!(BackupEntry {
     1 Header(header),
-    2 FilesOfNode { 1 bytes },
-    3 Files { 1 pieces },
     4 Missing(missing),
     5 Records { 1 rows },
     6 Events { 1 rows },
-    7 End
+    7 End,
+    8 Files { 1 parts }
 });
 message!(Header {
-    1 version, 2 commands_version, 3 hostname, 4 created, 5 partitions, 6 devices, 7 events, 8 bytes, 9 clock
+    1 version, 2 commands_version, 3 hostname, 4 created, 5 partitions, 6 devices, 7 events, 8 bytes, 9 clock,
+    10 large_blobs
 });
-message!(Piece { 1 folder, 2 file, 3 content });
+message!(FilePart { 1 id, 2 content });
 message!(Missing { 1 node, 2 file, 3 reason });
 
 /// The checksum of the previous frame.

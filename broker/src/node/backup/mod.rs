@@ -1,8 +1,8 @@
 //! Backups of a running hub, and new data directories from them (docs/BACKUP.md).
 //!
 //! The node that leads takes one view of its state store, which contains all partitions at the same moment. A thread
-//! (`export.rs`) turns this view and the large files of all nodes into a stream of entries (`format.rs`). A client pulls
-//! the stream part by part (`sessions.rs`), and the leader pulls the files of other nodes in the same way.
+//! (`export.rs`) turns this view and the files that it names into a stream of entries (`format.rs`). A client pulls
+//! the stream part by part (`sessions.rs`). Meanwhile no node deletes a file.
 
 mod export;
 pub mod format;
@@ -11,8 +11,6 @@ mod sessions;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use ironhub_api::wire;
 use ironhub_cluster::GroupId;
 use ironhub_domain::HubError;
 use ironhub_domain::time::UnixMs;
@@ -25,9 +23,6 @@ use crate::partition::Partition;
 use export::Export;
 pub(super) use sessions::Sessions;
 
-/// The call with which the leader reads a part of another node's files. The first part starts the session.
-pub(super) const READ_FILES: &str = "v2/read-backup-files";
-
 impl Cluster {
     /// Starts a backup with everything that was acknowledged before this call. Its id is the time of its start.
     pub(super) async fn begin_backup(self: &Arc<Self>) -> Result<Value, HubError> {
@@ -35,7 +30,7 @@ impl Cluster {
         self.share_files(&self.partition(GroupId(0))?).await.map_err(internal_error)?;
         let partitions = self.partitions();
         futures_util::future::try_join_all(partitions.iter().map(Partition::read_barrier)).await?;
-        let export = Export::new(self.clone(), created).map_err(internal_error)?;
+        let export = Export::new(self.clone(), created).await.map_err(internal_error)?;
         let id = self.backups.start(created.0, move |output| export.write(output))?;
         Ok(json!({ "id": id.to_string(), "hub": hex::encode(&self.hub.0[..4]) }))
     }
@@ -57,16 +52,5 @@ impl Cluster {
         let latest = membership.map(|(hub, _)| hub.latest_backup).filter(|time| *time > 0);
         let running: Vec<String> = self.backups.ids().iter().map(u64::to_string).collect();
         Ok(json!({ "latest": latest.map(|time| UnixMs(time).iso8601()), "running": running }))
-    }
-
-    /// Answers [`READ_FILES`].
-    pub(super) async fn answer_read_files(&self, body: Bytes) -> anyhow::Result<Bytes> {
-        let (id, part): (u64, u64) = wire::decode(body)?;
-        if part == 0 {
-            let dir = self.data_dir.clone();
-            let node = self.node;
-            self.backups.start(id, move |output| export::write_files_only(&dir, node, output))?;
-        }
-        Ok(wire::encode(&self.backups.read(id, part).await?).into())
     }
 }

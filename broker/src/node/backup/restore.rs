@@ -26,7 +26,7 @@ use ironhub_domain::time::UnixMs;
 use ironhub_peer::Authority;
 
 use super::format::{BackupEntry, Header};
-use crate::blob::backup::BlobRestorer;
+use crate::blob::files::restore_file;
 use crate::node::identity::{NODE_FILE, NodeFile};
 use crate::node::membership::{Membership, store_membership};
 use crate::node::shared_files::{self, SharedFiles};
@@ -58,7 +58,6 @@ pub struct Restore {
     header: Header,
     log: Arc<dyn LogStore>,
     store: Arc<dyn StateStore>,
-    blobs: BlobRestorer,
     /// Declared after the stores, so that it is deleted after they are closed.
     staging: Staging,
 }
@@ -108,21 +107,18 @@ impl Restore {
         remove_dir(&staging.new)?;
         fs::create_dir(&staging.new)?;
         let (log, store) = storage::open(&staging.new)?;
-        let blobs = BlobRestorer::new(&staging.new);
-        Ok(Self { header: header.clone(), log, store, blobs, staging })
+        Ok(Self { header: header.clone(), log, store, staging })
     }
 
     pub fn apply(&mut self, entry: BackupEntry) -> anyhow::Result<()> {
         match entry {
             BackupEntry::Records { rows } => self.write_rows(Area::Records, rows)?,
             BackupEntry::Events { rows } => self.write_rows(Area::Events, rows)?,
-            BackupEntry::Files { pieces } => {
-                for piece in pieces {
-                    self.blobs.append(&piece.folder, &piece.file, &piece.content)?;
+            BackupEntry::Files { parts } => {
+                for part in parts {
+                    restore_file(&self.staging.new, part.id, &part.content)?;
                 }
             }
-            // The previous node may have failed in the middle of a blob.
-            BackupEntry::FilesOfNode { .. } => self.blobs.discard_partial()?,
             BackupEntry::Header(_) | BackupEntry::Missing(_) | BackupEntry::End => {}
         }
         Ok(())
@@ -142,9 +138,8 @@ impl Restore {
     }
 
     /// Makes the written data the hub in the data directory. Returns the directory to which an earlier hub was moved.
-    pub async fn finish(mut self, now: UnixMs) -> anyhow::Result<Option<PathBuf>> {
+    pub async fn finish(self, now: UnixMs) -> anyhow::Result<Option<PathBuf>> {
         let new = &self.staging.new;
-        self.blobs.discard_partial()?;
         backup::skip_lost_offsets(&*self.store, self.header.partitions)?;
         SharedFiles::load(&*self.store)?.write(new)?;
         secrets::write_authorities(new, &[Authority::generate()?])?;

@@ -40,10 +40,6 @@ impl Output {
     pub(super) fn send(&mut self, entry: &BackupEntry) -> anyhow::Result<()> {
         self.parts.blocking_send(Ok(self.encoder.encode(entry))).ok().context("nobody reads it")
     }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.parts.is_closed()
-    }
 }
 
 struct Session {
@@ -162,17 +158,20 @@ impl Sessions {
         self.sessions.lock().remove(&id);
     }
 
-    pub(super) fn ids(&self) -> Vec<u64> {
+    pub(in crate::node) fn ids(&self) -> Vec<u64> {
         self.sessions.lock().keys().copied().collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::format::Header;
     use super::*;
 
     fn write_forever(output: &mut Output) -> anyhow::Result<()> {
-        (0..).try_for_each(|bytes| output.send(&BackupEntry::FilesOfNode { bytes }))
+        (0..).try_for_each(|bytes| {
+            output.send(&BackupEntry::Header(Header { bytes, ..Header::default() }))
+        })
     }
 
     #[tokio::test]

@@ -1,14 +1,16 @@
-//! Reads containers and small blobs.
+//! Reads containers, blobs, uncommitted blocks and files.
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
+use ironhub_api::records::Record;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
-use ironhub_domain::blob::{Blob, Container, ContainerId};
+use ironhub_domain::blob::{
+    Blob, Container, ContainerId, Content, FileId, FileRecord, StagedBlock, Staging,
+};
 use ironhub_domain::time::UnixMs;
 
-use crate::partition::keys::blobs as keys;
+use crate::partition::keys::{KeyRange, blobs as keys};
 use crate::partition::record_source::{RecordSource, damage_error, decode};
 
 /// Most attempts to read a blob whose content is replaced again and again.
@@ -45,7 +47,7 @@ pub fn deleted_blob_containers(
     store.list(&range, usize::MAX, |key, _| Ok(keys::deleted_container_id(key)))
 }
 
-/// Returns a small blob without its content.
+/// Returns a blob without its content.
 pub fn blob(
     store: &dyn StateStore,
     group: GroupId,
@@ -55,29 +57,30 @@ pub fn blob(
     store.read(&keys::blob(group, container, name))
 }
 
-/// Returns a small blob with its content.
+/// Returns a blob with its content.
 pub fn blob_with_content(
     store: &dyn StateStore,
     group: GroupId,
     container: &ContainerId,
     name: &str,
-) -> Result<Option<(Blob, Bytes)>, StorageError> {
+) -> Result<Option<(Blob, Content)>, StorageError> {
     for _ in 0..READS_MAX {
         let Some(blob) = blob(store, group, container, name)? else { return Ok(None) };
-        if blob.bytes == 0 {
-            return Ok(Some((blob, Bytes::new())));
+        if blob.bytes == 0 && blob.is_small() {
+            return Ok(Some((blob, Content::default())));
         }
         // Otherwise the blob was replaced or deleted between the two reads.
         if let Some(stored) = store.read(&keys::content(group, container, name))?
             && stored.tag == blob.content_tag
         {
-            return Ok(Some((blob, stored.content)));
+            let content = Content { inline: stored.content, segments: stored.segments };
+            return Ok(Some((blob, content)));
         }
     }
     Err(damage_error("blob", "its content is missing"))
 }
 
-/// Visits the small blobs of a container in the order of their names, starting at `from`, until the visitor returns
+/// Visits the blobs of a container in the order of their names, starting at `from`, until the visitor returns
 /// `Break`.
 pub fn visit_blobs(
     store: &dyn StateStore,
@@ -86,10 +89,68 @@ pub fn visit_blobs(
     from: &str,
     visit: &mut dyn FnMut(&str, Blob) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    store.try_scan(&keys::blobs(group, container, from), |key, value| {
-        let blob = decode(value)?;
+    visit_names(store, &keys::blobs(group, container, from), container, visit)
+}
+
+/// Like [`visit_blobs`], for the names that have uncommitted blocks.
+pub fn visit_stagings(
+    store: &dyn StateStore,
+    group: GroupId,
+    container: &ContainerId,
+    from: &str,
+    visit: &mut dyn FnMut(&str, Staging) -> ControlFlow<()>,
+) -> Result<(), StorageError> {
+    visit_names(store, &keys::stagings(group, container, from), container, visit)
+}
+
+fn visit_names<R: Record>(
+    store: &dyn StateStore,
+    range: &KeyRange,
+    container: &ContainerId,
+    visit: &mut dyn FnMut(&str, R) -> ControlFlow<()>,
+) -> Result<(), StorageError> {
+    store.try_scan(range, |key, value| {
         let name =
             keys::blob_name(container, key).ok_or_else(|| damage_error("blob", "invalid key"))?;
-        Ok(visit(name, blob))
+        Ok(visit(name, decode(value)?))
     })
+}
+
+/// Returns an uncommitted block.
+pub fn staged_block(
+    store: &dyn StateStore,
+    group: GroupId,
+    container: &ContainerId,
+    name: &str,
+    id: &[u8],
+) -> Result<Option<StagedBlock>, StorageError> {
+    store.read(&keys::block(group, container, name, id))
+}
+
+/// Returns the uncommitted blocks of a blob, in the order of their ids.
+pub fn staged_blocks(
+    store: &dyn StateStore,
+    group: GroupId,
+    container: &ContainerId,
+    name: &str,
+) -> Result<Vec<StagedBlock>, StorageError> {
+    store.read_all(&keys::blocks(group, container, name))
+}
+
+/// Returns the record of a file.
+pub fn file(
+    store: &dyn StateStore,
+    group: GroupId,
+    id: FileId,
+) -> Result<Option<FileRecord>, StorageError> {
+    store.read(&keys::file(group, id))
+}
+
+/// Returns the files of a [shard](FileId::shard) in a partition.
+pub fn file_ids(
+    store: &dyn StateStore,
+    group: GroupId,
+    shard: u8,
+) -> Result<Vec<FileId>, StorageError> {
+    store.list(&keys::files(group, shard), usize::MAX, |key, _| Ok(keys::file_id(key)))
 }

@@ -1,14 +1,17 @@
-//! Tests containers and small blobs: their commands, their records, and lists.
+//! Tests containers and blobs: their commands, their records, and lists.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use ironhub_api::commands::decode;
+use ironhub_cluster::partition::limits::COMMAND_BYTES_MAX;
 use ironhub_domain::blob::lease::{Action, Lease};
+use ironhub_domain::blob::record::BLOCKS_MAX;
 use ironhub_domain::blob::{
-    Blob, BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Block, Claim, Conditions,
-    ContainerId, HeaderChange, NewContent, Stamp,
+    Blob, BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Block, BlockOrigin, Claim,
+    Conditions, ContainerId, Content, ContentSource, FileId, HeaderChange, NewContent, Segment,
+    StagedBlock, Stamp,
 };
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
@@ -49,9 +52,24 @@ fn write(etag: &str, content: &'static str) -> BlobChange {
         etag: etag.into(),
         headers: headers(),
         md5: Some("md5".into()),
-        content: Bytes::from_static(content.as_bytes()),
+        content: ContentSource::Inline(Bytes::from_static(content.as_bytes())),
         conditions: Conditions::default(),
     }))
+}
+
+fn replace(content: ContentSource) -> BlobChange {
+    let BlobChange::Write(new) = write("\"e1\"", "") else { unreachable!() };
+    BlobChange::Write(Box::new(NewContent { content, ..*new }))
+}
+
+fn segment(shard: u8) -> Segment {
+    let file = FileId::new(u64::from(shard) << 56, 0, UnixMs(5000), 0);
+    Segment { file, bytes: 3, block: vec![shard; 64].into() }
+}
+
+fn stage(shard: u8) -> BlobChange {
+    let block = StagedBlock { segment: segment(shard), expires: UnixMs(7) };
+    BlobChange::Stage { block, conditions: Conditions::default() }
 }
 
 fn names(rig: &Rig, number: u32, from: &str) -> Vec<String> {
@@ -84,6 +102,7 @@ fn blob_commands_can_be_decoded() {
         bytes: 3,
         content_tag: "\"e1\"".into(),
         blocks: vec![Block { id: "AAAA".into(), bytes: 3 }],
+        segments: 1,
     };
     let describe = |headers| BlobChange::Describe {
         headers,
@@ -94,6 +113,14 @@ fn blob_commands_can_be_decoded() {
     let no_id = Conditions { claim: Some(Claim(None)), ..Conditions::default() };
     let changes = [
         write("\"e1\"", "one"),
+        replace(ContentSource::Files(vec![segment(1)])),
+        replace(ContentSource::Blocks(vec![
+            (BlockOrigin::Committed, segment(1).block);
+            BLOCKS_MAX
+        ])),
+        stage(1),
+        BlobChange::DropBlocks(UnixMs(7)),
+        BlobChange::Import { blob: Box::new(blob.clone()), segments: vec![segment(1)] },
         BlobChange::Place { blob: Box::new(blob), content: Bytes::from_static(b"abc") },
         BlobChange::Remove,
         describe(HeaderChange::Metadata(headers())),
@@ -116,6 +143,7 @@ fn blob_commands_can_be_decoded() {
     for action in actions {
         let command = command(7, action);
         assert_eq!(decode(&commands::encode(&command)).unwrap(), command);
+        assert!(commands::encode(&command).len() <= COMMAND_BYTES_MAX);
     }
 }
 
@@ -133,11 +161,11 @@ fn blobs_are_listed_in_order_and_read_with_their_content() {
     };
     let (blob, content) = read(&rig, "a").unwrap();
     assert_eq!(
-        (blob.etag.as_str(), blob.headers, &content[..]),
+        (blob.etag.as_str(), blob.headers, &content.inline[..]),
         ("\"e1\"", headers(), &b"one"[..])
     );
     apply(&mut rig, 1, change("a", write("\"e2\"", ""))).unwrap();
-    assert_eq!(read(&rig, "a").unwrap().1, Bytes::new());
+    assert_eq!(read(&rig, "a").unwrap().1, Content::default());
     apply(&mut rig, 1, change("a", BlobChange::Delete(Conditions::default()))).unwrap();
     assert_eq!(read(&rig, "a"), None);
     let clock = records::lease_clock(&*rig.store, GROUP).unwrap();
@@ -155,6 +183,13 @@ fn a_deleted_container_is_cleared_and_leaves_no_records() {
     for number in 0..600 {
         apply(&mut rig, 1, change(&format!("{number}"), write("\"e1\"", "one"))).unwrap();
     }
+    apply(&mut rig, 1, change("0", replace(ContentSource::Files(vec![segment(0)])))).unwrap();
+    apply(&mut rig, 1, change("1", stage(1))).unwrap();
+    apply(&mut rig, 1, change("10 uncommitted", stage(255))).unwrap();
+    for shard in [0, 1, 255] {
+        assert_eq!(records::file_ids(&*rig.store, GROUP, shard).unwrap(), [segment(shard).file]);
+    }
+    assert_eq!(records::staged_blocks(&*rig.store, GROUP, &id(1), "1").unwrap().len(), 1);
     apply(&mut rig, 1, BlobAction::Delete(Conditions::default())).unwrap();
     // The new container has none of the old blobs, and keeps its own.
     apply(&mut rig, 2, create()).unwrap();

@@ -131,7 +131,12 @@ fn if_there_are_too_many_notices_the_oldest_are_deleted() {
     let mut logs = Logs::default();
     let mut change = |work: &mut dyn FnMut(&mut Transaction<'_, '_>)| {
         let mut tx = StateTx::new(&store, GROUP);
-        work(&mut Transaction { group: GROUP, logs: &mut logs, tx: &mut tx });
+        work(&mut Transaction {
+            group: GROUP,
+            logs: &mut logs,
+            files: &mut Vec::new(),
+            tx: &mut tx,
+        });
         store.write(&tx.into_changes()).unwrap();
     };
     let read = |from| records::notices(&store, GROUP, NoticeKind::Feedback, from, 1).unwrap();

@@ -1,9 +1,11 @@
-//! Containers and small blobs.
+//! Containers and blobs.
 
-use bytes::Bytes;
 use ironhub_api::records::BlobContent;
 use ironhub_cluster::storage::StorageError;
-use ironhub_domain::blob::{Blob, BlobRecords, Container, ContainerId, Usage};
+use ironhub_domain::blob::{
+    Blob, BlobRecords, Container, ContainerId, Content, FileChange, FileId, FileRecord, Segment,
+    StagedBlock, Staging, Usage,
+};
 use ironhub_domain::time::UnixMs;
 
 use super::Transaction;
@@ -35,19 +37,20 @@ impl BlobRecords for Transaction<'_, '_> {
         self.tx.put(keys::deleted_container(self.group, id), Vec::new());
     }
 
-    fn clear_container(&mut self, id: &ContainerId, max: usize) -> Result<bool, StorageError> {
-        let names = self.tx.list(&keys::blobs(self.group, id, ""), max, |key, _| {
-            let name =
-                keys::blob_name(id, key).ok_or_else(|| damage_error("blob", "invalid key"))?;
-            Ok(Some(name.to_owned()))
-        })?;
-        let remaining = names.len() == max;
-        names.iter().for_each(|name| self.delete_blob(id, name));
-        if !remaining {
-            self.delete(keys::usage(self.group, id));
-            self.tx.delete(keys::deleted_container(self.group, id));
+    fn forget_container(&mut self, id: &ContainerId) {
+        self.delete(keys::usage(self.group, id));
+        self.tx.delete(keys::deleted_container(self.group, id));
+    }
+
+    fn names(&self, id: &ContainerId, max: usize) -> Result<Vec<String>, StorageError> {
+        let mut names = Vec::new();
+        for range in [keys::blobs(self.group, id, ""), keys::stagings(self.group, id, "")] {
+            names.extend(self.tx.list(&range, max - names.len(), |key, _| {
+                let name = keys::blob_name(id, key);
+                Ok(Some(name.ok_or_else(|| damage_error("blob", "invalid key"))?.to_owned()))
+            })?);
         }
-        Ok(remaining)
+        Ok(names)
     }
 
     fn usage(&self, id: &ContainerId) -> Result<Usage, StorageError> {
@@ -67,14 +70,14 @@ impl BlobRecords for Transaction<'_, '_> {
         container: &ContainerId,
         name: &str,
         blob: &Blob,
-        content: Option<Bytes>,
+        content: Option<Content>,
     ) {
-        if let Some(content) = content {
+        if let Some(Content { inline: content, segments }) = content {
             let key = keys::content(self.group, container, name);
-            if content.is_empty() {
+            if content.is_empty() && segments.is_empty() {
                 self.delete(key);
             } else {
-                self.put(key, &BlobContent { tag: blob.content_tag.clone(), content });
+                self.put(key, &BlobContent { tag: blob.content_tag.clone(), content, segments });
             }
         }
         self.put(keys::blob(self.group, container, name), blob);
@@ -83,5 +86,61 @@ impl BlobRecords for Transaction<'_, '_> {
     fn delete_blob(&mut self, container: &ContainerId, name: &str) {
         self.delete(keys::blob(self.group, container, name));
         self.delete(keys::content(self.group, container, name));
+    }
+
+    fn segments(&self, container: &ContainerId, name: &str) -> Result<Vec<Segment>, StorageError> {
+        let content = self.tx.read(&keys::content(self.group, container, name))?;
+        Ok(content.map(|content| content.segments).unwrap_or_default())
+    }
+
+    fn staging(
+        &self,
+        container: &ContainerId,
+        name: &str,
+    ) -> Result<Option<Staging>, StorageError> {
+        self.tx.read(&keys::staging(self.group, container, name))
+    }
+
+    fn set_staging(&mut self, container: &ContainerId, name: &str, staging: Option<Staging>) {
+        let key = keys::staging(self.group, container, name);
+        match staging {
+            Some(staging) => self.put(key, &staging),
+            None => self.delete(key),
+        }
+    }
+
+    fn block(
+        &self,
+        container: &ContainerId,
+        name: &str,
+        id: &[u8],
+    ) -> Result<Option<StagedBlock>, StorageError> {
+        self.tx.read(&keys::block(self.group, container, name, id))
+    }
+
+    fn blocks(
+        &self,
+        container: &ContainerId,
+        name: &str,
+    ) -> Result<Vec<StagedBlock>, StorageError> {
+        self.tx.read_all(&keys::blocks(self.group, container, name))
+    }
+
+    fn put_block(&mut self, container: &ContainerId, name: &str, block: &StagedBlock) {
+        self.put(keys::block(self.group, container, name, &block.segment.block), block);
+    }
+
+    fn delete_block(&mut self, container: &ContainerId, name: &str, id: &[u8]) {
+        self.delete(keys::block(self.group, container, name, id));
+    }
+
+    fn put_file(&mut self, id: FileId, file: &FileRecord) {
+        self.put(keys::file(self.group, id), file);
+        self.files.push(FileChange::Added(id));
+    }
+
+    fn release_file(&mut self, id: FileId) {
+        self.delete(keys::file(self.group, id));
+        self.files.push(FileChange::Released(id));
     }
 }

@@ -98,7 +98,7 @@ async fn blob_is_written_read_inspected_and_deleted() {
     let delete = endpoint.url_for("d1/my file.txt", "d", "");
     assert_eq!(endpoint.ask(&format!("DELETE {delete}"), "").await.summary(), "202");
     assert_eq!(endpoint.get("d1/my file.txt", "").await.summary(), "404 BlobNotFound");
-    assert_eq!(endpoint.files(), 0);
+    assert_eq!(endpoint.used_files(), 0);
 }
 
 #[tokio::test]

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use futures_util::stream;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::sockets::connect;
 use super::*;
-use crate::quota::{FILE_BYTES, Quota};
-use crate::transfer_slots::TRANSFERS_PER_DEVICE_MAX;
+use crate::quota::FILE_BYTES;
+use crate::transfer_slots::{STALLED_TIME, TRANSFERS_PER_DEVICE_MAX};
 
 /// Makes a test fail instead of hanging.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -57,35 +60,78 @@ async fn stalled_requests_do_not_block_lists_or_other_devices() {
         .expect("others wait for a device that sends nothing");
 }
 
+fn with_quota(bytes: u64) -> Endpoint {
+    let endpoint = Endpoint::new();
+    endpoint.service.quota.set_max(Some(bytes));
+    endpoint
+}
+
 #[tokio::test]
 async fn deleting_blobs_frees_the_quota_of_a_device() {
-    let quota = Quota::new(Some(2 * FILE_BYTES + 100));
-    let endpoint = Endpoint::with(|service| service.quota = quota);
+    let endpoint = with_quota(2 * FILE_BYTES + 100);
     let full = "403 UploadQuotaExceeded";
     assert_eq!(endpoint.put("d1/a", "x".repeat(90)).await.summary(), "201");
     assert_eq!(endpoint.put("d1/b", "x".repeat(11)).await.summary(), full);
     assert_eq!(endpoint.put_block("d1/b", "AAAA", "x".repeat(10)).await.summary(), "201");
     assert_eq!(endpoint.put_block("d1/b", "BBBB", "").await.summary(), full);
     assert_eq!(endpoint.put("d2/a", "x".repeat(90)).await.summary(), "201");
-    // Uncommitted blocks count, too, even after a scan of the files.
-    endpoint.service.sweep(NOW).await.unwrap();
-    assert_eq!(endpoint.put("d1/c", "").await.summary(), full);
 
     let name = BlobName::new("d1/a".into()).unwrap();
     let uploads = endpoint.service.containers.uploads();
     uploads.delete(&name, Default::default(), uploads.stamp(NOW)).await.unwrap();
-    let stored = async {
-        while endpoint.put("d1/a", "").await.summary() == full {
-            endpoint.service.sweep(NOW).await.unwrap();
+    assert_eq!(endpoint.put_block("d1/b", "BBBB", "x".repeat(90)).await.summary(), "201");
+}
+
+#[tokio::test]
+async fn repeated_and_abandoned_uploads_do_not_use_up_the_quota() {
+    let endpoint = with_quota(2 * FILE_BYTES + 100);
+    let half = "x".repeat(50);
+    let xml = "<BlockList><Latest>AAAA</Latest><Latest>BBBB</Latest></BlockList>";
+    // An earlier URL for the same blob, with other block ids.
+    let resource = Resource::Blob(endpoint.service.containers.uploads_name(), "d1/c");
+    let token = endpoint.service.key.current().token(resource, UPLOAD, UnixMs(UNTIL.0 - 1000));
+    for blob in ["d1/a", "d1/b"] {
+        assert_eq!(endpoint.put_block(blob, "AAAA", half.clone()).await.summary(), "201");
+    }
+    let earlier = format!("PUT /{CONTAINER}/d1/c{token}&comp=block&blockid=ZZZZ");
+    assert_eq!(endpoint.ask(&earlier, half.clone()).await.summary(), "201");
+    for _upload in 0..3 {
+        for block in ["AAAA", "AAAA", "BBBB", "BBBB"] {
+            assert_eq!(endpoint.put_block("d1/c", block, half.clone()).await.summary(), "201");
         }
-    };
-    tokio::time::timeout(PATIENCE, stored).await.expect("deleting makes no room");
+        assert_eq!(endpoint.put_list("d1/c", xml).await.summary(), "201");
+    }
+    assert_eq!(endpoint.used_files(), 2);
+    assert_eq!(endpoint.put("d1/d", "x").await.summary(), "403 UploadQuotaExceeded");
+}
+
+#[tokio::test(start_paused = true)]
+async fn broken_connections_do_not_keep_the_quota_or_the_slots_of_their_device() {
+    for (quota, transfers) in [(FILE_BYTES + 100, 1), (u64::MAX, TRANSFERS_PER_DEVICE_MAX)] {
+        let endpoint = with_quota(quota);
+        let request = Request::put(endpoint.url("d1/a", "")).header("x-ms-blob-type", "BlockBlob");
+        let (head, ()) = request.body(()).unwrap().into_parts();
+        for _ in 0..transfers {
+            let silent = StreamBody::new(stream::pending::<Result<Frame<Bytes>, io::Error>>());
+            let mut request = Request::from_parts(head.clone(), silent);
+            let connection = Abort::default();
+            request.extensions_mut().insert(connection.clone());
+            let service = endpoint.service.clone();
+            tokio::spawn(async move {
+                tokio::select! {
+                    _ = handle(request, &service, NOW) => {}
+                    () = connection.wait() => {}
+                }
+            });
+        }
+        tokio::time::sleep(STALLED_TIME * 2).await;
+        assert_eq!(endpoint.put("d1/a", "x").await.summary(), "201");
+    }
 }
 
 #[tokio::test]
 async fn copies_and_lists_of_blocks_have_the_limits_of_uploads() {
-    let quota = Quota::new(Some(2 * FILE_BYTES + 100));
-    let endpoint = Endpoint::with(|service| service.quota = quota);
+    let endpoint = with_quota(2 * FILE_BYTES + 100);
     assert_eq!(endpoint.put("d1/a", "x".repeat(60)).await.summary(), "201");
     let source = format!("https://hub.test{}", endpoint.url("d1/a", ""));
     let copy = |to: &str| {
@@ -93,14 +139,15 @@ async fn copies_and_lists_of_blocks_have_the_limits_of_uploads() {
     };
     assert_eq!(endpoint.ask(&copy("d1/b"), "").await.summary(), "403 UploadQuotaExceeded");
     assert_eq!(endpoint.put_block("d1/c", "AAAA", "x").await.summary(), "201");
-    endpoint.free.store(RESERVE - 1, Ordering::Relaxed);
+    endpoint.node.free.store(RESERVE - 1, Ordering::Relaxed);
     let list = endpoint.put_list("d1/c", "<BlockList><Latest>AAAA</Latest></BlockList>").await;
     assert_eq!(list.summary(), "507 InsufficientStorage");
 }
 
 #[tokio::test]
 async fn files_expire_after_the_retention_time() {
-    let endpoint = Endpoint::with(|service| service.retention_ms = Some(1000).into());
+    let endpoint = Endpoint::new();
+    *endpoint.service.retention_ms.lock() = Some(1000);
     assert_eq!(endpoint.put("d1/a", "x").await.summary(), "201");
     endpoint.service.sweep(NOW).await.unwrap();
     assert_eq!(endpoint.get("d1/a", "").await.text(), "x");
@@ -110,5 +157,14 @@ async fn files_expire_after_the_retention_time() {
         }
     };
     tokio::time::timeout(PATIENCE, expired).await.expect("it never expires");
-    assert_eq!(endpoint.files(), 0);
+}
+
+#[tokio::test]
+async fn uncommitted_blocks_expire_with_their_url() {
+    let endpoint = Endpoint::new();
+    assert_eq!(endpoint.put_block("d1/a", "AAAA", "x").await.summary(), "201");
+    for (now, files) in [(UnixMs(UNTIL.0 - 1), 1), (UNTIL, 0)] {
+        endpoint.service.sweep(now).await.unwrap();
+        assert_eq!(endpoint.used_files(), files);
+    }
 }

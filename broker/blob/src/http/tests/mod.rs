@@ -10,34 +10,25 @@ mod refusals;
 mod small;
 mod sockets;
 
-use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
-use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full};
 use hyper::{HeaderMap, Request};
 
 use super::*;
-use crate::containers::Containers;
 use crate::sas::{Resource, UPLOAD};
-use crate::service::{CONTAINER, uploads};
-use crate::signing_key::SigningKey;
-use crate::test_state::TestState;
+use crate::service::CONTAINER;
+use crate::test_state::{RESERVE, TestNode, TestState};
 
 const NOW: UnixMs = UnixMs(1_767_323_045_678);
 /// A whole second, because tokens expire at whole seconds.
 const UNTIL: UnixMs = UnixMs(1_767_326_646_000);
-const RESERVE: u64 = 4 << 20;
-const ROOMY: u64 = 1 << 40;
 
 /// An endpoint with its own folder, which is deleted on drop.
 struct Endpoint {
     service: Arc<BlobService>,
-    dir: PathBuf,
-    /// The simulated free disk space, in bytes.
-    free: Arc<AtomicU64>,
+    node: TestNode,
     state: Arc<TestState>,
 }
 
@@ -73,29 +64,9 @@ impl Answer {
 
 impl Endpoint {
     fn new() -> Self {
-        Self::with(|_| {})
-    }
-
-    /// Creates an endpoint with changed limits.
-    fn with(change: impl FnOnce(&mut BlobService)) -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let dir =
-            std::env::temp_dir().join(format!("ironhub-endpoint-{}-{number}", std::process::id()));
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).unwrap();
         let state = TestState::new(NOW);
-        let blobs = dir.join("blobs");
-        let containers = Containers::open(&blobs, uploads(), state.clone(), NOW);
-        // The state in memory answers immediately.
-        let containers = containers.now_or_never().unwrap().unwrap();
-        let key = SigningKey::open(dir.join("blob.key")).unwrap();
-        let free = Arc::new(AtomicU64::new(ROOMY));
-        let seen = free.clone();
-        let free_space = Box::new(move || Ok(seen.load(Ordering::Relaxed)));
-        let mut service = BlobService::new(containers, key, free_space, RESERVE);
-        change(&mut service);
-        Self { service: Arc::new(service), dir, free, state }
+        let node = TestNode::start(&state, 1, 1, |_| {});
+        Self { service: node.lead(), node, state }
     }
 
     /// The path and query with a token for a blob. The parameters in `extra` precede the token.
@@ -147,18 +118,11 @@ impl Endpoint {
 
     /// The number of files in the folder of blobs.
     fn files(&self) -> usize {
-        fn count(dir: &std::path::Path) -> usize {
-            // Another thread may be deleting files and folders at the same time.
-            let entries = fs::read_dir(dir).into_iter().flatten().filter_map(Result::ok);
-            let entries = entries.map(|entry| entry.path());
-            entries.map(|path| if path.is_dir() { count(&path) } else { 1 }).sum()
-        }
-        count(&self.dir.join("blobs"))
+        self.node.paths().len()
     }
-}
 
-impl Drop for Endpoint {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.dir);
+    /// The number of files that blobs use.
+    fn used_files(&self) -> usize {
+        self.state.records.lock().files.len()
     }
 }

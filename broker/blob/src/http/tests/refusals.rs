@@ -158,7 +158,7 @@ async fn invalid_requests_are_refused_and_leave_no_files() {
         assert_eq!(answer.summary(), expected, "{request}");
         assert!(!answer.header("x-ms-request-id").is_empty());
     }
-    assert_eq!(endpoint.files(), 0);
+    sockets::no_files(&endpoint).await;
 }
 
 #[tokio::test]
@@ -180,12 +180,12 @@ async fn full_disk_refuses_uploads_and_keeps_existing_blobs() {
     assert_eq!(endpoint.put("d1/a", "kept").await.summary(), "201");
     let files = endpoint.files();
     // One byte less than the body and the reserve need.
-    endpoint.free.store(RESERVE + 9, Ordering::Relaxed);
+    endpoint.node.free.store(RESERVE + 9, Ordering::Relaxed);
     let full = "507 InsufficientStorage";
     assert_eq!(endpoint.put("d1/a", "ten bytes!").await.summary(), full);
     assert_eq!(endpoint.put_block("d1/b", "AAAA", "ten bytes!").await.summary(), full);
     assert_eq!(endpoint.files(), files);
     assert_eq!(endpoint.get("d1/a", "").await.text(), "kept");
-    endpoint.free.fetch_add(1, Ordering::Relaxed);
+    endpoint.node.free.fetch_add(1, Ordering::Relaxed);
     assert_eq!(endpoint.put("d1/a", "ten bytes!").await.summary(), "201");
 }

@@ -18,10 +18,10 @@ async fn a_small_blob_is_one_command_and_a_larger_one_is_a_file() {
 
     let larger = small + "x";
     assert_eq!(endpoint.put("d1/a", larger.clone()).await.summary(), "201");
-    assert_eq!(endpoint.files(), 2);
+    assert_eq!(endpoint.files(), 1);
     assert_eq!(endpoint.get("d1/a", "").await.text(), larger);
     assert_eq!(endpoint.put("d1/a", "").await.summary(), "201");
-    assert_eq!(endpoint.files(), 0);
+    assert_eq!(endpoint.used_files(), 0);
     assert_eq!(endpoint.get("d1/a", "").await.text(), "");
 }
 

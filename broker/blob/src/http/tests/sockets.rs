@@ -49,8 +49,8 @@ async fn exchange(endpoint: &Endpoint, request: String) -> String {
     rest(&mut client).await
 }
 
-/// Waits until the files of a closed connection are deleted.
-async fn no_files(endpoint: &Endpoint) {
+/// Waits until the files of a failed request are deleted.
+pub(super) async fn no_files(endpoint: &Endpoint) {
     let gone = async {
         while endpoint.files() > 0 {
             tokio::task::yield_now().await;
@@ -116,7 +116,7 @@ async fn too_large_content_length_is_refused_before_the_body_is_read() {
     let answer = exchange(&endpoint, list).await;
     assert!(answer.contains("x-ms-error-code: RequestBodyTooLarge"), "{answer}");
     let more_than_the_disk = format!("Content-Length: {}", 4_u64 << 30);
-    endpoint.free.store(1 << 30, Ordering::Relaxed);
+    endpoint.node.free.store(1 << 30, Ordering::Relaxed);
     let answer = exchange(&endpoint, put(&endpoint, &more_than_the_disk)).await;
     assert!(answer.contains("x-ms-error-code: InsufficientStorage"), "{answer}");
     assert_eq!(endpoint.files(), 0);
@@ -160,8 +160,10 @@ async fn upload_fails_and_leaves_no_files_if_the_disk_fills_up() {
     for _ in 0..8 {
         client.write_all(&chunk).await.unwrap();
     }
-    assert!(endpoint.files() > 0);
-    endpoint.free.store(RESERVE - 1, Ordering::Relaxed);
+    while endpoint.files() == 0 {
+        tokio::task::yield_now().await;
+    }
+    endpoint.node.free.store(RESERVE - 1, Ordering::Relaxed);
     let (mut read, mut write) = tokio::io::split(client);
     let sending = tokio::spawn(async move { while write.write_all(&chunk).await.is_ok() {} });
     let mut answer = [0; 12];

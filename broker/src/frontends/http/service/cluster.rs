@@ -39,6 +39,10 @@ pub enum ClusterCommand {
     Verify {
         partition: u32,
     },
+    /// Read a part of the files on all nodes, and repair their copies.
+    VerifyFiles {
+        part: u64,
+    },
     /// Collect the newest entries of the device logs of all nodes.
     ReadDeviceLog {
         selection: Selection,
@@ -106,6 +110,10 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Box::pin(verify(it))
     })
     .doc("Compare the replicas of a partition", OBJECT),
+    Operation::new("POST", &["cluster/files/{}/verify"], "verify_files", ACCESS, |it| {
+        Box::pin(verify_files(it))
+    })
+    .doc("Read one of 16 parts of the files on all nodes, and replace damaged copies", OBJECT),
 ];
 
 pub(super) fn cluster<'a>(call: &Call<'a>) -> Result<&'a dyn ClusterControl, HttpError> {
@@ -134,6 +142,11 @@ async fn verify(call: Call<'_>) -> Result<Reply, HttpError> {
     let cluster = cluster(&call)?;
     let command = ClusterCommand::Verify { partition: partition(&call)? };
     Ok(json_reply(&cluster.carry_out(command).await?))
+}
+
+async fn verify_files(call: Call<'_>) -> Result<Reply, HttpError> {
+    let command = ClusterCommand::VerifyFiles { part: number("part", call.id())? };
+    Ok(json_reply(&cluster(&call)?.carry_out(command).await?))
 }
 
 fn partition(call: &Call<'_>) -> Result<u32, HubError> {

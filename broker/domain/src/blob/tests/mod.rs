@@ -1,4 +1,6 @@
-//! Tests the commands for containers and small blobs.
+//! Tests the commands for containers and blobs.
+
+mod files;
 
 use std::collections::BTreeMap;
 
@@ -58,7 +60,7 @@ impl Rig {
         self.records
             .blobs
             .get(&(self.container.clone(), "a".into()))
-            .map(|(_, content)| &content[..])
+            .map(|(_, content)| &content.inline[..])
     }
 
     fn pass(&mut self, seconds: u64) {
@@ -76,7 +78,7 @@ fn write(etag: &str, content: &str, conditions: Conditions) -> BlobChange {
         etag: etag.into(),
         headers: BTreeMap::new(),
         md5: None,
-        content: Bytes::copy_from_slice(content.as_bytes()),
+        content: ContentSource::Inline(Bytes::copy_from_slice(content.as_bytes())),
         conditions,
     }))
 }

@@ -1,0 +1,235 @@
+//! The files of large blobs and of blocks, on all nodes of a hub (docs/STORAGE.md).
+//!
+//! The content of a file does not pass through Raft. The node that receives it streams it to the nodes of the file
+//! (`writer.rs`), and proposes the command that adds it to a blob when a quorum has it on disk. From then on, each node
+//! compares its disk with the replicated records: it deletes copies without a record (`upkeep.rs`), and fetches those
+//! that are missing or damaged (`repair.rs`). Readers verify each chunk, and use another copy if necessary (`reader.rs`).
+//!
+//! [`Files`] runs on every node, whether it leads or not. Read next: `disk.rs`, `requests.rs`.
+
+mod disk;
+pub mod metrics;
+mod previous_format;
+mod reader;
+mod repair;
+mod requests;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use ironhub_domain::blob::file::{COPIES, quorum, rank_nodes};
+use ironhub_domain::blob::{BlobCommand, FileChange, FileId, FileRecord};
+use ironhub_domain::time::UnixMs;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::error::BlobError;
+use disk::Disk;
+pub use disk::{CHUNK_BYTES, restore_file};
+use previous_format::PreviousFiles;
+pub use reader::FileExport;
+pub(crate) use reader::FileReader;
+pub use repair::Verification;
+pub use requests::describe_requests;
+pub use upkeep::FilesReport;
+use upkeep::Upkeep;
+pub(crate) use writer::FileWriter;
+
+/// The folder of all files, in the data directory.
+const BLOBS_DIR: &str = "blobs";
+/// Most requests that use the disk at the same time. A disk that hangs blocks only this number of threads.
+const REQUESTS_MAX: usize = 32;
+/// Most chunks that are read for clients at the same time. The threads that send them also answer devices, and an
+/// acknowledgement waits for at most this number of chunks, however many downloads run.
+const READS_MAX: usize = 4;
+/// Most uploads that were acknowledged while a node is still receiving its copy. It fetches further ones later.
+const UNFINISHED_MAX: usize = 64;
+
+/// Returns the free disk space in bytes.
+pub type FreeSpace = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
+
+/// The node on which [`Files`] runs: its connections to the other nodes, and the records that it has applied. The methods
+/// without a future may read the disk.
+pub trait FileHost: Send + Sync + 'static {
+    /// Calls [`Files::answer`] on another node. The time for it is limited.
+    fn call(&self, node: u64, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
+
+    /// Applies a command on the node that leads. Returns false if the blob is obsolete, because its container was deleted
+    /// or a newer version exists. After an error, the command may have been applied.
+    fn propose(&self, command: BlobCommand) -> BoxFuture<'_, Result<bool, String>>;
+
+    /// The device partition (0..) of a container.
+    fn partition_of(&self, container: &str) -> u16;
+
+    /// Whether the replicas of this node have caught up since its start.
+    fn has_caught_up(&self) -> bool;
+
+    /// The stored time of the lease clock in a partition. `None` while the records of the partition are incomplete on this
+    /// node.
+    fn lease_clock(&self, partition: u16) -> Result<Option<UnixMs>, BlobError>;
+
+    /// The record of a file.
+    fn file(&self, id: FileId) -> Result<Option<FileRecord>, BlobError>;
+
+    /// The files of a [shard](FileId::shard) that have a record.
+    fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError>;
+
+    /// The changes of the records since the last call. `None` if they are not all known.
+    fn take_changes(&self) -> Option<Vec<FileChange>>;
+}
+
+/// The nodes of a hub, from its replicated state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileNodes {
+    /// Their ids, including that of this node.
+    pub ids: Vec<u64>,
+    /// No node runs a version that cannot apply the commands for files.
+    pub are_upgraded: bool,
+}
+
+/// The copies of files on this node, and the access to those on other nodes.
+pub struct Files {
+    /// The id of this node.
+    node: u64,
+    host: Arc<dyn FileHost>,
+    nodes: ArcSwap<FileNodes>,
+    /// The latest [`Files::room`] of the nodes that have reported it.
+    rooms: Mutex<BTreeMap<u64, i64>>,
+    disk: Disk,
+    previous: PreviousFiles,
+    upkeep: Mutex<Upkeep>,
+    requests: Arc<Semaphore>,
+    reads: Semaphore,
+    unfinished: Arc<Semaphore>,
+}
+
+impl Files {
+    /// Opens the files of the node with the id `node`. They leave `reserve` bytes of its disk free. Blocks.
+    pub fn open(
+        data_dir: &Path,
+        (free, reserve): (FreeSpace, u64),
+        node: u64,
+        nodes: FileNodes,
+        host: Arc<dyn FileHost>,
+    ) -> io::Result<Arc<Self>> {
+        let dir = data_dir.join(BLOBS_DIR);
+        Ok(Arc::new(Self {
+            node,
+            host,
+            nodes: ArcSwap::from_pointee(nodes),
+            rooms: Mutex::default(),
+            disk: Disk::open(&dir, free, reserve)?,
+            previous: PreviousFiles::open(&dir)?,
+            upkeep: Mutex::default(),
+            requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            reads: Semaphore::new(READS_MAX),
+            unfinished: Arc::new(Semaphore::new(UNFINISHED_MAX)),
+        }))
+    }
+
+    /// Keeps the copies of this node complete and intact, until dropped.
+    pub async fn run(self: Arc<Self>) {
+        tokio::join!(
+            self.follow_records(),
+            self.fetch_copies(),
+            self.scrub(),
+            self.import_previous()
+        );
+    }
+
+    /// Waits until an fsync fails, and returns the error. The node must then stop.
+    pub async fn wait_for_failure(&self) -> String {
+        self.disk.wait_for_failure().await
+    }
+
+    /// Follows a change of the hub's nodes.
+    pub fn set_nodes(&self, nodes: FileNodes) {
+        if **self.nodes.load() != nodes {
+            self.nodes.store(Arc::new(nodes));
+            self.upkeep.lock().request_scan();
+        }
+    }
+
+    /// The bytes that this node may still store. Negative if its disk has less free space than the reserve.
+    pub fn room(&self) -> i64 {
+        self.disk.room()
+    }
+
+    /// Remembers the [`Files::room`] of the nodes that answer.
+    pub fn set_rooms(&self, rooms: BTreeMap<u64, i64>) {
+        *self.rooms.lock() = rooms;
+    }
+
+    /// Deletes no copy for this time, because a backup may need it.
+    pub fn keep_released(&self, time: Duration) {
+        self.upkeep.lock().keep_released(time);
+    }
+
+    /// Checks whether a quorum of nodes can store this many more bytes. Nodes that have not reported count as empty.
+    pub(crate) fn check_room(&self, bytes: u64) -> Result<(), BlobError> {
+        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+        let nodes = self.nodes.load();
+        let own = self.room();
+        let rooms = self.rooms.lock();
+        let roomy = nodes.ids.iter().filter(|node| {
+            let room = if **node == self.node { Some(&own) } else { rooms.get(node) };
+            room.is_none_or(|room| *room >= bytes)
+        });
+        if roomy.count() < quorum(nodes.ids.len()) { Err(BlobError::Full) } else { Ok(()) }
+    }
+
+    /// Fails until all nodes can apply the commands for files.
+    pub(crate) fn check_upgraded(&self) -> Result<(), BlobError> {
+        if self.nodes.load().are_upgraded {
+            return Ok(());
+        }
+        Err(BlobError::Unavailable("blocks and large blobs need the new version on all nodes"))
+    }
+
+    /// Creates a file without a name on this node, for a request body of at most `bytes`. It may use a part of the reserve,
+    /// so that a node without room for copies still accepts uploads. Blocks.
+    pub(crate) fn create_temporary(&self, bytes: u64) -> io::Result<std::fs::File> {
+        self.disk.create_temporary(bytes)
+    }
+
+    /// Whether a blob still uses a file.
+    pub(crate) fn is_in_use(&self, id: FileId) -> Result<bool, BlobError> {
+        Ok(self.host.file(id)?.is_some())
+    }
+
+    /// The nodes that store the files with this [content key](FileId::content_key), and the number of them that a write needs.
+    fn place(&self, content_key: u64) -> (Vec<u64>, usize) {
+        let mut nodes = self.rank(content_key);
+        let needed = quorum(nodes.len());
+        nodes.truncate(COPIES);
+        (nodes, needed)
+    }
+
+    /// All nodes, beginning with those that store the files with this content key.
+    fn rank(&self, content_key: u64) -> Vec<u64> {
+        rank_nodes(content_key, self.nodes.load().ids.clone())
+    }
+
+    fn belongs_here(&self, id: FileId) -> bool {
+        self.nodes.load().ids.len() <= COPIES || self.place(id.content_key()).0.contains(&self.node)
+    }
+
+    /// Runs `work` on a thread for blocking work.
+    async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, BlobError> + Send + 'static,
+    ) -> Result<T, BlobError> {
+        let files = self.clone();
+        crate::blocking(move || work(&files)).await
+    }
+}

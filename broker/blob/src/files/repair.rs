@@ -1,0 +1,275 @@
+//! Finds damaged copies, and fetches missing and damaged ones from the other nodes.
+
+use std::io::{self, ErrorKind};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{FutureExt, StreamExt, stream};
+use ironhub_domain::blob::FileId;
+use tokio::time::{Instant, sleep};
+
+use super::disk::{CHUNK_BYTES, count_chunks};
+use super::requests::{FileReply, FileRequest};
+use super::upkeep::ROUND;
+use super::{FileExport, Files, metrics};
+use crate::error::BlobError;
+
+/// Files that a node fetches at the same time.
+const FETCHES_MAX: usize = 4;
+/// Pause before the next attempt to fetch a file.
+const RETRY_TIME: Duration = Duration::from_secs(2);
+/// The same for a lost file. An operator may put a copy back.
+const RETRY_LOST_TIME: Duration = Duration::from_secs(30);
+/// Chunks that the background check reads without a pause.
+const STEP_CHUNKS: u64 = 32;
+/// Its pause for each chunk. It reads at most 32 MiB per second.
+const CHUNK_PAUSE: Duration = Duration::from_millis(4);
+/// The pause after it has read all copies, as a multiple of the time for this, within [`SCRUB_PAUSE`].
+const SCRUB_PAUSE_FACTOR: u32 = 20;
+const SCRUB_PAUSE: RangeInclusive<Duration> =
+    Duration::from_secs(30)..=Duration::from_secs(7 * 24 * 3600);
+
+/// A copy that this node must fetch.
+#[derive(Clone, Copy)]
+pub(super) struct Need {
+    /// The time of the next attempt.
+    due: Instant,
+    /// The copy exists, but must be replaced.
+    is_damaged: bool,
+    pub(super) progress: Progress,
+}
+
+/// The result of the last attempt to fetch a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// There was no attempt, or a node did not answer.
+    Waiting,
+    NoRoom,
+    /// No node had the file. It may have been released by a command that this node has yet to apply.
+    NotFound,
+    /// No node had the file in two attempts.
+    Lost,
+}
+
+impl Need {
+    pub(super) fn new(due: Instant) -> Self {
+        Self { due, is_damaged: false, progress: Progress::Waiting }
+    }
+}
+
+/// The result of [`Files::verify`], in numbers of files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Verification {
+    /// Files that belong on this node.
+    pub checked: u64,
+    /// Their copy was missing or damaged, and is intact now.
+    pub repaired: u64,
+    /// Their copy is still missing or damaged.
+    pub failed: u64,
+}
+
+ironhub_api::message!(Verification { 1 checked, 2 repaired, 3 failed });
+
+impl Files {
+    /// Reads all copies of these [shards](FileId::shard) at full speed, and replaces missing and damaged ones.
+    pub async fn verify(
+        self: &Arc<Self>,
+        shards: RangeInclusive<u8>,
+    ) -> Result<Verification, BlobError> {
+        let mut result = Verification::default();
+        for shard in shards {
+            for id in self.list_own(shard).await? {
+                result.checked += 1;
+                if !self.check_copy(id, Duration::ZERO).await? {
+                    let is_repaired = self.repair(id).await;
+                    result.repaired += u64::from(is_repaired);
+                    result.failed += u64::from(!is_repaired);
+                }
+            }
+        }
+        Ok(result)
+    }
+
+    /// Reads all copies slowly, again and again.
+    pub(super) async fn scrub(self: &Arc<Self>) {
+        while self.report().is_catching_up {
+            sleep(ROUND).await;
+        }
+        // Not always the same files on a node that is often restarted.
+        let first: u8 = rand::random();
+        loop {
+            let started = Instant::now();
+            for shard in (0..=u8::MAX).map(|shard| shard.wrapping_add(first)) {
+                if let Err(error) = self.scrub_shard(shard).await {
+                    tracing::debug!(%error, shard, "files not checked");
+                }
+            }
+            let pause = started.elapsed() * SCRUB_PAUSE_FACTOR;
+            sleep(pause.clamp(*SCRUB_PAUSE.start(), *SCRUB_PAUSE.end())).await;
+        }
+    }
+
+    async fn scrub_shard(self: &Arc<Self>, shard: u8) -> Result<(), BlobError> {
+        for id in self.list_own(shard).await? {
+            self.check_copy(id, CHUNK_PAUSE).await?;
+        }
+        Ok(())
+    }
+
+    async fn list_own(self: &Arc<Self>, shard: u8) -> Result<Vec<FileId>, BlobError> {
+        self.blocking(move |files| {
+            let mut ids = files.host.file_ids(shard)?;
+            ids.retain(|id| files.belongs_here(*id));
+            Ok(ids)
+        })
+        .await
+    }
+
+    /// Reads a copy from the disk, with this pause for each chunk. Returns false if it is missing or damaged.
+    async fn check_copy(self: &Arc<Self>, id: FileId, pause: Duration) -> Result<bool, BlobError> {
+        let Some(file) = self.host.file(id)? else { return Ok(true) };
+        let chunks = count_chunks(file.bytes);
+        for first in (0..chunks.max(1)).step_by(STEP_CHUNKS as usize) {
+            let step = first..chunks.min(first + STEP_CHUNKS);
+            let pause = pause * (step.end - step.start) as u32;
+            let is_intact = self.blocking(move |files| {
+                let read = files.disk.open_copy(id, file.bytes).and_then(|copy| {
+                    if first == 0 {
+                        copy.drop_cache();
+                    }
+                    step.into_iter().try_for_each(|index| copy.read_chunk(index).map(drop))
+                });
+                Ok(read.map_err(|error| files.note_unreadable(id, &error)).is_ok())
+            });
+            if !is_intact.await? {
+                return Ok(false);
+            }
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Has a copy fetched that could not be read. Returns the reply for its reader.
+    pub(super) fn note_unreadable(&self, id: FileId, error: &io::Error) -> FileReply {
+        let is_damaged = matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
+            || matches!(error.raw_os_error(), Some(libc::EIO | libc::EBADMSG | libc::EUCLEAN));
+        if !is_damaged && error.kind() != ErrorKind::NotFound {
+            // For example too many open files, which says nothing about the copy.
+            return FileReply::Failed(error.to_string());
+        }
+        let file = self.host.file(id).ok().flatten().filter(|_| self.belongs_here(id));
+        if let Some(file) = file
+            && let Some(need) = self.upkeep.lock().need(id, Duration::ZERO)
+            && is_damaged
+            && !std::mem::replace(&mut need.is_damaged, true)
+        {
+            metrics::count_damaged();
+            tracing::warn!(blob = file.owner, %id, %error, "the copy of a file on this node is damaged");
+        }
+        FileReply::NoCopy
+    }
+
+    pub(super) async fn fetch_copies(self: &Arc<Self>) {
+        loop {
+            self.fetch_due().await;
+            sleep(ROUND).await;
+        }
+    }
+
+    pub(super) async fn fetch_due(self: &Arc<Self>) {
+        let now = Instant::now();
+        let due: Vec<FileId> = {
+            let needs = &self.upkeep.lock().needs;
+            needs.iter().filter(|(_, need)| need.due <= now).map(|(id, _)| *id).collect()
+        };
+        stream::iter(due).for_each_concurrent(FETCHES_MAX, |id| self.repair(id).map(drop)).await;
+    }
+
+    /// Fetches a copy if this node still needs it. Returns false if this fails.
+    async fn repair(self: &Arc<Self>, id: FileId) -> bool {
+        let Some(need) = self.upkeep.lock().needs.get(&id).copied() else { return true };
+        let fetched = self.fetch_if_needed(id, need.is_damaged).await;
+        let progress = match (fetched, need.progress) {
+            (Ok(()), _) => {
+                self.upkeep.lock().needs.remove(&id);
+                return true;
+            }
+            (Err(BlobError::Full), _) => Progress::NoRoom,
+            (Err(BlobError::Lost), Progress::NotFound | Progress::Lost) => Progress::Lost,
+            (Err(BlobError::Lost), _) => Progress::NotFound,
+            (Err(error), _) => {
+                tracing::debug!(%id, %error, "failed to fetch a file, will try again");
+                Progress::Waiting
+            }
+        };
+        let is_lost = progress == Progress::Lost;
+        if is_lost
+            && need.progress != progress
+            && let Ok(Some(file)) = self.host.file(id)
+        {
+            tracing::error!(blob = file.owner, %id, "no node has an intact copy of a file: upload the blob again, or delete it");
+        }
+        let due = Instant::now() + if is_lost { RETRY_LOST_TIME } else { RETRY_TIME };
+        self.upkeep
+            .lock()
+            .needs
+            .entry(id)
+            .and_modify(|need| *need = Need { due, progress, ..*need });
+        false
+    }
+
+    async fn fetch_if_needed(
+        self: &Arc<Self>,
+        id: FileId,
+        is_damaged: bool,
+    ) -> Result<(), BlobError> {
+        let file = self.blocking(move |files| {
+            files.host.lease_clock(id.partition())?.ok_or(BlobError::Busy)?;
+            let is_needed = files.belongs_here(id) && (is_damaged || !files.disk.has(id));
+            Ok(files.host.file(id)?.filter(|_| is_needed))
+        });
+        let Some(file) = file.await? else { return Ok(()) };
+        let transfer = rand::random();
+        let fetched = self.fetch(id, file.bytes, transfer).await;
+        match fetched {
+            Ok(()) => metrics::count_fetched(),
+            Err(_) => drop(self.request(self.node, FileRequest::Cancel(transfer)).await),
+        }
+        fetched
+    }
+
+    /// A damaged copy stays until the new one is complete, because it may have the only intact version of other chunks.
+    async fn fetch(
+        self: &Arc<Self>,
+        id: FileId,
+        bytes: u64,
+        transfer: u64,
+    ) -> Result<(), BlobError> {
+        // Before the first read, so that a node with a full disk does not keep the others busy.
+        if !u64::try_from(self.room()).is_ok_and(|room| room >= bytes + CHUNK_BYTES as u64) {
+            return Err(BlobError::Full);
+        }
+        let mut export = FileExport::new(self, id, bytes);
+        let mut offset = 0;
+        while let Some(part) = export.next().await? {
+            let length = part.len() as u64;
+            let id = (offset == bytes).then_some(id);
+            let remaining = bytes - offset;
+            match self
+                .request(
+                    self.node,
+                    FileRequest::Write { transfer, offset, parts: vec![part], remaining, id },
+                )
+                .await
+            {
+                FileReply::Done => offset += length,
+                FileReply::Full => return Err(BlobError::Full),
+                other => return Err(io::Error::other(format!("{other:?}")).into()),
+            }
+        }
+        Ok(())
+    }
+}
