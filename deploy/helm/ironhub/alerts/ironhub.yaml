@@ -145,6 +145,26 @@ groups:
         annotations:
           summary: The newest complete backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubBackupOld.md
+      - alert: IronhubFilesLost
+        expr: max by (job) (ironhub_files_lost) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No node of {{ $labels.job }} has an intact copy of {{ $value }} files
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubFilesLost.md
+      - alert: IronhubFilesMissing
+        expr: ironhub_files_missing > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The node {{ $labels.instance }} lacks its copies of {{ $value }} files
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubFilesMissing.md
+      - alert: IronhubFilesDamaged
+        expr: increase(ironhub_files_damaged_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The node {{ $labels.instance }} has found damaged files on its disk
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubFilesDamaged.md
       - alert: IronhubConnectionsRefused
         expr: sum by (job, reason) (rate(ironhub_connections_refused_total{reason!="stopping"}[5m])) > 1
         for: 10m
