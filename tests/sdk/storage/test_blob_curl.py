@@ -2,6 +2,7 @@
 
 import subprocess
 import urllib.parse
+from xml.etree import ElementTree
 
 import pytest
 
@@ -64,3 +65,13 @@ def test_signed_url_only_allows_reading_its_blob(curl, url):
     assert curl(url, "-X", "DELETE")[0] == 403
     assert curl(url.replace(urllib.parse.quote(NAME), "other"))[0] == 403
     assert curl(url)[0] == 200
+
+
+def test_plus_in_a_query_is_a_space(hub, curl, tmp_path):
+    """Go programs such as rclone encode a space like this."""
+    blobs, url = container(hub)
+    for name in ["a b/space", "a+b/plus"]:
+        blobs.upload_blob(name, b"")
+    for prefix, name in [("a+b", "a b/space"), ("a%20b", "a b/space"), ("a%2Bb", "a+b/plus")]:
+        assert curl(f"{url}&restype=container&comp=list&prefix={prefix}")[0] == 200
+        assert [one.text for one in ElementTree.parse(tmp_path / "download").iter("Name")] == [name]
