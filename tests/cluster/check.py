@@ -8,12 +8,16 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from statistics import median
 
+from azure.core.exceptions import AzureError
+
 import eventhub
+import processor
+from blobs import CONTAINER, WrongBytes, open_account, read_version
+from check_storage import SHOWN, check_checkpoints, check_files, check_leases
 from history import OK, REFUSED, UNKNOWN, read
+from load_leases import read_checkpoint
 from load_services import METHOD_SECONDS
 from waiting import until
-
-SHOWN = 20
 
 
 def stored_events(hub):
@@ -104,6 +108,25 @@ def check_consumers(requests):
     return problems, {"processed": sum(map(len, processed.values())), "partitions": len(checkpoints)}
 
 
+def read_storage(cluster, requests):
+    """Reads all files and checkpoints. Returns the problems, and the reads as requests that follow all others."""
+    end = max(request.get("end") or request["t"] for request in requests)
+    account = open_account(cluster, retry_total=3)
+    problems, results = [], []
+    for op, key in sorted({(one["op"], one["key"]) for one in requests if one["op"] in ("upload", "leased-checkpoint")}):
+        try:
+            if op == "upload":
+                results.append(("download", key, read_version(account.get_blob_client(*key.split("/", 2)[1:]))))
+            else:
+                results.append(("read-checkpoint", key, read_checkpoint(account.get_blob_client(CONTAINER, key))))
+        except (AzureError, WrongBytes) as error:
+            problems.append(f"{key} cannot be read at the end: {error}")
+    _, checkpoints = processor.state(cluster, CONTAINER)
+    results += [("last-checkpoint", partition, checkpoints.get(partition)) for partition in eventhub.last_numbers(cluster)]
+    return problems, [{"op": op, "key": key, "value": None, "t": end + 1, "end": end + 2, "outcome": OK, "result": result}
+                      for op, key, result in results]
+
+
 def check_methods(requests, faults):
     """No call arrives after its caller has given up, if the hub stood still when the call began. After a cut, TCP may deliver
     old data."""
@@ -156,9 +179,13 @@ def check_all(cluster, faults=()):
     problems, details = [], {"requests": counts, "definite": round(definite, 4), "pauses": pauses(requests, faults)}
     if definite < 0.95:
         problems.append(f"only {definite:.1%} of the requests have a definite outcome")
+    unreadable, last_reads = read_storage(cluster, requests)
+    problems += unreadable
+    requests += last_reads
     for name, (found, detail) in {
         "telemetry": check_telemetry(cluster, requests), "commands": check_commands(cluster, requests),
         "consumers": check_consumers(requests), "methods": check_methods(requests, faults), "linearizable": check_order(histories),
+        "files": check_files(requests), "checkpoints": check_checkpoints(requests), "leases": check_leases(requests),
     }.items():
         problems += found
         details[name] = detail

@@ -11,7 +11,7 @@ from pathlib import Path
 from history import last_time
 from launch import HERE, SDK
 
-# The devices of each program by name. Those with `_send_` in their name send telemetry. With a scale of 1 there are 310
+# The devices of each program by name. Those with `_send_` in their name send telemetry. With a scale of 1 there are 312
 # devices, of which 196 send.
 DEVICES = {
     "load_plain.py": {"mqtt_send_": 40, "amqp_send_": 25, "amqp-ws_send_": 15, "http_send_": 30},
@@ -21,18 +21,22 @@ DEVICES = {
     "load_python.py": {"python_mqtt_send_": 2, "python_ws_send_": 2},
     "load_services.py": {"twin_": 6, "method_": 4},
     "load_consumers.py": {},
+    "load_files.py": {"uploader_": 2},
+    "load_leases.py": {},
 }
 
 
 class Clients:
-    """The load of one run. `scale` changes the number of devices."""
+    """The load of one run. `scale` changes the number of devices. With `largest_file`, one more client uploads files of up
+    to this many bytes."""
 
-    def __init__(self, cluster, run, scale=1.0):
+    def __init__(self, cluster, run, scale=1.0, largest_file=0):
         self.cluster = cluster
         self.directory = cluster.directory
         self.histories = self.directory / "history"
         self.histories.mkdir(exist_ok=True)
         self.run = run
+        self.largest_file = largest_file
         self.names = {program: [f"{kind}{number}" for kind, count in kinds.items()
                                 for number in range(max(1, round(count * scale)))] for program, kinds in DEVICES.items()}
         # The service of the Python SDK sends commands to the listening devices.
@@ -60,6 +64,7 @@ class Clients:
         for program, names in self.names.items():
             command = [f"{os.environ['IRONHUB_SDK']}/node/node"] if program.endswith(".mjs") else [sys.executable]
             settings = {"directory": str(self.directory), "devices": names, "run": self.run, "base": self.base,
+                        "addresses": list(self.cluster.network.addresses.values()), "largest_file": self.largest_file,
                         "history": str(self.histories / f"{self.run:03}-{Path(program).stem}.jsonl")}
             with open(self.directory / f"{program}.log", "ab") as log:
                 self.processes.append((program, subprocess.Popen(

@@ -88,8 +88,8 @@ class Cluster(HubFiles):
                 continue
             found += [f"node {machine.number} sees node {node['id']} as {node['state']}"
                       for node in status["nodes"] if node["state"] != "up"]
-            found += [f"node {machine.number} sees that node {node['id']} lacks {node['missing_files']} files"
-                      for node in status["nodes"] if node.get("missing_files")]
+            found += [f"node {machine.number} sees that node {node['id']} has {node[kind]} {kind.replace('_', ' ')}"
+                      for node in status["nodes"] for kind in ("missing_files", "lost_files") if node.get(kind)]
             found += [f"node {machine.number}: partition {one['id']} has leader {one['leader']}, replicas "
                       f"{one['replicas']}, learners {one['learners']}" for one in status["partitions"]
                       if one["leader"] is None or len(one["replicas"]) < min(3, len(self.machines)) or one["learners"]]

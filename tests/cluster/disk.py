@@ -100,6 +100,12 @@ class Disk:
                 # The rest is space for metadata, or was taken by another program.
                 step //= 2
 
+    def fill_to(self, free):
+        """Writes a file that leaves `free` bytes, for a disk that is not quite full."""
+        space = os.statvfs(self.place)
+        with open(self.place / "filler", "wb") as file:
+            os.posix_fallocate(file.fileno(), 0, space.f_bavail * space.f_frsize - free)
+
     def empty(self):
         (self.place / "filler").unlink(missing_ok=True)
 

@@ -4,6 +4,7 @@ import time
 from dataclasses import dataclass
 from typing import Callable
 
+from blobs import flip_byte, list_files
 from waiting import until
 
 MIB = 1 << 20
@@ -162,11 +163,28 @@ def flipped_bit(cluster, random):
     files = sorted(file for folder in ("log", "state") for file in (machine.data / folder).iterdir())
     file = random.choice([file for file in files if file.is_file() and file.stat().st_size])
     data = bytearray(file.read_bytes())
+    bit = random.randrange(8)
     # The rest of a segment of the log is empty.
     place = random.randrange(len(data.rstrip(b"\0")) or 1)
-    data[place] ^= 1 << random.randrange(8)
+    data[place] ^= 1 << bit
     file.write_bytes(data)
-    return f"a bit changes in byte {place} of {file.parent.name}/{file.name} of node {machine.number}"
+    return f"bit {bit} changes in byte {place} of {file.parent.name}/{file.name} of node {machine.number}"
+
+
+@fault("damaged-file", "one byte changes in the copy of an uploaded file on a running node", 0.5, 2)
+def damaged_file(cluster, random):
+    machine = choose(cluster, random)
+
+    def damage():
+        try:
+            file = random.choice(list_files(machine))
+            place = random.randrange(file.stat().st_size)
+            flip_byte(file, place)
+        except (IndexError, FileNotFoundError):
+            return None  # there is no file yet, or the node has just deleted it
+        return f"byte {place} changes in file {file.name} of node {machine.number}"
+
+    return until(damage, f"node {machine.number} stores an uploaded file")
 
 
 @fault("lost-files", "a node continues without some of its files", 1, 4)

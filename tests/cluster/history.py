@@ -6,11 +6,14 @@ A history file has one JSON line when a request starts, `{"i", "t", "op", "key",
 
 import itertools
 import json
+import threading
 import time
 from pathlib import Path
 
 # Acknowledged; refused, so that nothing changed; neither of both is known.
 OK, REFUSED, UNKNOWN = "ok", "refused", "unknown"
+# The duration of each lease in a history: the shortest that Azure Blob Storage permits.
+LEASE_SECONDS = 15
 
 
 class History:
@@ -21,17 +24,19 @@ class History:
         self.file = open(file, "a", buffering=1, encoding="utf-8")
         self.base = base
         self.numbers = itertools.count(1)
+        self.lock = threading.Lock()
 
     def write(self, **line):
-        self.file.write(json.dumps(line, separators=(",", ":")) + "\n")
+        with self.lock:
+            self.file.write(json.dumps(line, separators=(",", ":")) + "\n")
 
     def now(self):
         return time.monotonic_ns() + self.base
 
-    def begin(self, op, key, value=None):
-        """Records the start of a request; returns its number."""
+    def begin(self, op, key, value=None, time=None):
+        """Records the start of a request, now or at an earlier `time`; returns its number."""
         number = next(self.numbers)
-        self.write(i=number, t=self.now(), op=op, key=key, value=value)
+        self.write(i=number, t=self.now() if time is None else time, op=op, key=key, value=value)
         return number
 
     def end(self, number, outcome, result=None):

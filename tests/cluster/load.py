@@ -24,6 +24,8 @@ class Load(HubFiles):
         self.devices = {name: Device(self, records[name]) for name in settings["devices"]}
         self.history = History(settings["history"], settings["base"])
         self.run = settings["run"]
+        self.addresses = settings["addresses"]
+        self.largest_file = settings["largest_file"]
         self.ended = threading.Event()
         threading.Thread(target=self.wait_for_end, daemon=True).start()
 

@@ -20,13 +20,14 @@ QUIET_SECONDS = 3
 class Campaign:
     """Its state is in `directory`, so that it can continue."""
 
-    def __init__(self, directory, seed=None, scale=1.0, partitions=8):
+    def __init__(self, directory, seed=None, scale=1.0, partitions=8, largest_file=0):
         self.cluster = Cluster(directory, "--hub-partitions", str(partitions))
         self.file = self.cluster.directory / "campaign.json"
         self.state = json.loads(self.file.read_text()) if self.file.exists() else {"runs": 0, "faults": []}
         self.state["runs"] += 1
         self.random = random.Random(seed)
         self.scale = scale
+        self.largest_file = largest_file
         self.clients = None
         self.interrupted = False
 
@@ -70,7 +71,7 @@ class Campaign:
         return []
 
     def start_clients(self):
-        self.clients = Clients(self.cluster, self.state["runs"], self.scale)
+        self.clients = Clients(self.cluster, self.state["runs"], self.scale, self.largest_file)
         self.clients.start()
 
     def stop_clients(self):
@@ -94,7 +95,7 @@ class Campaign:
         time.sleep(self.random.uniform(*fault.seconds))
         self.cluster.heal()
         record["whole_after"] = round(self.cluster.until_whole(record["description"]), 1)
-        if fault.name == "flipped-bit":
+        if fault.name in ("flipped-bit", "damaged-file"):
             # The hub may find the damage hours later. Until then, the loss of another disk would be a second fault.
             until(lambda: self.cluster.verify(check=False).returncode == 0, "all replicas are equal", 300)
             self.cluster.until_whole("the comparison of all replicas")

@@ -16,3 +16,4 @@ def test_no_promise_was_broken(campaign):
     problems, details = check_all(campaign.cluster)
     assert not problems, "\n".join(problems)
     assert details["telemetry"]["acknowledged"] > 500
+    assert details["files"]["upload"] and details["checkpoints"]["resume"] and details["leases"]["acquire"]
