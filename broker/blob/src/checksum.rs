@@ -2,50 +2,28 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use crc_fast::CrcAlgorithm;
 use md5::{Digest, Md5};
 
-/// The reflected polynomial of Azure Storage's CRC-64, which catalogues list as CRC-64/NVME.
-const CRC64_POLYNOMIAL: u64 = 0x9A6C_9329_AC4B_C9B5;
-
-const fn crc64_table() -> [u64; 256] {
-    let mut table = [0; 256];
-    let mut n = 0;
-    while n < 256 {
-        let mut crc = n as u64;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 1 == 1 { (crc >> 1) ^ CRC64_POLYNOMIAL } else { crc >> 1 };
-            bit += 1;
-        }
-        table[n] = crc;
-        n += 1;
-    }
-    table
-}
-
-static CRC64: [u64; 256] = crc64_table();
-
-/// The CRC-64 of the bytes so far.
+/// The CRC-64 of the bytes so far. Catalogues list that of Azure Storage as CRC-64/NVME.
 #[derive(Clone, Copy, Debug)]
-pub struct Crc64(u64);
+pub struct Crc64(crc_fast::Digest);
 
 impl Default for Crc64 {
     fn default() -> Self {
-        Self(u64::MAX)
+        Self(crc_fast::Digest::new(CrcAlgorithm::Crc64Nvme))
     }
 }
 
 impl Crc64 {
     /// Adds the next bytes.
     pub fn update(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = CRC64[usize::from(self.0 as u8 ^ byte)] ^ (self.0 >> 8);
-        }
+        self.0.update(bytes);
     }
 
     /// The checksum.
     pub fn value(self) -> u64 {
-        !self.0
+        self.0.finalize()
     }
 }
 
@@ -72,39 +50,42 @@ pub enum Mismatch {
     Structure,
 }
 
-/// Checksums of the bytes received so far. CRC-64 is computed only if the client announced it.
+/// The checksums of a whole body, in base64 like [`ExpectedChecksums`].
+pub struct Sums {
+    pub md5: String,
+    pub crc64: String,
+}
+
+/// Checksums of the bytes received so far.
 pub struct Checksums {
     md5: Md5,
-    crc64: Option<Crc64>,
+    crc64: Crc64,
     expected: ExpectedChecksums,
 }
 
 impl Checksums {
     /// The checksums of an empty body.
     pub fn new(expected: ExpectedChecksums) -> Self {
-        let crc64 = expected.crc64.as_ref().map(|_| Crc64::default());
-        Self { md5: Md5::new(), crc64, expected }
+        Self { md5: Md5::new(), crc64: Crc64::default(), expected }
     }
 
     /// Adds the next bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         self.md5.update(bytes);
-        if let Some(crc) = &mut self.crc64 {
-            crc.update(bytes);
-        }
+        self.crc64.update(bytes);
     }
 
-    /// Returns the MD5 in base64 if all announced checksums match.
-    pub fn finish(self) -> Result<String, Mismatch> {
+    /// Returns the checksums if all announced ones match.
+    pub fn finish(self) -> Result<Sums, Mismatch> {
         let md5 = STANDARD.encode(self.md5.finalize());
         if self.expected.md5.is_some_and(|expected| expected != md5) {
             return Err(Mismatch::Md5);
         }
-        let crc64 = self.crc64.map(|crc| STANDARD.encode(crc.value().to_le_bytes()));
-        if crc64 != self.expected.crc64 {
+        let crc64 = STANDARD.encode(self.crc64.value().to_le_bytes());
+        if self.expected.crc64.is_some_and(|expected| expected != crc64) {
             return Err(Mismatch::Crc64);
         }
-        Ok(md5)
+        Ok(Sums { md5, crc64 })
     }
 }
 

@@ -7,7 +7,7 @@ use ironhub_domain::time::UnixMs;
 
 use super::blocking;
 use super::blocks::BlockId;
-use super::checksum::{Checksums, ExpectedChecksums};
+use super::checksum::{Checksums, ExpectedChecksums, Sums};
 use super::containers::Container;
 use super::containers::writing::NewBlob;
 use super::error::BlobError;
@@ -79,42 +79,43 @@ impl Sink {
         name: &BlobName,
         mut new: NewBlob,
         now: UnixMs,
-    ) -> Result<Blob, BlobError> {
+    ) -> Result<(Blob, Sums), BlobError> {
         let stamp = self.container.stamp(now);
         self.charge.iter_mut().for_each(Charge::keep);
         if self.writer.is_some() || self.buffer.len() > SMALL_BLOB_BYTES_MAX {
-            let (file, md5) = self.finish().await?;
-            new.md5 = Some(md5);
-            return self.container.put_file(name, file, new, stamp).await;
+            let (file, sums) = self.finish().await?;
+            new.md5 = Some(sums.md5.clone());
+            return Ok((self.container.put_file(name, file, new, stamp).await?, sums));
         }
         self.container.files().check_room(self.buffer.len() as u64)?;
         let mut sums = self.sums.ok_or(BlobError::Incomplete)?;
         sums.update(&self.buffer);
-        new.md5 = Some(sums.finish()?);
-        self.container.put_small(name, self.buffer.into(), new, stamp).await
+        let sums = sums.finish()?;
+        new.md5 = Some(sums.md5.clone());
+        Ok((self.container.put_small(name, self.buffer.into(), new, stamp).await?, sums))
     }
 
-    /// Stores the content as an uncommitted block, until it `expires`. Returns its MD5.
+    /// Stores the content as an uncommitted block, until it `expires`.
     pub(super) async fn stage(
         mut self,
         name: &BlobName,
         (id, expires): (BlockId, UnixMs),
         conditions: Conditions,
         now: UnixMs,
-    ) -> Result<String, BlobError> {
+    ) -> Result<Sums, BlobError> {
         self.charge.iter_mut().for_each(Charge::keep);
-        let (file, md5) = self.finish().await?;
+        let (file, sums) = self.finish().await?;
         let block = StagedBlock { segment: Segment { block: id.into_bytes(), ..file }, expires };
         self.container.stage(name, block, conditions, self.container.stamp(now)).await?;
-        Ok(md5)
+        Ok(sums)
     }
 
-    /// Returns the content as a file, and its MD5, if the announced checksums match.
-    async fn finish(&mut self) -> Result<(Segment, String), BlobError> {
+    /// Returns the content as a file, and its checksums, if the announced ones match.
+    async fn finish(&mut self) -> Result<(Segment, Sums), BlobError> {
         self.flush().await?;
-        let md5 = self.sums.take().ok_or(BlobError::Incomplete)?.finish()?;
+        let sums = self.sums.take().ok_or(BlobError::Incomplete)?.finish()?;
         let writer = self.writer.take().ok_or(BlobError::Incomplete)?;
-        Ok((self.container.finish_file(writer).await?, md5))
+        Ok((self.container.finish_file(writer).await?, sums))
     }
 
     /// Writes the buffer to the file. The first call creates the file.

@@ -6,7 +6,7 @@ use hyper::header::{HOST, HeaderName};
 use hyper::http::Uri;
 use hyper::{HeaderMap, StatusCode};
 
-use super::upload::{begin_sink, change_reply, charge, conditions, set_header};
+use super::upload::{begin_sink, change_reply, charge, conditions, set_checksums, set_header};
 use super::{BlobCall, Operation, Reply, Target, headers, range, tier, unsupported, verify};
 use crate::conditions::http_date;
 use crate::containers::Container;
@@ -62,7 +62,7 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
         }
     }
     let source = from.read(&from_name).await?;
-    verify::check_whole_source(call, service, &source).await?;
+    let sums = verify::check_whole_source(call, service, &source).await?;
     service.check_room(0)?;
     let slot = call.take_slot(service, source.0.is_small())?;
     // The copy counts like an upload, because the source may be deleted.
@@ -75,7 +75,9 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
     let copy = call.container.copy(&call.name, source, new, call.container.stamp(now));
     let blob = if is_long { service.pace(copy).await? } else { copy.await? };
     if upload_type.is_some() {
-        return Ok(change_reply(StatusCode::CREATED, &blob.etag, blob.modified));
+        let mut reply = change_reply(StatusCode::CREATED, &blob.etag, blob.modified);
+        sums.iter().for_each(|sums| set_checksums(reply.headers_mut(), sums));
+        return Ok(reply);
     }
     let mut reply = change_reply(StatusCode::ACCEPTED, &blob.etag, blob.modified);
     set_header(reply.headers_mut(), ID, &id);

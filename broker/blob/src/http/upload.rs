@@ -15,7 +15,7 @@ use super::reply::empty;
 use super::{BlobCall, Reply, SHORT_LIST_BYTES, copy, headers, lease, receive};
 use crate::blocking;
 use crate::blocks::{BlockId, LIST_BYTES_MAX, parse_list};
-use crate::checksum::ExpectedChecksums;
+use crate::checksum::{ExpectedChecksums, Sums};
 use crate::conditions::{self, http_date};
 use crate::containers::writing::NewBlob;
 use crate::error::BlobError;
@@ -31,7 +31,7 @@ pub const BLOCK_BYTES_MAX: u64 = 4000 << 20;
 /// Longest time for which an uncommitted block is kept, in milliseconds (Azure: a week after the last one).
 pub(crate) const PENDING_BLOCK_MS_MAX: u64 = 7 * 24 * 3600 * 1000;
 
-const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
+pub(super) const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
 
 /// `PUT {blob}`: the whole content in one request.
 pub(super) async fn put_blob<B: Body<Data = Bytes>>(
@@ -54,11 +54,9 @@ pub(super) async fn put_blob<B: Body<Data = Bytes>>(
     }
     let max = PUT_BLOB_BYTES_MAX;
     let sink = receive::to_sink(body, max, expected, service, call).await?;
-    let stored = sink.store(&call.name, new, call.now()).await?;
+    let (stored, sums) = sink.store(&call.name, new, call.now()).await?;
     let mut reply = write_reply(&stored);
-    if let Some(md5) = &stored.md5 {
-        set_header(reply.headers_mut(), CONTENT_MD5, md5);
-    }
+    set_checksums(reply.headers_mut(), &sums);
     acknowledge_structure(request, reply.headers_mut());
     Ok(reply)
 }
@@ -82,10 +80,10 @@ pub(super) async fn put_block<B: Body<Data = Bytes>>(
         receive::to_sink(body, BLOCK_BYTES_MAX, expected, service, call).await?
     };
     let block = (id, block_expiry(call));
-    let md5 = sink.stage(&call.name, block, conditions(call).lease_only(), call.now()).await?;
+    let sums = sink.stage(&call.name, block, conditions(call).lease_only(), call.now()).await?;
     let mut reply = empty(StatusCode::CREATED);
     set_encrypted(reply.headers_mut());
-    set_header(reply.headers_mut(), CONTENT_MD5, &md5);
+    set_checksums(reply.headers_mut(), &sums);
     acknowledge_structure(request, reply.headers_mut());
     Ok(reply)
 }
@@ -221,6 +219,12 @@ pub(super) fn change_reply(status: StatusCode, etag: &str, modified: UnixMs) -> 
     set_header(headers, LAST_MODIFIED, &http_date(modified));
     set_encrypted(headers);
     reply
+}
+
+/// Adds the checksums of the received content.
+pub(super) fn set_checksums(reply: &mut HeaderMap, sums: &Sums) {
+    set_header(reply, CONTENT_MD5, &sums.md5);
+    set_header(reply, headers::CRC64, &sums.crc64);
 }
 
 /// Clients that sent a structured message or a CRC-64 expect its header in the answer.

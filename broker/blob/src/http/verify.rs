@@ -2,18 +2,14 @@
 
 use std::ops::Range;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use hyper::HeaderMap;
-use hyper::header::HeaderName;
 use ironhub_domain::blob::lease::check_read;
 use ironhub_domain::blob::{Blob, Content};
-use md5::{Digest, Md5};
 
-use super::upload::set_header;
+use super::upload::{CONTENT_MD5, set_header};
 use super::{BlobCall, headers};
 use crate::blocking;
-use crate::checksum::{Checksums, Crc64, ExpectedChecksums};
+use crate::checksum::{Checksums, ExpectedChecksums, Sums};
 use crate::conditions;
 use crate::error::BlobError;
 use crate::reading::Download;
@@ -31,16 +27,17 @@ pub(super) async fn add_range_checksums(
     range: &Range<u64>,
     reply: &mut HeaderMap,
 ) -> Result<(), BlobError> {
-    if is_requested(call, "x-ms-range-get-content-crc64", range)? {
-        let crc =
-            digest(call, service, blob, range.clone(), Crc64::default(), Crc64::update).await?;
-        set_header(reply, headers::CRC64, &STANDARD.encode(crc.value().to_le_bytes()));
+    let with_crc64 = is_requested(call, "x-ms-range-get-content-crc64", range)?;
+    let with_md5 = is_requested(call, "x-ms-range-get-content-md5", range)?;
+    if !with_crc64 && !with_md5 {
+        return Ok(());
     }
-    if is_requested(call, "x-ms-range-get-content-md5", range)? {
-        let md5 =
-            digest(call, service, blob, range.clone(), Md5::new(), |md5, bytes| md5.update(bytes))
-                .await?;
-        set_header(reply, HeaderName::from_static("content-md5"), &STANDARD.encode(md5.finalize()));
+    let sums = compute(call, service, blob, range.clone(), ExpectedChecksums::default()).await?;
+    if with_crc64 {
+        set_header(reply, headers::CRC64, &sums.crc64);
+    }
+    if with_md5 {
+        set_header(reply, CONTENT_MD5, &sums.md5);
     }
     Ok(())
 }
@@ -72,41 +69,38 @@ pub(super) fn check_source(call: &BlobCall, source: &Blob) -> Result<(), BlobErr
     Ok(check_read(source.lease.as_ref(), lease, call.stamp().lease_clock)?)
 }
 
-/// Checks the source of a copy of a whole blob.
+/// Checks the source of a copy of a whole blob. Returns its checksums if the request announces one.
 pub(super) async fn check_whole_source(
     call: &BlobCall,
     service: &BlobService,
     source: &(Blob, Content),
-) -> Result<(), BlobError> {
+) -> Result<Option<Sums>, BlobError> {
     check_source(call, &source.0)?;
     let expected = headers::source_checksums(&call.head.headers)?;
-    if expected != ExpectedChecksums::default() {
-        // The stored MD5 is no proof: clients can set it to any value.
-        let sums = Checksums::new(expected);
-        digest(call, service, source, 0..source.0.bytes, sums, Checksums::update)
-            .await?
-            .finish()?;
+    if expected == ExpectedChecksums::default() {
+        return Ok(None);
     }
-    Ok(())
+    // The stored MD5 is no proof: clients can set it to any value.
+    compute(call, service, source, 0..source.0.bytes, expected).await.map(Some)
 }
 
-/// Adds a range to a checksum, on threads for blocking work.
-async fn digest<S: Send + 'static>(
+/// Computes the checksums of a range, on threads for blocking work.
+async fn compute(
     call: &BlobCall,
     service: &BlobService,
     (blob, content): &(Blob, Content),
     range: Range<u64>,
-    mut sum: S,
-    update: fn(&mut S, &[u8]),
-) -> Result<S, BlobError> {
+    expected: ExpectedChecksums,
+) -> Result<Sums, BlobError> {
     let mut reading =
         Download::new(&call.container, content, range, call.download_slot(service, blob)?);
+    let mut sums = Checksums::new(expected);
     while let Some(bytes) = reading.next().await? {
         let updated = blocking(move || {
-            update(&mut sum, &bytes);
-            Ok(sum)
+            sums.update(&bytes);
+            Ok(sums)
         });
-        sum = updated.await?;
+        sums = updated.await?;
     }
-    Ok(sum)
+    Ok(sums.finish()?)
 }
