@@ -22,7 +22,6 @@ ACCOUNT = "devstoreaccount1"
 KEY = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw=="
 
 
-@pytest.mark.one_node("files are stored on the disk of the node that led")
 def test_upload_survives_a_crash(new_hub):
     hub = new_hub().start()
     device = hub.device("survivor")

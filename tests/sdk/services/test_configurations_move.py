@@ -2,7 +2,6 @@
 
 import json
 
-import pytest
 from azure.iot.hub.protocol.models import JobProperties
 
 from service import Service
@@ -55,7 +54,6 @@ def test_exported_configurations_apply_equally_on_another_hub(new_hub):
     second.stop()
 
 
-@pytest.mark.one_node("files are stored on the disk of the node that led")
 def test_import_of_configurations_resumes_after_a_kill(new_hub):
     hub = new_hub().start()
     client, uri = container(hub)
