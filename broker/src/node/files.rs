@@ -82,12 +82,14 @@ impl Cluster {
         }
     }
 
-    /// Tells the files how much room the nodes have.
-    pub(super) fn set_file_rooms(&self, reports: &BTreeMap<u64, Report>) {
-        let reports = reports.iter().filter(|(_, report)| report.has_files);
-        if let Ok(files) = self.files() {
-            files.set_rooms(reports.map(|(node, report)| (*node, report.file_room)).collect());
-        }
+    /// Tells the files what the other nodes report about theirs.
+    pub(super) fn set_file_reports(&self, reports: &BTreeMap<u64, Report>) {
+        let Ok(files) = self.files() else { return };
+        let reports =
+            reports.iter().filter(|(node, report)| **node != self.node.0 && report.has_files);
+        files.set_rooms(reports.clone().map(|(node, report)| (*node, report.file_room)).collect());
+        let importing = reports.filter(|(_, report)| report.has_previous_files);
+        files.set_importing_nodes(importing.map(|(node, _)| *node).collect());
     }
 
     /// Keeps released files while a backup runs on any node. Call this at least once a second.

@@ -21,15 +21,23 @@ pub(super) fn cluster(
     let leader = partitions.first().and_then(|(_, status)| status.leadership.leader);
     let others = reports.iter().filter(|(id, _)| leader.is_some_and(|leader| leader.0 != **id));
     let passed: usize = others.map(|(_, report)| report.connections).sum();
+    // The list of members notes this a moment later.
+    let is_upgraded = membership.has_files || reports.values().all(|report| report.has_files);
     let nodes = membership.nodes.iter().map(|(id, entry)| {
         let report = reports.get(id);
+        let is_copying = membership.nodes.len() > 1
+            && report
+                .is_some_and(|it| it.is_fetching_files || it.has_previous_files && is_upgraded);
         let passed = if leader.is_some_and(|leader| leader.0 == *id) { passed } else { 0 };
         json!({
             "id": id,
             "address": host(&entry.address),
             "zone": entry.zone,
             "host": report.map(|report| &report.host),
-            "state": state(*id, entry, report, membership, partitions),
+            "state": match state(*id, entry, report, membership, partitions) {
+                "up" if is_copying => "joining",
+                state => state,
+            },
             "draining": entry.draining,
             // 0 is before all turns.
             "stop_turn": match report {
@@ -64,10 +72,9 @@ fn state(
             || membership.nodes.len() < NODES_MAX
                 && has_replica(id, report, &status.members.learners)
     });
-    let is_copying = report.is_fetching_files || report.has_previous_files && membership.has_files;
     if entry.draining || report.stopping {
         "draining"
-    } else if has_all_places && (!is_copying || membership.nodes.len() == 1) {
+    } else if has_all_places {
         "up"
     } else {
         "joining"

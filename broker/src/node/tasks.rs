@@ -216,7 +216,7 @@ async fn maintain(cluster: &Cluster) -> Option<serde_json::Value> {
     let is_ready = cluster.figures.ready.load(Ordering::Relaxed);
     let (membership, _) = cluster.membership().ok()??;
     let reports = cluster.reports(&membership).await;
-    cluster.set_file_rooms(&reports);
+    cluster.set_file_reports(&reports);
     if !cluster.backups.ids().is_empty() {
         cluster.keep_files_for_backup();
     }

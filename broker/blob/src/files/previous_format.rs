@@ -20,11 +20,13 @@ use ironhub_domain::blob::{
     Blob, BlobAction, BlobChange, BlobCommand, Conditions, ContainerId, Segment, StagedBlock, Stamp,
 };
 use ironhub_domain::time::UnixMs;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 
 use super::disk::{ignore_missing, names_in};
+use super::requests::{FileReply, FileRequest};
 use super::upkeep::ROUND;
 use super::{CHUNK_BYTES, FileWriter, Files};
 use crate::blocking;
@@ -75,17 +77,34 @@ struct ManifestSegment {
 pub(super) struct PreviousFiles {
     dir: PathBuf,
     exist: AtomicBool,
+    /// The other nodes that have such folders.
+    other_nodes: Mutex<Vec<u64>>,
 }
 
 impl PreviousFiles {
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
-        let previous = Self { dir: dir.to_owned(), exist: AtomicBool::new(true) };
+        let previous = Self {
+            dir: dir.to_owned(),
+            exist: AtomicBool::new(true),
+            other_nodes: Mutex::default(),
+        };
         previous.remove_empty()?;
         Ok(previous)
     }
 
     pub(super) fn exist(&self) -> bool {
         self.exist.load(Ordering::Relaxed)
+    }
+
+    /// Whether this node has a version or blocks of a blob. Without a name, whether it has any blob of the container.
+    pub(super) fn contain(&self, container: &ContainerId, name: Option<&str>) -> bool {
+        let folders = match name.map(|name| hex::encode(Sha256::digest(name))) {
+            Some(digest) => {
+                vec![format!("stored/{}/{digest}", &digest[..2]), format!("pending/{digest}")]
+            }
+            None => vec!["stored".into()],
+        };
+        folders.iter().any(|folder| self.container_dir(container).join(folder).exists())
     }
 
     /// Returns the folders that contain the folders of blobs, and their containers.
@@ -133,25 +152,31 @@ impl PreviousFiles {
 }
 
 impl Files {
-    /// Waits until this node has imported its version of a blob, or all blobs of a container.
+    /// Remembers which nodes [report](super::FilesReport::has_previous_format) blobs of the previous version.
+    pub fn set_importing_nodes(&self, nodes: Vec<u64>) {
+        *self.previous.other_nodes.lock() = nodes;
+    }
+
+    /// Waits until the nodes have imported their versions of a blob, or all blobs of a container.
     pub(crate) async fn wait_for_import(
-        &self,
+        self: &Arc<Self>,
         container: &ContainerId,
         name: Option<&str>,
     ) -> Result<(), BlobError> {
-        if !self.previous.exist() {
+        let mut nodes = self.previous.other_nodes.lock().clone();
+        nodes.extend(self.previous.exist().then_some(self.node));
+        if nodes.is_empty() {
             return Ok(());
         }
-        let folders = match name.map(|name| hex::encode(Sha256::digest(name))) {
-            Some(digest) => {
-                vec![format!("stored/{}/{digest}", &digest[..2]), format!("pending/{digest}")]
-            }
-            None => vec!["stored".into()],
+        let request = FileRequest::FindPrevious {
+            container: container.clone(),
+            name: name.map(str::to_owned),
         };
-        let dir = self.previous.container_dir(container);
         let imported = timeout(WAIT_TIME, async {
-            while folders.iter().any(|folder| dir.join(folder).exists()) {
-                sleep(ROUND).await;
+            for node in nodes {
+                while matches!(self.request(node, request.clone()).await, FileReply::Done) {
+                    sleep(ROUND).await;
+                }
             }
         });
         imported.await.map_err(|_| {

@@ -77,6 +77,12 @@ impl Hub {
         Ok(read)
     }
 
+    fn set_nodes(&self, count: u64, are_upgraded: bool) {
+        for node in &self.nodes {
+            node.files.set_nodes(FileNodes { ids: (1..=count).collect(), are_upgraded });
+        }
+    }
+
     fn set_link(&self, index: usize, link: Option<Link>) {
         let link = link.unwrap_or_else(|| Link::Up(self.nodes[index].files.clone()));
         self.state.links.lock().insert(index as u64 + 1, link);
@@ -242,9 +248,7 @@ async fn files_spread_to_new_nodes_and_stay_readable_meanwhile() {
         hub.put(&number.to_string(), &content).await.unwrap();
     }
     hub.nodes.extend((4..=6).map(|id| TestNode::start(&hub.state, id, 6, |_| {})));
-    for node in &hub.nodes {
-        node.files.set_nodes(FileNodes { ids: (1..=6).collect(), are_upgraded: true });
-    }
+    hub.set_nodes(6, true);
     hub.service = hub.nodes[5].lead();
     hub.put("new", &content).await.unwrap();
     for number in 0..30 {
@@ -278,14 +282,14 @@ async fn blobs_of_the_previous_version_are_replicated_from_any_node_after_the_up
         fs::write(pending.join("name"), "a").unwrap();
         fs::write(pending.join("00000fffffffffff-ffffff"), "block").unwrap();
     });
-    hub.service = hub.nodes[2].lead();
     let files = hub.nodes[2].files.clone();
-    files.set_nodes(FileNodes { ids: vec![1, 2, 3], are_upgraded: false });
+    hub.nodes[0].files.set_importing_nodes(vec![3]);
+    hub.set_nodes(3, false);
     tokio::spawn(files.clone().run());
     assert!(matches!(hub.get("a", None).await, Err(BlobError::Unavailable(_))));
     assert!(matches!(hub.put("b", &content).await, Err(BlobError::Unavailable(_))));
     hub.put("small", b"x").await.unwrap();
-    files.set_nodes(FileNodes { ids: vec![1, 2, 3], are_upgraded: true });
+    hub.set_nodes(3, true);
     assert!(hub.get("a", None).await.unwrap() == content.repeat(2));
     let (committed, uncommitted) =
         hub.service.containers.uploads().blocks(&name("a")).await.unwrap();
