@@ -40,8 +40,8 @@ pub(super) struct Quota {
 #[derive(Default)]
 struct DeviceUsage {
     sums: Mutex<Sums>,
-    /// Held during a count. Contains the earliest time of the next one.
-    counting: tokio::sync::Mutex<Option<Instant>>,
+    /// Held during a count. Contains the start of the last one, and the earliest time of the next one.
+    counting: tokio::sync::Mutex<Option<(Instant, Instant)>>,
 }
 
 /// The storage use of one device, in bytes.
@@ -103,7 +103,7 @@ pub(super) struct Upload {
     pub(super) name: BlobName,
     /// The expiry of its URL. Blocks of the same blob that expire earlier belong to an earlier attempt.
     pub(super) expires: UnixMs,
-    /// The lengths of the blob and of the block that the transfer replaces.
+    /// The lengths of the blob and of the uncommitted blocks that the transfer replaces.
     pub(super) replaced: [Option<u64>; 2],
 }
 
@@ -123,7 +123,8 @@ enum Fit {
     Reserved,
     /// They fit if the other transfers of the device fail.
     WithoutOthers,
-    No,
+    /// The device must first delete this number of bytes.
+    Exceeds(u64),
 }
 
 impl Charge {
@@ -153,8 +154,10 @@ impl Charge {
         loop {
             match self.try_reserve(bytes) {
                 Fit::Reserved => return Ok(()),
-                _ if self.drop_abandoned_blocks().await? => self.count().await?,
-                Fit::No => return Err(BlobError::Quota { max: self.max }),
+                Fit::Exceeds(excess) if self.drop_abandoned_blocks(excess).await? => {
+                    self.count().await?
+                }
+                Fit::Exceeds(_) => return Err(BlobError::Quota { max: self.max }),
                 // Clients retry after this error.
                 Fit::WithoutOthers if Instant::now() > end => return Err(BlobError::Busy),
                 Fit::WithoutOthers => {
@@ -167,18 +170,15 @@ impl Charge {
 
     fn try_reserve(&mut self, bytes: u64) -> Fit {
         let mut sums = self.usage.sums.lock();
-        let Some((counted, _)) = sums.counted else { return Fit::No };
-        // A blob that lists a block many times is longer than the bytes that were counted for it.
+        let Some((counted, _)) = sums.counted else { return Fit::Exceeds(u64::MAX) };
+        // The last count may not include a blob that an operator has written since.
         let replaced = self.upload.replaced.iter().flatten();
         let replaced = replaced.map(|bytes| self.max.min(bytes + FILE_BYTES)).sum();
         let stored = counted.saturating_add(sums.added).saturating_sub(replaced);
         let needed = stored.saturating_add(bytes);
         if needed.saturating_add(sums.arriving) > self.max {
-            return if needed.saturating_add(self.reserved) > self.max {
-                Fit::No
-            } else {
-                Fit::WithoutOthers
-            };
+            let excess = needed.saturating_add(self.reserved).saturating_sub(self.max);
+            return if excess > 0 { Fit::Exceeds(excess) } else { Fit::WithoutOthers };
         }
         sums.arriving += bytes;
         self.reserved += bytes;
@@ -187,9 +187,13 @@ impl Charge {
 
     /// Counts the blobs and the uncommitted blocks of the device.
     async fn count(&self) -> Result<(), BlobError> {
-        let mut next = self.usage.counting.lock().await;
-        if let Some(next) = *next {
-            sleep_until(next).await;
+        let requested = Instant::now();
+        let mut times = self.usage.counting.lock().await;
+        match *times {
+            // Another transfer has counted while this one waited.
+            Some((last, _)) if last > requested => return Ok(()),
+            Some((_, next)) => sleep_until(next).await,
+            None => {}
         }
         let started = Instant::now();
         let added = self.usage.sums.lock().added;
@@ -212,7 +216,7 @@ impl Charge {
             Ok((bytes, files))
         });
         let (bytes, files) = counted.await?;
-        *next = Some(Instant::now() + started.elapsed() * COUNT_PAUSE_FACTOR);
+        *times = Some((started, Instant::now() + started.elapsed() * COUNT_PAUSE_FACTOR));
         let valid_until = started + COUNT_VALID_TIME + Duration::from_secs(files);
         let mut sums = self.usage.sums.lock();
         sums.counted = Some((bytes + files * FILE_BYTES, valid_until));
@@ -220,25 +224,34 @@ impl Charge {
         Ok(())
     }
 
-    /// Deletes the uncommitted blocks of one upload that the device has given up. Returns false if there is none.
-    async fn drop_abandoned_blocks(&self) -> Result<bool, BlobError> {
+    /// Deletes the uncommitted blocks of one upload without a running transfer. Returns false if all such blocks together have
+    /// fewer than `excess` bytes.
+    async fn drop_abandoned_blocks(&self, excess: u64) -> Result<bool, BlobError> {
         let Upload { container, name, expires, .. } = &self.upload;
         let running = self.usage.sums.lock().names.clone();
         let mut other = None;
-        let mut has_earlier_attempt = false;
+        let mut abandoned = 0;
         container.visit_stagings(&self.prefix(), &mut |staged, staging| {
-            if running.iter().all(|name| name.as_str() != staged) {
+            let is_idle = running.iter().all(|name| name.as_str() != staged);
+            if is_idle {
                 other = BlobName::new(staged.to_owned()).ok();
-                return ControlFlow::Break(());
             }
-            has_earlier_attempt |= staged == name.as_str() && staging.expires < *expires;
-            ControlFlow::Continue(())
+            if is_idle || staged == name.as_str() && staging.expires < *expires {
+                abandoned += staging.bytes + u64::from(staging.blocks) * FILE_BYTES;
+            }
+            if abandoned >= excess && other.is_some() {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         })?;
+        if abandoned < excess {
+            return Ok(false);
+        }
         // Other blobs first, because the device may continue this one with a new URL.
         let (name, expired) = match &other {
             Some(other) => (other, UnixMs(u64::MAX)),
-            None if has_earlier_attempt => (name, UnixMs(expires.0 - 1)),
-            None => return Ok(false),
+            None => (name, UnixMs(expires.0 - 1)),
         };
         // The time of a deletion is not stored.
         container.drop_blocks(name, expired, container.stamp(UnixMs(0))).await?;

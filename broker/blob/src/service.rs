@@ -43,6 +43,8 @@ pub(super) const LISTS_MAX: usize = 8;
 
 /// Pause after a scan of the uploaded files, as a multiple of the scan's duration.
 const SCAN_PAUSE_FACTOR: u32 = 50;
+/// A change of a blob with more blocks than this is a long one.
+const SHORT_CHANGE_BLOCKS_MAX: usize = 1000;
 /// Pause after a change with a long list of blocks, as a multiple of its duration.
 const CHANGE_PAUSE_FACTOR: u32 = 4;
 /// Most expired files that one scan deletes. The next scans delete the rest.
@@ -258,9 +260,12 @@ impl BlobService {
         self.containers.uploads().files().check_room(bytes)
     }
 
-    /// Runs changes with long lists of blocks one at a time and with pauses, because they delay the other writes of their
-    /// partition. `change` must not wait for a client.
-    pub(super) async fn pace<T>(&self, change: impl Future<Output = T>) -> T {
+    /// Runs a change that concerns this number of blocks. Long changes run one at a time and with pauses, because they delay
+    /// the other writes of their partition. `change` must not wait for a client.
+    pub(super) async fn pace<T>(&self, blocks: usize, change: impl Future<Output = T>) -> T {
+        if blocks <= SHORT_CHANGE_BLOCKS_MAX {
+            return change.await;
+        }
         let mut next = self.long_changes.lock().await;
         tokio::time::sleep_until(*next).await;
         let started = Instant::now();

@@ -11,8 +11,8 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use ironhub_domain::blob::memory::MemoryBlobs;
 use ironhub_domain::blob::{
-    Blob, BlobAction, BlobCommand, BlobOutcome, BlobRecords, BlobRefusal, Container, ContainerId,
-    Content, FileChange, FileId, FileRecord, StagedBlock, Staging, Stamp, apply,
+    Blob, BlobCommand, BlobOutcome, BlobRecords, BlobRefusal, Container, ContainerId, Content,
+    FileChange, FileId, FileRecord, StagedBlock, Staging, Stamp, apply,
 };
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
@@ -119,7 +119,7 @@ impl FileHost for TestHost {
         0
     }
 
-    fn has_caught_up(&self) -> bool {
+    fn are_records_current(&self) -> bool {
         true
     }
 
@@ -190,11 +190,8 @@ impl ReplicatedState for TestState {
     }
 
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {
-        let container = ContainerId { name: String::new(), number: 0 };
         let stamp = Stamp { now, lease_clock: self.lease_clock() };
-        self.apply(BlobCommand { container, stamp, action: BlobAction::Clear })
-            .map(|it| it.map(drop))
-            .boxed()
+        self.apply(BlobCommand::store_clock(stamp)).map(|it| it.map(drop)).boxed()
     }
 
     fn partition_of(&self, _: &str) -> u16 {

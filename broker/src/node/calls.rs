@@ -74,7 +74,7 @@ messages! {
         /// False from a node that knows only the [`previous_format`].
         10 has_codec: bool,
         /// False from a node that cannot replicate files.
-        11 has_files: bool,
+        11 replicates_files: bool,
         /// Bytes of files that it may still store; negative if its disk is too full.
         12 file_room: i64,
         /// It has not yet fetched the copies of files that it lacked at its start.
@@ -112,8 +112,8 @@ messages! {
         1 cluster: serde_json::Value,
         /// The hub's clock in milliseconds since 1970.
         2 time: u64,
-        /// A backup is running, and may need the files of deleted blobs.
-        3 has_backup: bool,
+        /// The id of the newest running backup, which may need the files of deleted blobs.
+        3 backup: Option<u64>,
     }
 
     /// Tells the leader that a node has started.

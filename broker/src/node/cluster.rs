@@ -219,7 +219,7 @@ impl Cluster {
             clock: clock.time.0,
             has_synchronized_clock: clock.is_synchronized,
             has_codec: true,
-            has_files: true,
+            replicates_files: true,
             file_room: self.files.get().map_or(0, |files| files.room()),
             is_fetching_files: files.is_catching_up,
             missing_files: files.missing,

@@ -51,20 +51,21 @@ pub(super) fn open(
     let dir = config.data_dir.clone();
     let free = Box::new(move || Ok(guard::space(&dir)?.free));
     let reserve = guard::disk_levels(config).uploads;
-    let has_files = cluster.membership()?.is_some_and(|(membership, _)| membership.has_files);
+    let replicates_files =
+        cluster.membership()?.is_some_and(|(membership, _)| membership.replicates_files);
     let host = Arc::new(Host(cluster.clone()));
     let files = Files::open(
         &config.data_dir,
         (free, reserve),
         cluster.node.0,
-        to_nodes(ids, has_files),
+        to_nodes(ids, replicates_files),
         host,
     )?;
     Ok(cluster.files.get_or_init(|| files).clone())
 }
 
-fn to_nodes(ids: Vec<u64>, has_files: bool) -> FileNodes {
-    FileNodes { are_upgraded: has_files || ids.len() == 1, ids }
+fn to_nodes(ids: Vec<u64>, replicates_files: bool) -> FileNodes {
+    FileNodes { are_upgraded: replicates_files || ids.len() == 1, ids }
 }
 
 impl Cluster {
@@ -77,7 +78,7 @@ impl Cluster {
         if let Ok(files) = self.files() {
             files.set_nodes(to_nodes(
                 membership.nodes.keys().copied().collect(),
-                membership.has_files,
+                membership.replicates_files,
             ));
         }
     }
@@ -85,17 +86,18 @@ impl Cluster {
     /// Tells the files what the other nodes report about theirs.
     pub(super) fn set_file_reports(&self, reports: &BTreeMap<u64, Report>) {
         let Ok(files) = self.files() else { return };
-        let reports =
-            reports.iter().filter(|(node, report)| **node != self.node.0 && report.has_files);
+        let reports = reports
+            .iter()
+            .filter(|(node, report)| **node != self.node.0 && report.replicates_files);
         files.set_rooms(reports.clone().map(|(node, report)| (*node, report.file_room)).collect());
         let importing = reports.filter(|(_, report)| report.has_previous_files);
         files.set_importing_nodes(importing.map(|(node, _)| *node).collect());
     }
 
-    /// Keeps released files while a backup runs on any node. Call this at least once a second.
-    pub(super) fn keep_files_for_backup(&self) {
-        if let Ok(files) = self.files() {
-            files.keep_released(BACKUP_TIME);
+    /// Keeps released files for the newest running backup of the hub. Call this at least once a second.
+    pub(super) fn keep_files_for_backup(&self, backup: Option<u64>) {
+        if let (Ok(files), Some(backup)) = (self.files(), backup) {
+            files.keep_for_backup(backup, BACKUP_TIME);
         }
     }
 
@@ -107,8 +109,8 @@ impl Cluster {
         let (membership, _) = self.membership().map_err(internal_error)?.ok_or(HubError::Busy)?;
         let first = part as u8 * SHARDS_PER_PART;
         let body = Bytes::from(wire::encode(&(first, first + (SHARDS_PER_PART - 1))));
-        let has_files = membership.has_files || membership.nodes.len() == 1;
-        let nodes = membership.nodes.keys().filter(|_| has_files).map(async |node| {
+        let replicates_files = membership.replicates_files || membership.nodes.len() == 1;
+        let nodes = membership.nodes.keys().filter(|_| replicates_files).map(async |node| {
             let answer = self.call_for_files(NodeId(*node), VERIFY, body.clone(), VERIFY_TIME).await;
             match answer.and_then(|answer| wire::decode(answer).map_err(|error| error.to_string())) {
                 Ok(Verification { checked, repaired, failed }) => {
@@ -209,7 +211,7 @@ impl FileHost for Host {
         partition_of_container(container, self.0.partitions)
     }
 
-    fn has_caught_up(&self) -> bool {
+    fn are_records_current(&self) -> bool {
         let known = self.0.status.load();
         let is_growing = known["nodes"].as_array().is_some_and(|nodes| nodes.len() < NODES_MAX);
         let partitions = self.0.statuses();

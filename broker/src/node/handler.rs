@@ -32,7 +32,7 @@ impl Handler for Cluster {
             GetStatus::METHOD => calls::answer::<GetStatus>(&HubStatus {
                 cluster: Value::clone(&self.status.load()),
                 time: clock::now().0,
-                has_backup: !self.backups.ids().is_empty(),
+                backup: self.backups.ids().pop(),
             }),
             Announce::METHOD => {
                 let Announce { address, zone } = calls::read(body)?;

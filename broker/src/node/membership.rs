@@ -40,7 +40,7 @@ pub(super) struct Membership {
     pub(super) has_codec: bool,
     /// All nodes can apply the commands for replicated files. An old node drops this field.
     #[serde(default)]
-    pub(super) has_files: bool,
+    pub(super) replicates_files: bool,
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
     #[serde(default)]
     pub(super) latest_backup: u64,
@@ -83,7 +83,7 @@ impl Membership {
             nodes: BTreeMap::from([(node, entry)]),
             clock: serde_json::Value::Null,
             has_codec: true,
-            has_files: true,
+            replicates_files: true,
             latest_backup: 0,
         }
     }

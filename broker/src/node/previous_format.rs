@@ -1,7 +1,7 @@
 //! Works with old nodes, whose calls and documents are JSON instead of the codec of [`ironhub_api`].
 //!
 //! Delete this file after the first release, together with `leader/previous_format.rs` and the fields `has_codec` and
-//! `has_files`.
+//! `replicates_files`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -37,18 +37,22 @@ pub(super) async fn follow_versions(
 ) {
     let has_codec = (membership.nodes.keys())
         .all(|node| reports.get(node).map_or(membership.has_codec, |report| report.has_codec));
-    let has_files = (membership.nodes.keys())
-        .all(|node| reports.get(node).map_or(membership.has_files, |report| report.has_files));
+    let replicates_files = (membership.nodes.keys()).all(|node| {
+        reports.get(node).map_or(membership.replicates_files, |report| report.replicates_files)
+    });
     cluster.condition.old_nodes.store(!has_codec, Ordering::Relaxed);
-    if has_codec != membership.has_codec || has_files != membership.has_files {
+    if has_codec != membership.has_codec || replicates_files != membership.replicates_files {
         let change = cluster.change(|hub: &mut Membership| {
             hub.has_codec = has_codec;
-            hub.has_files = has_files;
+            hub.replicates_files = replicates_files;
             Ok::<_, HubError>(true)
         });
         match change.await {
             Ok(_) => {
-                tracing::info!(has_old_nodes = !has_files, "the versions of the nodes have changed")
+                tracing::info!(
+                    has_old_nodes = !replicates_files,
+                    "the versions of the nodes have changed"
+                )
             }
             // The next round tries again.
             Err(error) => tracing::debug!(%error, "failed to store the versions of the nodes"),

@@ -22,7 +22,8 @@ pub(super) fn cluster(
     let others = reports.iter().filter(|(id, _)| leader.is_some_and(|leader| leader.0 != **id));
     let passed: usize = others.map(|(_, report)| report.connections).sum();
     // The list of members notes this a moment later.
-    let is_upgraded = membership.has_files || reports.values().all(|report| report.has_files);
+    let is_upgraded =
+        membership.replicates_files || reports.values().all(|report| report.replicates_files);
     let nodes = membership.nodes.iter().map(|(id, entry)| {
         let report = reports.get(id);
         let is_copying = membership.nodes.len() > 1

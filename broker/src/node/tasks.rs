@@ -217,9 +217,7 @@ async fn maintain(cluster: &Cluster) -> Option<serde_json::Value> {
     let (membership, _) = cluster.membership().ok()??;
     let reports = cluster.reports(&membership).await;
     cluster.set_file_reports(&reports);
-    if !cluster.backups.ids().is_empty() {
-        cluster.keep_files_for_backup();
-    }
+    cluster.keep_files_for_backup(cluster.backups.ids().pop());
     follow_clocks(cluster, &membership, &reports).await;
     let partitions = cluster.statuses();
     // A new leader may not have applied the newest list of members yet.
@@ -284,9 +282,7 @@ async fn maintain_own_partitions(cluster: &Cluster, current: &serde_json::Value)
 
 async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
     let status = calls::call(cluster.peers.get()?, leader, &GetStatus {}).await.ok()?;
-    if status.has_backup {
-        cluster.keep_files_for_backup();
-    }
+    cluster.keep_files_for_backup(status.backup);
     // This node may lead next.
     clock::follow(&[NodeClock { time: UnixMs(status.time), is_synchronized: false }]);
     status.cluster.is_object().then_some(status.cluster)

@@ -14,8 +14,8 @@ use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::blob::{
-    Blob, BlobAction, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, Content,
-    StagedBlock, Staging, Stamp,
+    Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, Content, StagedBlock,
+    Staging, Stamp,
 };
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
@@ -92,12 +92,8 @@ impl ReplicatedState for PartitionBlobs {
 
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {
         async move {
-            // Each command stores the clock, and this one changes nothing else.
-            let command = Command::Blob(Box::new(BlobCommand {
-                container: ContainerId { name: String::new(), number: 0 },
-                stamp: Stamp { now, lease_clock: self.lease_clock() },
-                action: BlobAction::Clear,
-            }));
+            let stamp = Stamp { now, lease_clock: self.lease_clock() };
+            let command = Command::Blob(Box::new(BlobCommand::store_clock(stamp)));
             for partition in self.partitions.iter().filter(|partition| partition.has_lead()) {
                 let stored = records::lease_clock(&*self.store, partition.group());
                 if stored.map_err(of_storage)?.is_some() {

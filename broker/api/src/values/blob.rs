@@ -24,7 +24,7 @@ message!(Blob {
 });
 through!(FileId, [u8; 20], |it| it.0, |bytes| Ok(FileId(bytes)));
 message!(FileRecord { 1 bytes, 2 owner });
-message!(Segment { 1 file, 2 bytes, 3 block });
+message!(Segment { 1 file, 2 bytes, 3 block, 4 is_superseded });
 message!(StagedBlock { 1 segment as Required, 2 expires });
 message!(Staging { 1 blocks, 2 bytes, 3 id_bytes, 4 expires });
 names!(BlockOrigin { 0 Latest, 1 Uncommitted, 2 Committed });

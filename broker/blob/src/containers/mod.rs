@@ -29,7 +29,7 @@ pub use ironhub_client::container_name::ContainerName;
 pub use registry::{CONTAINERS_MAX, Containers};
 
 /// A longer list of segments is read on a thread for blocking work.
-const SHORT_SEGMENTS_MAX: u32 = 256;
+const SEGMENTS_READ_INLINE_MAX: u32 = 256;
 
 /// A container. Cheap to clone.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ impl Container {
     /// A blob with its content, or with the list of its files.
     pub async fn read(&self, name: &BlobName) -> Result<(Blob, Content), BlobError> {
         let found = self.find(name).await?.ok_or(BlobError::NotFound)?;
-        let read = if found.segments <= SHORT_SEGMENTS_MAX {
+        let read = if found.segments <= SEGMENTS_READ_INLINE_MAX {
             self.state.content(&self.id, name.as_str())
         } else {
             let name = name.clone();
@@ -94,6 +94,16 @@ impl Container {
             Ok((committed.collect(), uncommitted.collect()))
         })
         .await
+    }
+
+    /// The sums of the uncommitted blocks of a blob, if it has any.
+    pub(crate) fn find_staging(&self, name: &BlobName) -> Result<Option<Staging>, BlobError> {
+        let mut found = None;
+        self.visit_stagings(name.as_str(), &mut |first, staging| {
+            found = (first == name.as_str()).then_some(staging);
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
     }
 
     /// An uncommitted block.

@@ -20,7 +20,7 @@ use crate::service::LISTS_MAX;
 use crate::state::ReplicatedState;
 
 /// Most blobs of a container whose expired blocks one sweep deletes. The next sweeps delete the rest.
-const EXPIRED_MAX: usize = 10_000;
+const SWEPT_BLOBS_MAX: usize = 10_000;
 /// Most containers of a hub, including the container of uploads.
 pub const CONTAINERS_MAX: usize = 1000;
 
@@ -194,7 +194,11 @@ fn find_expired_blocks(container: &Container, now: UnixMs) -> Result<Vec<BlobNam
         if staging.expires <= now {
             names.extend(BlobName::new(name.to_owned()));
         }
-        if names.len() < EXPIRED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if names.len() < SWEPT_BLOBS_MAX {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     })?;
     Ok(names)
 }

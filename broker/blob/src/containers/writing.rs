@@ -96,6 +96,9 @@ impl Container {
         new: NewBlob,
         stamp: Stamp,
     ) -> Result<Blob, BlobError> {
+        if list.is_empty() {
+            return self.put_small(name, Bytes::new(), new, stamp).await;
+        }
         self.files.check_upgraded()?;
         if self.find(name).await?.is_some_and(|blob| !blob.blocks.is_empty()) {
             self.move_blocks_to_files(name, stamp).await?;

@@ -182,7 +182,9 @@ impl Disk {
         let dir = self.dir.join("incoming");
         for path in names_in(&dir)?.iter().map(|name| dir.join(name)) {
             let modified = fs::metadata(&path).and_then(|file| file.modified());
-            if modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > ABANDONED_TIME)) {
+            if modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > ABANDONED_TIME))
+                && path.is_file()
+            {
                 ignore_missing(fs::remove_file(path))?;
             }
         }
@@ -220,6 +222,14 @@ impl Disk {
 
     pub(super) fn remove(&self, id: FileId) -> io::Result<()> {
         ignore_missing(fs::remove_file(copy_path(&self.dir, id)))
+    }
+
+    /// Deletes a folder so that a crash leaves no part of it.
+    pub(super) fn remove_folder(&self, dir: &Path) -> io::Result<()> {
+        let gone = self.incoming(rand::random());
+        self.create_dir(&self.dir.join("incoming"))?;
+        fs::rename(dir, &gone)?;
+        fs::remove_dir_all(gone)
     }
 
     /// The copies of a shard, in no order.

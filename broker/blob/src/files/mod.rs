@@ -64,15 +64,15 @@ pub trait FileHost: Send + Sync + 'static {
     /// Calls [`Files::answer`] on another node. The time for it is limited.
     fn call(&self, node: u64, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
 
-    /// Applies a command on the node that leads. Returns false if the blob is obsolete, because its container was deleted
-    /// or a newer version exists. After an error, the command may have been applied.
+    /// Applies a command on the node that leads. Returns false if it was refused for good, for example because a newer
+    /// version of the blob exists. After an error, the command may have been applied.
     fn propose(&self, command: BlobCommand) -> BoxFuture<'_, Result<bool, String>>;
 
     /// The device partition (0..) of a container.
     fn partition_of(&self, container: &str) -> u16;
 
     /// Whether the replicas of this node have caught up since its start.
-    fn has_caught_up(&self) -> bool;
+    fn are_records_current(&self) -> bool;
 
     /// The stored time of the lease clock in a partition. `None` while the records of the partition are incomplete on this
     /// node.
@@ -170,9 +170,9 @@ impl Files {
         *self.rooms.lock() = rooms;
     }
 
-    /// Deletes no copy for this time, because a backup may need it.
-    pub fn keep_released(&self, time: Duration) {
-        self.upkeep.lock().keep_released(time);
+    /// Keeps the copies that the newest running backup, which has this id, and all earlier ones may need, for this time.
+    pub fn keep_for_backup(&self, backup: u64, time: Duration) {
+        self.upkeep.lock().keep_for_backup(backup, time);
     }
 
     /// Checks whether a quorum of nodes can store this many more bytes. Nodes that have not reported count as empty.

@@ -6,7 +6,7 @@
 //! blobs/containers/{name}.{number}/     the same for each other container
 //! ```
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -36,9 +36,11 @@ use crate::service::CONTAINER;
 
 /// Blobs that are imported at the same time.
 const IMPORTS_MAX: usize = 8;
-/// Time for all files of a blob, in milliseconds of the lease clock.
-const IMPORT_MS_MAX: u64 = 24 * 3600 * 1000;
+/// Time for the files of a blob in milliseconds of the lease clock, in addition to a second for each MB and for each block.
+const IMPORT_MS_MIN: u64 = 10 * 60_000;
 const RETRY_TIME: Duration = Duration::from_secs(2);
+/// Attempts to propose the same files, before they are written again.
+const PROPOSALS_MAX: usize = 30;
 /// Time for which a request waits for the import of its blob.
 const WAIT_TIME: Duration = Duration::from_secs(20);
 
@@ -187,7 +189,7 @@ impl Files {
     pub(super) async fn import_previous(self: &Arc<Self>) {
         let mut last_error = String::new();
         while self.previous.exist() {
-            if self.check_upgraded().is_err() || !self.host.has_caught_up() {
+            if self.check_upgraded().is_err() || !self.host.are_records_current() {
                 sleep(ROUND).await;
                 continue;
             }
@@ -231,23 +233,17 @@ impl Files {
         } else {
             self.import_blob(container, &dir).await
         };
-        // One rename, so that a crash leaves no part of a blob.
-        let gone = self.previous.dir.join(format!("unreadable-{:016x}", rand::random::<u64>()));
+        let aside = self.previous.dir.join(format!("unreadable-{:016x}", rand::random::<u64>()));
         match imported {
-            Ok(()) => {
-                blocking(
-                    move || Ok(fs::rename(dir, &gone).and_then(|()| fs::remove_dir_all(gone))?),
-                )
-                .await
-            }
+            Ok(()) => self.blocking(move |files| Ok(files.disk.remove_folder(&dir)?)).await,
             Err(BlobError::Io(error))
                 if matches!(
                     error.kind(),
                     ErrorKind::NotFound | ErrorKind::InvalidData | ErrorKind::UnexpectedEof
                 ) =>
             {
-                tracing::error!(%error, folder = %gone.display(), "a blob of the previous version is damaged, and was set aside");
-                Ok(fs::rename(dir, gone)?)
+                tracing::error!(%error, folder = %aside.display(), "a blob of the previous version is incomplete, and was set aside");
+                Ok(fs::rename(dir, aside)?)
             }
             failed => failed,
         }
@@ -262,17 +258,17 @@ impl Files {
         if let Some(file) = &old.segment_file {
             old.segments = read_json(dir.join(file)).await?;
         }
-        let mut written: HashMap<String, Segment> = HashMap::new();
-        let mut segments = Vec::new();
-        for ManifestSegment { file, bytes, block } in old.segments {
-            let segment = match written.get(&file) {
-                Some(segment) => segment.clone(),
-                None => self.import_file(container, dir.join(&file), bytes).await?,
-            };
-            let block = block.as_deref().and_then(BlockId::parse).map(BlockId::into_bytes);
-            segments.push(Segment { block: block.unwrap_or_default(), ..segment });
-            written.insert(file, segment);
-        }
+        let lengths: BTreeMap<&str, u64> =
+            old.segments.iter().map(|it| (it.file.as_str(), it.bytes)).collect();
+        let files = self.import_files(container, dir, lengths).await?;
+        let segments = old.segments.iter().filter_map(|old| {
+            let block = old.block.as_deref().and_then(BlockId::parse).map(BlockId::into_bytes);
+            Some(Segment {
+                block: block.unwrap_or_default(),
+                ..files.get(old.file.as_str())?.clone()
+            })
+        });
+        let segments = segments.collect();
         let blob = Box::new(Blob {
             content_tag: old.etag.clone(),
             etag: old.etag,
@@ -298,6 +294,10 @@ impl Files {
         container: &ContainerId,
         dir: &Path,
     ) -> Result<(), BlobError> {
+        // Another node may have led since, and received newer blocks. The previous version lost blocks in this case, too.
+        if self.nodes.load().ids.len() > 1 {
+            return Ok(());
+        }
         let name = fs::read_to_string(dir.join("name"))?;
         for file in names_in(dir)? {
             let parts = file.split_once('-');
@@ -305,9 +305,11 @@ impl Files {
                 u64::from_str_radix(until, 16).ok().zip(hex::decode(id).ok())
             });
             let Some((until, id)) = parsed else { continue };
-            let path = dir.join(file);
-            let segment =
-                self.import_file(container, path.clone(), fs::metadata(&path)?.len()).await?;
+            let lengths = BTreeMap::from([(file.as_str(), fs::metadata(dir.join(&file))?.len())]);
+            let Some((_, segment)) = self.import_files(container, dir, lengths).await?.pop_first()
+            else {
+                continue;
+            };
             let block = StagedBlock {
                 segment: Segment { block: id.into(), ..segment },
                 expires: UnixMs(until),
@@ -318,13 +320,39 @@ impl Files {
         Ok(())
     }
 
-    async fn import_file(
+    /// Replicates the files of a folder that have these names and lengths: all of them, or none.
+    async fn import_files<'n>(
         self: &Arc<Self>,
         container: &ContainerId,
+        dir: &Path,
+        lengths: BTreeMap<&'n str, u64>,
+    ) -> Result<BTreeMap<&'n str, Segment>, BlobError> {
+        let total = lengths.values().sum();
+        self.check_room(total)?;
+        let partition = self.host.partition_of(&container.name);
+        let clock = self.host.lease_clock(partition)?.ok_or(BlobError::Busy)?;
+        let deadline = UnixMs(clock.0 + IMPORT_MS_MIN + total / 1000 + lengths.len() as u64 * 1000);
+        let mut files = BTreeMap::new();
+        for (name, bytes) in lengths {
+            let written = async {
+                self.read_previous(dir.join(name), bytes).await?.finish(partition, deadline).await
+            };
+            match written.await {
+                Ok(segment) => drop(files.insert(name, segment)),
+                Err(error) => {
+                    self.discard(&files.values().map(|segment| segment.file).collect::<Vec<_>>());
+                    return Err(error);
+                }
+            }
+        }
+        Ok(files)
+    }
+
+    async fn read_previous(
+        self: &Arc<Self>,
         path: PathBuf,
         bytes: u64,
-    ) -> Result<Segment, BlobError> {
-        self.check_room(bytes)?;
+    ) -> Result<FileWriter, BlobError> {
         let file = Arc::new(File::open(path)?);
         let mut writer = FileWriter::new(self, bytes)?;
         for start in (0..bytes).step_by(CHUNK_BYTES) {
@@ -333,9 +361,7 @@ impl Files {
             let chunk = blocking(move || Ok((&*file).read_exact(&mut chunk).map(|()| chunk)?));
             writer.write(chunk.await?.into()).await?;
         }
-        let partition = self.host.partition_of(&container.name);
-        let clock = self.host.lease_clock(partition)?.ok_or(BlobError::Busy)?;
-        writer.finish(partition, UnixMs(clock.0 + IMPORT_MS_MAX)).await
+        Ok(writer)
     }
 
     async fn propose_import(
@@ -352,10 +378,18 @@ impl Files {
             stamp,
             action: BlobAction::Blob { name, change },
         };
-        if !self.host.propose(command).await.map_err(io::Error::other)? {
+        let mut outcome = self.host.propose(command.clone()).await;
+        // Not after a retry, which is also refused if the first attempt has succeeded.
+        if outcome == Ok(false) {
             self.discard(&files);
         }
-        Ok(())
+        for _ in 1..PROPOSALS_MAX {
+            if outcome.is_err() {
+                sleep(RETRY_TIME).await;
+                outcome = self.host.propose(command.clone()).await;
+            }
+        }
+        Ok(outcome.map(drop).map_err(io::Error::other)?)
     }
 }
 

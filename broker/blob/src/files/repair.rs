@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use ironhub_domain::blob::FileId;
 use tokio::time::{Instant, sleep};
 
@@ -53,8 +53,8 @@ pub(super) enum Progress {
 }
 
 impl Need {
-    pub(super) fn new(due: Instant) -> Self {
-        Self { due, is_damaged: false, progress: Progress::Waiting }
+    pub(super) fn new() -> Self {
+        Self { due: Instant::now(), is_damaged: false, progress: Progress::Waiting }
     }
 }
 
@@ -82,7 +82,8 @@ impl Files {
             for id in self.list_own(shard).await? {
                 result.checked += 1;
                 if !self.check_copy(id, Duration::ZERO).await? {
-                    let is_repaired = self.repair(id).await;
+                    self.repair(id).await;
+                    let is_repaired = self.check_copy(id, Duration::ZERO).await?;
                     result.repaired += u64::from(is_repaired);
                     result.failed += u64::from(!is_repaired);
                 }
@@ -154,15 +155,14 @@ impl Files {
 
     /// Has a copy fetched that could not be read. Returns the reply for its reader.
     pub(super) fn note_unreadable(&self, id: FileId, error: &io::Error) -> FileReply {
-        let is_damaged = matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
-            || matches!(error.raw_os_error(), Some(libc::EIO | libc::EBADMSG | libc::EUCLEAN));
-        if !is_damaged && error.kind() != ErrorKind::NotFound {
-            // For example too many open files, which says nothing about the copy.
+        // These errors say nothing about the copy.
+        if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM)) {
             return FileReply::Failed(error.to_string());
         }
+        let is_damaged = error.kind() != ErrorKind::NotFound;
         let file = self.host.file(id).ok().flatten().filter(|_| self.belongs_here(id));
         if let Some(file) = file
-            && let Some(need) = self.upkeep.lock().need(id, Duration::ZERO)
+            && let Some(need) = self.upkeep.lock().need(id)
             && is_damaged
             && !std::mem::replace(&mut need.is_damaged, true)
         {
@@ -185,17 +185,17 @@ impl Files {
             let needs = &self.upkeep.lock().needs;
             needs.iter().filter(|(_, need)| need.due <= now).map(|(id, _)| *id).collect()
         };
-        stream::iter(due).for_each_concurrent(FETCHES_MAX, |id| self.repair(id).map(drop)).await;
+        stream::iter(due).for_each_concurrent(FETCHES_MAX, |id| self.repair(id)).await;
     }
 
-    /// Fetches a copy if this node still needs it. Returns false if this fails.
-    async fn repair(self: &Arc<Self>, id: FileId) -> bool {
-        let Some(need) = self.upkeep.lock().needs.get(&id).copied() else { return true };
+    /// Fetches a copy if this node still needs it.
+    async fn repair(self: &Arc<Self>, id: FileId) {
+        let Some(need) = self.upkeep.lock().needs.get(&id).copied() else { return };
         let fetched = self.fetch_if_needed(id, need.is_damaged).await;
         let progress = match (fetched, need.progress) {
             (Ok(()), _) => {
                 self.upkeep.lock().needs.remove(&id);
-                return true;
+                return;
             }
             (Err(BlobError::Full), _) => Progress::NoRoom,
             (Err(BlobError::Lost), Progress::NotFound | Progress::Lost) => Progress::Lost,
@@ -218,7 +218,6 @@ impl Files {
             .needs
             .entry(id)
             .and_modify(|need| *need = Need { due, progress, ..*need });
-        false
     }
 
     async fn fetch_if_needed(

@@ -129,10 +129,11 @@ async fn an_upload_needs_two_nodes_and_the_third_fetches_its_copy_later() {
         assert!(!matches!(refused, Ok(Ok(()))));
         assert!(matches!(hub.get("b", None).await, Err(BlobError::NotFound)));
 
-        hub.nodes[faulty].free.store(ROOMY, Ordering::Relaxed);
+        hub.nodes[faulty].free.store(0, Ordering::Relaxed);
         (0..3).for_each(|index| hub.set_link(index, None));
-        hub.work(1).await;
+        hub.work(2).await;
         assert_eq!(hub.nodes[faulty].files.report().missing, 1);
+        hub.nodes[faulty].free.store(ROOMY, Ordering::Relaxed);
         hub.work(2).await;
         assert_eq!((hub.count_copies(), hub.nodes[faulty].files.report().missing), (vec![1; 3], 0));
     }
@@ -232,11 +233,15 @@ async fn released_files_stay_while_a_backup_runs() {
     let hub = Hub::new(3).await;
     hub.put("a", &generate(CHUNK)).await.unwrap();
     hub.work(1).await;
-    hub.nodes[1].files.keep_released(Duration::from_secs(20));
+    hub.nodes[1].files.keep_for_backup(1, Duration::from_secs(40));
+    hub.work(1).await;
+    // The backup does not need this version.
+    hub.put("a", &generate(CHUNK)).await.unwrap();
+    hub.work(1).await;
     hub.put("a", b"small").await.unwrap();
     hub.work(2).await;
     assert_eq!(hub.count_copies(), [0, 1, 0]);
-    hub.work(2).await;
+    hub.work(3).await;
     assert_eq!(hub.count_copies(), [0; 3]);
 }
 
@@ -266,7 +271,6 @@ async fn blobs_of_the_previous_version_are_replicated_from_any_node_after_the_up
     hub.nodes[2] = TestNode::start(&hub.state, 3, 3, |dir| {
         let digest = hex::encode(Sha256::digest("a"));
         let blob = dir.join(format!("blobs/stored/{}/{digest}", &digest[..2]));
-        let pending = dir.join(format!("blobs/pending/{digest}"));
         let deleted = dir.join("blobs/containers/gone.0000002a/stored/ab/ab");
         let segment = serde_json::json!({ "file": "0f", "bytes": CHUNK + 1, "block": "AAAA" });
         let manifest = serde_json::json!({
@@ -278,9 +282,6 @@ async fn blobs_of_the_previous_version_are_replicated_from_any_node_after_the_up
             fs::write(blob.join("blob.json"), manifest.to_string()).unwrap();
             fs::write(blob.join("0f"), &content).unwrap();
         }
-        fs::create_dir_all(&pending).unwrap();
-        fs::write(pending.join("name"), "a").unwrap();
-        fs::write(pending.join("00000fffffffffff-ffffff"), "block").unwrap();
     });
     let files = hub.nodes[2].files.clone();
     hub.nodes[0].files.set_importing_nodes(vec![3]);
@@ -291,9 +292,22 @@ async fn blobs_of_the_previous_version_are_replicated_from_any_node_after_the_up
     hub.put("small", b"x").await.unwrap();
     hub.set_nodes(3, true);
     assert!(hub.get("a", None).await.unwrap() == content.repeat(2));
-    let (committed, uncommitted) =
-        hub.service.containers.uploads().blocks(&name("a")).await.unwrap();
-    assert_eq!((committed.len(), uncommitted), (2, vec![(BlockId::parse("////").unwrap(), 5)]));
+    let (committed, _) = hub.service.containers.uploads().blocks(&name("a")).await.unwrap();
+    assert_eq!(committed.len(), 2);
     hub.work(2).await;
-    assert_eq!((hub.count_copies(), files.report()), (vec![2; 3], FilesReport::default()));
+    assert_eq!((hub.count_copies(), files.report()), (vec![1; 3], FilesReport::default()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_in_blocks_continues_after_the_upgrade_of_the_only_node() {
+    let node = TestNode::start(&TestState::new(NOW), 1, 1, |dir| {
+        let pending = dir.join(format!("blobs/pending/{}", hex::encode(Sha256::digest("a"))));
+        fs::create_dir_all(&pending).unwrap();
+        fs::write(pending.join("name"), "a").unwrap();
+        fs::write(pending.join("00000fffffffffff-ffffff"), "block").unwrap();
+    });
+    let service = node.lead();
+    tokio::spawn(node.files.clone().run());
+    let (_, uncommitted) = service.containers.uploads().blocks(&name("a")).await.unwrap();
+    assert_eq!(uncommitted, [(BlockId::parse("////").unwrap(), 5)]);
 }

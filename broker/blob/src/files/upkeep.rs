@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_domain::blob::{FileChange, FileId};
+use ironhub_domain::blob::{FileChange, FileId, FileRecord};
 use tokio::time::{Instant, sleep};
 
 use super::repair::{Need, Progress};
@@ -48,9 +48,11 @@ pub(super) struct Upkeep {
     pub(super) needs: BTreeMap<FileId, Need>,
     /// Missing copies for which `needs` had no room since the last scan began.
     overflow: u64,
+    /// New files, with the time at which their copy must have arrived.
+    arriving: BTreeMap<FileId, Instant>,
     /// Copies without a record, with the time at which they are deleted.
     released: BTreeMap<FileId, Instant>,
-    keep_until: Option<Instant>,
+    backup: Option<Backup>,
     /// `None` if a scan is needed now.
     next_scan: Option<Instant>,
     /// Set once. See [`FilesReport::is_catching_up`].
@@ -59,37 +61,68 @@ pub(super) struct Upkeep {
     report: Option<FilesReport>,
 }
 
+/// The newest running backup.
+struct Backup {
+    id: u64,
+    noticed: Instant,
+    until: Instant,
+    /// Files that were added after its start. They are not kept, so that a device cannot fill the disk in the meantime.
+    newer: BTreeSet<FileId>,
+}
+
 impl Upkeep {
     pub(super) fn request_scan(&mut self) {
         self.next_scan = None;
     }
 
-    pub(super) fn keep_released(&mut self, time: Duration) {
-        self.keep_until = self.keep_until.max(Some(Instant::now() + time));
+    pub(super) fn keep_for_backup(&mut self, id: u64, time: Duration) {
+        let now = Instant::now();
+        let known = self.backup.take().filter(|backup| backup.id == id);
+        let backup =
+            known.unwrap_or(Backup { id, noticed: now, until: now, newer: BTreeSet::new() });
+        self.backup = Some(Backup { until: now + time, ..backup });
     }
 
-    /// Notes a copy that must be fetched after `delay`. `None` if too many are waiting.
-    pub(super) fn need(&mut self, id: FileId, delay: Duration) -> Option<&mut Need> {
+    fn add(&mut self, id: FileId) {
+        let now = Instant::now();
+        // Earlier changes may have been applied by the leader before the backup began.
+        if let Some(backup) = &mut self.backup
+            && now >= backup.noticed + RELEASE_DELAY
+            && backup.newer.len() < WAITING_MAX
+        {
+            backup.newer.insert(id);
+        }
+        if self.arriving.len() < WAITING_MAX {
+            self.arriving.insert(id, now + ARRIVAL_TIME);
+        } else {
+            self.request_scan();
+        }
+    }
+
+    /// Notes a copy that must be fetched. `None` if too many are waiting.
+    pub(super) fn need(&mut self, id: FileId) -> Option<&mut Need> {
         if self.needs.len() >= WAITING_MAX && !self.needs.contains_key(&id) {
             self.overflow += 1;
             return None;
         }
-        Some(self.needs.entry(id).or_insert_with(|| Need::new(Instant::now() + delay)))
+        Some(self.needs.entry(id).or_insert_with(Need::new))
     }
 
     /// Notes a copy that can be deleted.
     pub(super) fn release(&mut self, id: FileId) {
         self.needs.remove(&id);
+        self.arriving.remove(&id);
         if self.released.len() < WAITING_MAX {
             self.released.entry(id).or_insert(Instant::now() + RELEASE_DELAY);
         }
     }
 
     fn take_released(&mut self, now: Instant) -> Vec<FileId> {
-        if self.keep_until.is_some_and(|until| now < until) {
-            return Vec::new();
-        }
-        self.released.extract_if(.., |_, due| *due <= now).map(|(id, _)| id).collect()
+        self.backup.take_if(|backup| backup.until <= now);
+        let due = self.released.extract_if(.., |id, due| {
+            *due <= now && self.backup.as_mut().is_none_or(|backup| backup.newer.remove(id))
+        });
+        due.map(|(id, _)| id).collect()
     }
 
     /// Returns whether a scan is due, and then prepares it.
@@ -130,94 +163,117 @@ impl Files {
     pub(super) async fn follow_records(self: &Arc<Self>) {
         loop {
             if let Err(error) = self.compare_once().await {
-                tracing::warn!(%error, "failed to compare the files with their records, will try again");
-                sleep(SCAN_PAUSE_MIN).await;
-                self.upkeep.lock().request_scan();
+                tracing::warn!(%error, "failed to delete a file, will try again");
             }
             sleep(ROUND).await;
         }
     }
 
     pub(super) async fn compare_once(self: &Arc<Self>) -> Result<(), BlobError> {
-        let has_caught_up = self.host.has_caught_up();
-        match self.host.take_changes() {
-            None => self.upkeep.lock().request_scan(),
-            Some(changes) if changes.is_empty() => {}
-            Some(changes) => self.blocking(move |files| files.follow(changes)).await?,
-        }
+        // Once is enough, so that a lost partition does not stop the scans.
+        let has_caught_up = self.upkeep.lock().has_caught_up;
+        let may_scan = has_caught_up || self.host.are_records_current();
+        self.follow_changes().await?;
         let started = Instant::now();
-        // Afterwards the scans also run without a majority, so that a lost partition does not stop them.
-        let may_scan = has_caught_up || self.upkeep.lock().has_caught_up;
+        let mut misplaced = Vec::new();
         if may_scan && self.upkeep.lock().begin_scan(started) {
-            for (id, bytes) in self.blocking(Self::scan).await? {
-                self.delete_if_moved(id, bytes).await?;
-            }
+            misplaced = self.blocking(|files| Ok(files.scan())).await?;
             let next = Instant::now() + SCAN_PAUSE_MIN.max(started.elapsed() * SCAN_PAUSE_FACTOR);
             self.upkeep.lock().next_scan.iter_mut().for_each(|time| *time = next);
         }
+        metrics::set_report(self.upkeep.lock().update_report(may_scan));
         let released = self.upkeep.lock().take_released(Instant::now());
         if !released.is_empty() {
-            self.blocking(move |files| files.delete_released(released)).await?;
+            let deleted = self.blocking(move |files| {
+                // All of them, also after an error.
+                let results: Vec<_> =
+                    released.into_iter().map(|id| files.delete_released(id)).collect();
+                results.into_iter().collect::<Result<(), _>>()
+            });
+            deleted.await?;
         }
-        metrics::set_report(self.upkeep.lock().update_report(has_caught_up));
+        for id in misplaced {
+            self.delete_if_moved(id).await?;
+        }
         Ok(())
     }
 
-    fn follow(&self, changes: Vec<FileChange>) -> Result<(), BlobError> {
-        for change in changes {
-            match change {
-                FileChange::Added(id) if self.belongs_here(id) && !self.disk.has(id) => {
-                    self.upkeep.lock().need(id, ARRIVAL_TIME);
-                }
-                FileChange::Added(_) => {}
-                FileChange::Released(id) => self.upkeep.lock().release(id),
+    async fn follow_changes(self: &Arc<Self>) -> Result<(), BlobError> {
+        let due: Vec<_> = {
+            let mut upkeep = self.upkeep.lock();
+            let changes = self.host.take_changes();
+            if changes.is_none() {
+                upkeep.request_scan();
             }
+            for change in changes.into_iter().flatten() {
+                match change {
+                    FileChange::Added(id) => upkeep.add(id),
+                    FileChange::Released(id) => upkeep.release(id),
+                }
+            }
+            let now = Instant::now();
+            upkeep.arriving.extract_if(.., |_, due| *due <= now).map(|(id, _)| id).collect()
+        };
+        if due.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        self.blocking(move |files| {
+            for id in due.into_iter().filter(|id| files.belongs_here(*id) && !files.disk.has(*id)) {
+                files.upkeep.lock().need(id);
+            }
+            Ok(())
+        })
+        .await
     }
 
-    /// Compares all copies with all records. Returns the files that belong on other nodes, with their lengths.
-    fn scan(&self) -> Result<Vec<(FileId, u64)>, BlobError> {
-        self.disk.cancel_abandoned()?;
+    /// Compares all copies with all records. Returns the files that belong on other nodes.
+    fn scan(&self) -> Vec<FileId> {
+        let mut result = self.disk.cancel_abandoned().map_err(BlobError::from);
         let mut misplaced = Vec::new();
         let mut count = 0;
         for shard in 0..=u8::MAX {
-            let records: BTreeSet<FileId> = self.host.file_ids(shard)?.into_iter().collect();
-            let copies: BTreeSet<FileId> = self.disk.list(shard)?.into_iter().collect();
-            count += copies.len() as u64;
-            for id in records.difference(&copies).filter(|id| self.belongs_here(**id)) {
-                self.upkeep.lock().need(*id, Duration::ZERO);
-            }
-            for id in copies.difference(&records) {
-                // The clock is read first: if the file has no record after its deadline, it never gets one.
-                let clock = self.host.lease_clock(id.partition())?;
-                if clock.is_some_and(|clock| clock > id.deadline())
-                    && self.host.file(*id)?.is_none()
-                {
-                    self.upkeep.lock().release(*id);
-                }
-            }
-            let others = copies.intersection(&records).filter(|id| !self.belongs_here(**id));
-            for id in others.take(WAITING_MAX - misplaced.len()) {
-                misplaced.extend(self.host.file(*id)?.map(|file| (*id, file.bytes)));
-            }
+            result =
+                result.and(self.scan_shard(shard, &mut misplaced).map(|copies| count += copies));
+            misplaced.truncate(WAITING_MAX);
         }
-        metrics::set_copies(count);
-        Ok(misplaced)
+        if let Err(error) = result {
+            tracing::warn!(%error, "failed to compare some files with their records");
+        }
+        metrics::set_copies(count as u64);
+        misplaced
     }
 
-    fn delete_released(&self, ids: Vec<FileId>) -> Result<(), BlobError> {
-        for id in ids {
-            // A second look, because the scan may have read a replica while a snapshot replaced it.
-            if self.host.lease_clock(id.partition())?.is_some() && self.host.file(id)?.is_none() {
-                self.disk.remove(id)?;
+    /// Returns the number of copies.
+    fn scan_shard(&self, shard: u8, misplaced: &mut Vec<FileId>) -> Result<usize, BlobError> {
+        let records: BTreeSet<FileId> = self.host.file_ids(shard)?.into_iter().collect();
+        // The copies in a folder that cannot be read count as missing.
+        let listed = self.disk.list(shard);
+        let copies: BTreeSet<FileId> = listed.iter().flatten().copied().collect();
+        for id in records.difference(&copies).filter(|id| self.belongs_here(**id)) {
+            self.upkeep.lock().need(*id);
+        }
+        for id in copies.difference(&records) {
+            // The clock is read first: if the file has no record after its deadline, it never gets one.
+            let clock = self.host.lease_clock(id.partition())?;
+            if clock.is_some_and(|clock| clock > id.deadline()) && self.host.file(*id)?.is_none() {
+                self.upkeep.lock().release(*id);
             }
+        }
+        misplaced.extend(copies.intersection(&records).filter(|id| !self.belongs_here(**id)));
+        Ok(listed?.len())
+    }
+
+    fn delete_released(&self, id: FileId) -> Result<(), BlobError> {
+        // A second look, because the scan may have read a replica while a snapshot replaced it.
+        if self.host.lease_clock(id.partition())?.is_some() && self.host.file(id)?.is_none() {
+            self.disk.remove(id)?;
         }
         Ok(())
     }
 
     /// Deletes the copy of a file that belongs on other nodes, if they all have it.
-    async fn delete_if_moved(self: &Arc<Self>, id: FileId, bytes: u64) -> Result<(), BlobError> {
+    async fn delete_if_moved(self: &Arc<Self>, id: FileId) -> Result<(), BlobError> {
+        let Some(FileRecord { bytes, .. }) = self.host.file(id)? else { return Ok(()) };
         for node in self.place(id.content_key()).0 {
             let reply = self.request(node, FileRequest::Read { id, bytes, index: 0 }).await;
             if node == self.node || bytes > 0 && !matches!(reply, FileReply::Chunk(_)) {

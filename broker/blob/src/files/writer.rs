@@ -106,7 +106,7 @@ impl FileWriter {
                 drop(permit);
             });
         }
-        Ok(Segment { file, bytes: self.bytes, block: Bytes::new() })
+        Ok(Segment { file, bytes: self.bytes, block: Bytes::new(), is_superseded: false })
     }
 
     /// Queues a part for all nodes, and gives up those that have failed or are too slow.

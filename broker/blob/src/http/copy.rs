@@ -21,8 +21,6 @@ use crate::sink::Sink;
 
 /// The header that makes an upload a copy.
 pub(super) const SOURCE: &str = "x-ms-copy-source";
-/// A copy with more files than this is a long change.
-const SHORT_SEGMENTS_MAX: u32 = 1000;
 const ID: HeaderName = HeaderName::from_static("x-ms-copy-id");
 const STATUS: HeaderName = HeaderName::from_static("x-ms-copy-status");
 
@@ -71,9 +69,9 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
         charge.add(source.0.bytes, &slot).await?;
         charge.keep();
     }
-    let is_long = source.0.segments > SHORT_SEGMENTS_MAX;
+    let blocks = source.0.segments as usize;
     let copy = call.container.copy(&call.name, source, new, call.container.stamp(now));
-    let blob = if is_long { service.pace(copy).await? } else { copy.await? };
+    let blob = service.pace(blocks, copy).await?;
     if upload_type.is_some() {
         let mut reply = change_reply(StatusCode::CREATED, &blob.etag, blob.modified);
         sums.iter().for_each(|sums| set_checksums(reply.headers_mut(), sums));

@@ -1,5 +1,6 @@
 //! Put Blob, Put Block, Put Block From URL, Put Block List, Delete Blob.
 
+use std::collections::HashMap;
 use std::io::{Read, Seek};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,7 +9,8 @@ use bytes::Bytes;
 use hyper::body::Body;
 use hyper::header::{ETAG, HeaderName, HeaderValue, LAST_MODIFIED};
 use hyper::{HeaderMap, StatusCode};
-use ironhub_domain::blob::{Blob, Claim, Conditions};
+use ironhub_domain::blob::record::BLOCKS_MAX;
+use ironhub_domain::blob::{Blob, BlockOrigin, Claim, Conditions};
 use ironhub_domain::time::UnixMs;
 
 use super::reply::empty;
@@ -19,7 +21,7 @@ use crate::checksum::{ExpectedChecksums, Sums};
 use crate::conditions::{self, http_date};
 use crate::containers::writing::NewBlob;
 use crate::error::BlobError;
-use crate::quota::{Charge, Upload};
+use crate::quota::{Charge, FILE_BYTES, Upload};
 use crate::service::BlobService;
 use crate::sink::Sink;
 use crate::transfer_slots::TransferSlot;
@@ -104,23 +106,73 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
     let expected = headers::checksums(request)?;
     service.check_room(0)?;
     // A list of unknown length is treated as a long one.
-    if body.size_hint().upper().is_some_and(|bytes| bytes <= SHORT_LIST_BYTES) {
+    let is_short = body.size_hint().upper().is_some_and(|bytes| bytes <= SHORT_LIST_BYTES);
+    let slot = call.take_slot(service, is_short)?;
+    if is_short {
         let list = parse_list(&receive::to_memory(body, LIST_BYTES_MAX, expected).await?)?;
-        return Ok(write_reply(&call.container.commit(&call.name, list, new, call.stamp()).await?));
+        let committed = call.container.find(&call.name).await?.map_or(0, |blob| blob.segments);
+        let staged = call.container.find_staging(&call.name)?.map_or(0, |staging| staging.blocks);
+        return service
+            .pace((committed + staged) as usize, commit(call, service, &slot, list, new))
+            .await;
     }
-    let slot = call.take_slot(service, false)?;
     let mut file =
         receive::to_temporary(body, LIST_BYTES_MAX as u64, expected, call, &slot).await?;
-    let commit = service.pace(async {
+    let change = async {
         let list = blocking(move || {
             let mut xml = Vec::new();
             file.rewind()?;
             file.read_to_end(&mut xml)?;
             Ok(parse_list(&xml)?)
         });
-        call.container.commit(&call.name, list.await?, new, call.stamp()).await
+        commit(call, service, &slot, list.await?, new).await
+    };
+    service.pace(BLOCKS_MAX, change).await
+}
+
+async fn commit(
+    call: &BlobCall,
+    service: &BlobService,
+    slot: &TransferSlot,
+    list: Vec<(BlockOrigin, BlockId)>,
+    new: NewBlob,
+) -> Result<Reply, BlobError> {
+    let _charge = charge_list(call, service, slot, &list).await?;
+    Ok(write_reply(&call.container.commit(&call.name, list, new, call.stamp()).await?))
+}
+
+/// Checks the quota for a list that repeats or keeps blocks. The uploads of the blocks assumed that they replace the blob.
+async fn charge_list(
+    call: &BlobCall,
+    service: &BlobService,
+    slot: &TransferSlot,
+    list: &[(BlockOrigin, BlockId)],
+) -> Result<Option<Charge>, BlobError> {
+    if call.device.is_none() {
+        return Ok(None);
+    }
+    let (committed, staged) = match call.container.blocks(&call.name).await {
+        Err(BlobError::NotFound) => return Ok(None),
+        blocks => blocks?,
+    };
+    let staged_bytes: u64 = staged.iter().map(|(_, bytes)| bytes).sum();
+    let committed: HashMap<_, _> = committed.into_iter().collect();
+    let staged: HashMap<_, _> = staged.into_iter().collect();
+    let lengths = list.iter().filter_map(|(origin, id)| {
+        staged.get(id).filter(|_| *origin != BlockOrigin::Committed).or_else(|| committed.get(id))
     });
-    Ok(write_reply(&commit.await?))
+    let bytes: u64 = lengths.sum();
+    if bytes <= staged_bytes {
+        return Ok(None);
+    }
+    let staging =
+        (!staged.is_empty()).then(|| staged_bytes + (staged.len() as u64 - 1) * FILE_BYTES);
+    let mut charge = service.quota.begin(to_upload(call, staging).await?, bytes, slot).await?;
+    if let Some(charge) = &mut charge {
+        charge.add(bytes, slot).await?;
+        charge.keep();
+    }
+    Ok(charge)
 }
 
 /// Blocks are kept for a week at most, even if the token is valid for longer.
@@ -150,16 +202,21 @@ pub(super) async fn charge(
     if call.device.is_none() {
         return Ok(None);
     }
-    let blob = call.container.find(&call.name).await?.map(|blob| blob.bytes);
     let id = call.query.only("blockid").and_then(BlockId::parse).filter(|_| call.query.has("comp"));
     let block = id.map(|id| call.container.find_block(&call.name, &id)).transpose()?.flatten();
-    let upload = Upload {
+    let upload = to_upload(call, block.map(|block| block.segment.bytes)).await?;
+    service.quota.begin(upload, announced, slot).await
+}
+
+/// The destination of a request that replaces the blob, and uncommitted blocks of this length.
+async fn to_upload(call: &BlobCall, blocks: Option<u64>) -> Result<Upload, BlobError> {
+    let blob = call.container.find(&call.name).await?.map(|blob| blob.bytes);
+    Ok(Upload {
         container: call.container.clone(),
         name: call.name.clone(),
         expires: block_expiry(call),
-        replaced: [blob, block.map(|block| block.segment.bytes)],
-    };
-    service.quota.begin(upload, announced, slot).await
+        replaced: [blob, blocks],
+    })
 }
 
 /// `DELETE {blob}`.

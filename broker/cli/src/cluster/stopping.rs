@@ -138,7 +138,8 @@ pub(super) fn obstacle(status: &Value, node: u64) -> Option<String> {
     });
     without_majority.or_else(|| {
         let mut others = list(&status["nodes"]).filter(|it| it["id"] != node);
-        let all_lack_files = others.all(|it| it["missing_files"].as_u64() > Some(0));
+        let all_lack_files =
+            others.all(|it| it["state"] == "joining" || it["missing_files"].as_u64() > Some(0));
         all_lack_files.then(|| format!("node {node} may have the only copies of some files"))
     })
 }

@@ -30,6 +30,17 @@ pub struct BlobCommand {
     pub action: BlobAction,
 }
 
+impl BlobCommand {
+    /// A command that only stores the lease clock, as every command does: no container has an empty name.
+    pub fn store_clock(stamp: Stamp) -> Self {
+        Self {
+            container: ContainerId { name: String::new(), number: 0 },
+            stamp,
+            action: BlobAction::Clear,
+        }
+    }
+}
+
 /// The change of a [`BlobCommand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlobAction {

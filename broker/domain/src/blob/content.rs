@@ -65,6 +65,8 @@ impl<R: BlobRecords + ?Sized> BlobEntry<'_, R> {
     /// See [`BlobChange::Import`](super::BlobChange::Import).
     pub(super) fn import(&mut self, blob: Blob, segments: Vec<Segment>) -> ApplyResult<R::Error> {
         let blob = match &self.existing {
+            // Only a blob from the state has blocks in its record, so it was deleted in the meantime.
+            None if !blob.blocks.is_empty() => return Ok(Err(BlobRefusal::NotFound)),
             None => blob,
             Some(old) if old.is_small() && old.content_tag == blob.content_tag => old.clone(),
             // Each node that has led the hub may have its own version.
@@ -148,15 +150,25 @@ impl<R: BlobRecords + ?Sized> BlobEntry<'_, R> {
     /// See [`BlobChange::DropBlocks`](super::BlobChange::DropBlocks).
     pub(super) fn drop_blocks(&mut self, expired: UnixMs) -> Result<(), R::Error> {
         let mut remaining = None;
+        let mut dropped = BTreeSet::new();
         for block in self.read_blocks()? {
             if block.expires <= expired {
                 self.records.delete_block(self.container, self.name, &block.segment.block);
                 self.records.release_file(block.segment.file);
+                dropped.insert(block.segment.block);
             } else {
                 remaining = Some(add_block(remaining, &block));
             }
         }
         self.records.set_staging(self.container, self.name, remaining);
+        let mut segments = self.read_segments()?;
+        if let Some(blob) = &self.existing
+            && segments.iter().any(|segment| dropped.contains(&segment.block))
+        {
+            segments.iter_mut().for_each(|it| it.is_superseded |= dropped.contains(&it.block));
+            let content = Content { inline: Bytes::new(), segments };
+            self.records.put_blob(self.container, self.name, blob, Some(content));
+        }
         Ok(())
     }
 
@@ -220,9 +232,11 @@ fn find_blocks(
     let committed: HashMap<_, _> = committed.iter().map(|it| (&it.block, it)).collect();
     let staged: HashMap<_, _> = staged.iter().map(|it| (&it.segment.block, &it.segment)).collect();
     let found = list.iter().map(|(origin, id)| match origin {
-        BlockOrigin::Latest => staged.get(id).or_else(|| committed.get(id)),
+        BlockOrigin::Latest => {
+            staged.get(id).or_else(|| committed.get(id).filter(|it| !it.is_superseded))
+        }
         BlockOrigin::Uncommitted => staged.get(id),
         BlockOrigin::Committed => committed.get(id),
     });
-    found.map(|segment| segment.copied().cloned()).collect()
+    found.map(|found| found.map(|it| Segment { is_superseded: false, ..(*it).clone() })).collect()
 }

@@ -95,6 +95,9 @@ pub struct Segment {
     pub bytes: u64,
     /// The decoded block id. Empty if the blob was written in one request.
     pub block: Bytes,
+    /// An uncommitted block with the same id was dropped. A list that asks for the latest block must not get this one instead,
+    /// or the blob would mix two versions.
+    pub is_superseded: bool,
 }
 
 /// An uncommitted block.

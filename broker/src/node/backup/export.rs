@@ -43,12 +43,12 @@ impl Export {
         let (membership, _) = cluster.membership()?.context("the list of nodes is missing")?;
         let reports = cluster.reports(&membership).await;
         let unreplicated = membership.nodes.keys().copied().filter(|node| {
-            reports
-                .get(node)
-                .map_or(!membership.has_files, |it| it.has_previous_files || !it.has_files)
+            reports.get(node).map_or(!membership.replicates_files, |it| {
+                it.has_previous_files || !it.replicates_files
+            })
         });
         let unreplicated = unreplicated.collect();
-        cluster.keep_files_for_backup();
+        cluster.keep_files_for_backup(Some(created.0));
         let view = cluster.store.view()?;
         Ok(Self { cluster, view, membership, unreplicated, created })
     }

@@ -64,7 +64,7 @@ fn replace(content: ContentSource) -> BlobChange {
 
 fn segment(shard: u8) -> Segment {
     let file = FileId::new(u64::from(shard) << 56, 0, UnixMs(5000), 0);
-    Segment { file, bytes: 3, block: vec![shard; 64].into() }
+    Segment { file, bytes: 3, block: vec![shard; 64].into(), is_superseded: false }
 }
 
 fn stage(shard: u8) -> BlobChange {

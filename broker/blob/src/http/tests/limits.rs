@@ -102,7 +102,12 @@ async fn repeated_and_abandoned_uploads_do_not_use_up_the_quota() {
         assert_eq!(endpoint.put_list("d1/c", xml).await.summary(), "201");
     }
     assert_eq!(endpoint.used_files(), 2);
+    // Neither an appended nor a repeated block may exceed the quota.
+    assert_eq!(endpoint.put_block("d1/c", "CCCC", half).await.summary(), "201");
+    let long = xml.replace("<Latest>BBBB</Latest>", &"<Latest>CCCC</Latest>".repeat(400));
+    assert_eq!(endpoint.put_list("d1/c", &long).await.summary(), "403 UploadQuotaExceeded");
     assert_eq!(endpoint.put("d1/d", "x").await.summary(), "403 UploadQuotaExceeded");
+    assert_eq!(endpoint.used_files(), 3, "no block is dropped in vain");
 }
 
 #[tokio::test(start_paused = true)]

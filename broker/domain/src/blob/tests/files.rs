@@ -10,7 +10,12 @@ const DEADLINE: UnixMs = UnixMs(NOW.0 + 60_000);
 /// A segment whose file has this number as its key and as its length.
 fn segment(number: u64, block: &str) -> Segment {
     let block = Bytes::copy_from_slice(block.as_bytes());
-    Segment { file: FileId::new(number, 0, DEADLINE, 0), bytes: number, block }
+    Segment {
+        file: FileId::new(number, 0, DEADLINE, 0),
+        bytes: number,
+        block,
+        is_superseded: false,
+    }
 }
 
 fn stage(number: u64, block: &str, expires: u64) -> BlobChange {
@@ -81,6 +86,10 @@ fn exactly_the_files_in_use_have_records() {
         (stage(8, "x", 10), "[4, 7] [8]"),
         (stage(9, "y", 20), "[4, 7] [8, 9]"),
         (BlobChange::DropBlocks(UnixMs(10)), "[4, 7] [9]"),
+        (commit(&[(Latest, "x"), (Latest, "y")]), "UnknownBlock"),
+        (commit(&[(Committed, "x"), (Latest, "y")]), "[7, 9] []"),
+        (commit(&[(Latest, "x")]), "[7] []"),
+        (stage(14, "x", 10), "[7] [14]"),
         (write("e2", "small", Conditions::default()), "[] []"),
         (import(10, "other", u64::MAX), "AlreadyExists"),
         (import(5, "e2", 0), "[5] []"),
