@@ -140,6 +140,7 @@ impl RocksStore {
 
     /// `strict` is false for a damaged database, which is only read.
     fn open_with(path: &Path, options: RocksOptions, strict: bool) -> Result<Self, StorageError> {
+        salvage::check_manifest(path)?;
         let cache = Cache::new_lru_cache(options.cache_bytes);
         let mut families = [
             ("default", unused_options(&options)),

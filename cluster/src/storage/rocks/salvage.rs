@@ -53,6 +53,27 @@ pub(super) fn is_incomplete(path: &Path) -> bool {
     !path.join(CURRENT).exists() && names(path).iter().any(|name| name.ends_with(".sst"))
 }
 
+/// Refuses a manifest on which RocksDB 11 would loop for ever: one flipped bit can give a record a type that only recycled
+/// write-ahead logs have. RocksDB finds all other damage itself.
+pub(super) fn check_manifest(path: &Path) -> Result<(), StorageError> {
+    const BLOCK_BYTES: usize = 32 << 10;
+    let name = fs::read_to_string(path.join(CURRENT)).unwrap_or_default();
+    let manifest = fs::read(path.join(name.trim())).unwrap_or_default();
+    for mut block in manifest.chunks(BLOCK_BYTES) {
+        // The header of a record has a checksum, the length, and the type.
+        while let Some((&[_, _, _, _, low, high, kind], rest)) = block.split_first_chunk() {
+            if matches!(kind, 5..=8 | 11 | 131) {
+                return Err(StorageError::Damaged(format!(
+                    "{} has an invalid record",
+                    name.trim()
+                )));
+            }
+            block = rest.get(usize::from(u16::from_le_bytes([low, high]))..).unwrap_or_default();
+        }
+    }
+    Ok(())
+}
+
 /// Restores the file `CURRENT`, which names the manifest, if there is only one manifest.
 fn restore_current(path: &Path) -> Result<(), StorageError> {
     let names = names(path);
