@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import resource
+import socket
 import ssl
 import sys
 import time
@@ -16,6 +17,8 @@ from content import generate
 # A device gives up after this time without data, and after this many attempts.
 SILENT_SECONDS = 120
 ATTEMPTS = 200
+# Otherwise the buffers of all devices grow to gigabytes on this one machine, and its kernel drops packets.
+RECEIVE_BUFFER_BYTES = 128 << 10
 
 
 class Devices:
@@ -54,8 +57,12 @@ class Devices:
     async def download(self, address):
         """Returns whether the hub delivered the image."""
         async with asyncio.timeout(SILENT_SECONDS):
+            connection = socket.socket()
+            connection.setblocking(False)
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
+            await asyncio.get_running_loop().sock_connect(connection, (address, 443))
             reader, writer = await asyncio.open_connection(
-                address, 443, ssl=self.context, server_hostname="localhost", ssl_handshake_timeout=SILENT_SECONDS)
+                sock=connection, ssl=self.context, server_hostname="localhost", ssl_handshake_timeout=SILENT_SECONDS)
         try:
             writer.write(f"GET {self.url.path}?{self.url.query} HTTP/1.1\r\nHost: {self.url.netloc}\r\n\r\n".encode())
             self.throttle()

@@ -8,6 +8,7 @@
 
 mod acceptance;
 mod connection_memory;
+mod expired;
 mod ledger;
 mod memory;
 mod sharing;
@@ -18,7 +19,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, Sleep, sleep};
 
+use crate::background::Ticket;
 use crate::budget::ANONYMOUS_BYTES;
 use crate::metrics::connections;
 use acceptance::Acceptance;
@@ -35,8 +37,10 @@ use connection_memory::ConnectionMemory;
 use ledger::{Ledger, Source};
 
 pub use connection_memory::Held;
+pub(super) use expired::Expired;
 pub(super) use ledger::Refused;
 pub use memory::ClientMemory;
+pub use sharing::BulkTransfer;
 
 /// Most pending connections, even if the open-file limit permits more. Each may need some tens of kilobytes.
 const PENDING_MAX: usize = 16 * 1024;
@@ -203,13 +207,19 @@ impl Gate {
             source: AtomicU64::new(self.hasher.hash_one(source)),
             identity: AtomicU64::new(PENDING),
             requests: AtomicU32::new(0),
+            bulk_transfers: AtomicU8::new(0),
             is_surplus: AtomicBool::new(false),
             login_ms: AtomicU32::new(0),
             observation: self.acceptance.observation(),
             memory: ConnectionMemory::default(),
         };
         let pending = Pending { admitted, deadline, closing, received: 0 };
-        Ok(Slot { entry: Arc::new(entry), pending: Some(Box::new(pending)), closing: None })
+        Ok(Slot {
+            entry: Arc::new(entry),
+            pending: Some(Box::new(pending)),
+            closing: None,
+            ticket: None,
+        })
     }
 }
 
@@ -231,6 +241,8 @@ struct Entry {
     /// Hash of the identity that logged in, or [`PENDING`]. Changes only while the ledger is locked.
     identity: AtomicU64,
     requests: AtomicU32,
+    /// See [`Login::begin_bulk_transfer`]. A connection has only a few requests at a time.
+    bulk_transfers: AtomicU8,
     /// At login, the identity had more than half of its permitted connections.
     is_surplus: AtomicBool,
     /// See [`Login::allow`]. In milliseconds.
@@ -256,6 +268,8 @@ pub(super) struct Slot {
     pending: Option<Box<Pending>>,
     /// Time limit for closing the connection.
     closing: Option<Pin<Box<Sleep>>>,
+    /// Created with the first bulk transfer.
+    ticket: Option<Ticket>,
 }
 
 #[derive(Debug)]
@@ -266,28 +280,6 @@ struct Pending {
     closing: oneshot::Receiver<()>,
     /// Bytes that the client has sent.
     received: usize,
-}
-
-/// Why the gate closes a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Expired {
-    /// The client did not log in before the deadline.
-    Deadline,
-    /// Another connection needs the slot, or the client sent too much without a login.
-    Displaced,
-    /// Its identity uses too much memory.
-    Memory,
-}
-
-impl Expired {
-    /// The reason in metrics and logs.
-    pub(super) fn label(self) -> &'static str {
-        match self {
-            Self::Deadline => "deadline",
-            Self::Displaced => "displaced",
-            Self::Memory => "memory",
-        }
-    }
 }
 
 impl Slot {

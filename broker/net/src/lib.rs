@@ -3,6 +3,7 @@
 pub mod accept;
 pub mod admission;
 pub mod authorities;
+pub mod background;
 pub mod budget;
 pub mod certificates;
 mod client_auth;

@@ -1,8 +1,11 @@
 //! Passes client connections on to the node that leads, while this node does not.
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use actix_rt::Arbiter;
@@ -14,6 +17,7 @@ use tokio::sync::{Semaphore, watch};
 use crate::device_log::{Cause, Client, Protocol, record_unidentified};
 use crate::frontends::{Entry, Listeners};
 use crate::net::admission::Gate;
+use crate::net::background::{Ticket, note_device_turn};
 use crate::net::proxy::{TrustedProxies, read_header};
 use crate::net::{GradualClose, RawSocket};
 
@@ -152,7 +156,20 @@ impl Forwarding {
             let _ = leaving.wait_for(|leaving| *leaving).await;
             self.gradual_close.turn().await;
         };
-        match self.forwarder.forward(stream, client, name, turn).await {
+        let is_bulk = AtomicBool::new(false);
+        let mut forwarding = pin!(self.forwarder.forward(stream, client, name, turn, &is_bulk));
+        let mut ticket = None::<Ticket>;
+        let forwarded = poll_fn(|context| {
+            if protocol != Protocol::Https {
+                note_device_turn();
+            } else if is_bulk.load(Ordering::Relaxed) {
+                return ticket
+                    .get_or_insert_default()
+                    .poll(context, |context| forwarding.as_mut().poll(context));
+            }
+            forwarding.as_mut().poll(context)
+        });
+        match forwarded.await {
             Ok(ForwardOutcome::Closed) => {}
             Ok(ForwardOutcome::Moved(mut stream)) => {
                 let socket = RawSocket::of(&stream);

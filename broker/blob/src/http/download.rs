@@ -14,6 +14,7 @@ use hyper::header::{
 use hyper::{HeaderMap, Response, StatusCode};
 use ironhub_domain::blob::Blob;
 use ironhub_domain::blob::lease::check_read;
+use ironhub_net::Login;
 
 use super::reply::{XML, empty, with_body};
 use super::upload::set_header;
@@ -21,6 +22,7 @@ use super::{BlobCall, Reply, headers, lease, range, tier, verify};
 use crate::blocks::write_lists;
 use crate::conditions::{self, http_date};
 use crate::error::BlobError;
+use crate::files::CHUNK_BYTES;
 use crate::reading::Download;
 use crate::service::BlobService;
 use crate::structured::{ADDED_BYTES, Encoder, FORMAT};
@@ -65,11 +67,18 @@ pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<R
         })
         .fuse(),
     );
+    let login = call.head.extensions.get::<Login>().filter(|_| length > CHUNK_BYTES as u64);
+    let bulk = login.and_then(Login::begin_bulk_transfer);
     // An error in the first chunk can still be a response. Later ones end the connection before the announced length.
     let first = frames.try_next().await?;
     let begin = is_structured.then(|| Encoder::begin(length));
     let frames = stream::iter(begin.into_iter().chain(first)).map(Ok).chain(frames);
-    let body = StreamBody::new(frames.map_ok(Frame::data).map_err(io::Error::other));
+    let frames = frames.map_ok(move |bytes| {
+        // The body owns it.
+        let _ = &bulk;
+        Frame::data(bytes)
+    });
+    let body = StreamBody::new(frames.map_err(io::Error::other));
     Ok(Response::from_parts(reply.into_parts().0, super::ReplyBody::new(body)))
 }
 

@@ -2,10 +2,12 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use super::{Entry, Login, PENDING, Slot, is_policy};
+use crate::background::note_device_turn;
 use crate::turns::{self, Group};
 
 /// Bytes that a client may send before its login. The streams of an adapter can have 2 MB on their way.
@@ -29,7 +31,14 @@ impl Slot {
         context: &mut Context<'_>,
         work: impl FnOnce(&mut Context<'_>) -> Poll<T>,
     ) -> Poll<T> {
-        let result = turns::poll(self.entry.group(), context, work);
+        if self.entry.bulk_transfers.load(Ordering::Relaxed) > 0 {
+            return self.ticket.get_or_insert_default().poll(context, work);
+        }
+        let group = self.entry.group();
+        if self.pending.is_none() && !group.is_policy {
+            note_device_turn();
+        }
+        let result = turns::poll(group, context, work);
         if let Some(pending) = &mut self.pending
             && self.entry.identity.load(Ordering::Relaxed) == PENDING
         {
@@ -42,7 +51,23 @@ impl Slot {
     }
 }
 
+/// Keeps a connection in the [background](crate::background) until it is dropped.
+pub struct BulkTransfer(Arc<Entry>);
+
+impl Drop for BulkTransfer {
+    fn drop(&mut self) {
+        self.0.bulk_transfers.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Login {
+    /// Moves this connection to the background, for example while it sends a large file.
+    pub fn begin_bulk_transfer(&self) -> Option<BulkTransfer> {
+        let entry = self.0.clone()?;
+        entry.bulk_transfers.fetch_add(1, Ordering::Relaxed);
+        Some(BulkTransfer(entry))
+    }
+
     /// Runs a further task of this connection in the time of its identity.
     pub async fn share_time<F: Future>(self, task: F) -> F::Output {
         let mut task = pin!(task);

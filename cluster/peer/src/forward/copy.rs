@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -23,11 +24,13 @@ thread_local! {
 }
 
 /// Copies in both directions until the leader has closed its direction. When the client closes its direction or `leave`
-/// completes, the connection to the leader is half-closed, so that the leader can still send.
+/// completes, the connection to the leader is half-closed, so that the leader can still send. See
+/// [`Forwarder::forward`](super::Forwarder::forward) for `is_bulk`.
 pub(super) async fn copy_both(
     client: &mut TcpStream,
     leader: &mut TcpStream,
     leave: impl Future<Output = ()>,
+    is_bulk: &AtomicBool,
 ) -> io::Result<()> {
     let mut to_leader = Direction::default();
     let mut to_client = Direction::default();
@@ -46,6 +49,7 @@ pub(super) async fn copy_both(
         if let Poll::Ready(ended) = to_client.poll(context, leader, client) {
             return Poll::Ready(ended);
         }
+        is_bulk.store(to_client.is_bulk, Ordering::Relaxed);
         if to_client.rest.is_none() {
             stall = None;
             return Poll::Pending;
@@ -132,6 +136,8 @@ struct Direction {
     rest: Option<Rest>,
     /// Bytes that were written to the receiver's connection.
     copied: u64,
+    /// The last read has filled the buffer.
+    is_bulk: bool,
     state: State,
 }
 
@@ -183,7 +189,11 @@ impl Direction {
             match self.state {
                 State::Open => {
                     ready!(from.poll_read_ready(context))?;
-                    BUFFER.with_borrow_mut(|buffer| self.read(buffer, from, to))?;
+                    if BUFFER.with_borrow_mut(|buffer| self.read(buffer, from, to))? {
+                        // The other connections of this thread come first.
+                        context.waker().wake_by_ref();
+                        return Poll::Pending;
+                    }
                 }
                 State::Ended => {
                     ready!(Pin::new(&mut *to).poll_shutdown(context))?;
@@ -194,21 +204,22 @@ impl Direction {
         }
     }
 
-    /// Reads once, and writes as much as the receiver takes.
-    fn read(&mut self, buffer: &mut [u8], from: &TcpStream, to: &TcpStream) -> io::Result<()> {
+    /// Reads once, and writes as much as the receiver takes. Returns whether the read has filled the buffer.
+    fn read(&mut self, buffer: &mut [u8], from: &TcpStream, to: &TcpStream) -> io::Result<bool> {
         let read = match from.try_read(buffer) {
             Ok(0) => {
                 self.state = State::Ended;
-                return Ok(());
+                return Ok(false);
             }
             Ok(read) => read,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             // The sender has reset the connection, possibly after its last data.
             Err(_) => {
                 self.state = State::Ended;
-                return Ok(());
+                return Ok(false);
             }
         };
+        self.is_bulk = read == buffer.len();
         let written = match to.try_write(&buffer[..read]) {
             Ok(written) => written,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
@@ -218,7 +229,7 @@ impl Direction {
         if written < read {
             self.rest = Some(Rest { bytes: buffer[written..read].into(), written: 0 });
         }
-        Ok(())
+        Ok(self.is_bulk)
     }
 }
 
@@ -242,7 +253,8 @@ mod tests {
     async fn a_client_that_reads_nothing_is_disconnected_when_the_leader_has_ended() {
         let ((_far_client, mut client), (mut far_leader, mut leader)) =
             (pair().await, pair().await);
-        let mut copying = pin!(copy_both(&mut client, &mut leader, pending()));
+        let is_bulk = AtomicBool::new(false);
+        let mut copying = pin!(copy_both(&mut client, &mut leader, pending(), &is_bulk));
         let chunk = vec![0; 1 << 20];
         let fill = async { while timeout(STALL_TIME, far_leader.write(&chunk)).await.is_ok() {} };
         tokio::select! {

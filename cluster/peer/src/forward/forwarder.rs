@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ironhub_cluster::NodeId;
@@ -120,7 +121,8 @@ impl Forwarder {
     /// protocol requires. If the leadership moves, the former leader has some time to do the same.
     ///
     /// `listener` names the listener that the client connected to, and `client_address` its address, which may come
-    /// from the header of a load balancer.
+    /// from the header of a load balancer. `is_bulk` is true while the leader sends a lot of data. Each poll of the future then
+    /// copies only a little of it.
     ///
     /// # Errors
     /// See [`ForwardError`].
@@ -130,6 +132,7 @@ impl Forwarder {
         client_address: SocketAddr,
         listener: &str,
         leave: impl Future<Output = ()>,
+        is_bulk: &AtomicBool,
     ) -> Result<ForwardOutcome, ForwardError> {
         let mut changes = self.leader.clone();
         let deadline = Instant::now() + LEADER_TIME;
@@ -163,7 +166,7 @@ impl Forwarder {
         limit_unsent(&server)?;
         let _counted = Forwarding::new();
         tokio::select! {
-            copied = copy_both(&mut client, &mut server, leave) => copied?,
+            copied = copy_both(&mut client, &mut server, leave, is_bulk) => copied?,
             () = self.wait_until_leader_is_gone(&mut changes, &leader) => return Ok(ForwardOutcome::Moved(client)),
         }
         if let Ok(_permit) = self.ended.try_acquire() {

@@ -48,8 +48,9 @@ impl Setup {
         let (accepted, _) = self.listener.accept().await.unwrap();
         let forwarder = self.forwarder.clone();
         let leave = self.leave.clone();
-        let forward =
-            async move { forwarder.forward(accepted, CLIENT, "mqtts", leave.notified()).await };
+        let forward = async move {
+            forwarder.forward(accepted, CLIENT, "mqtts", leave.notified(), &false.into()).await
+        };
         (client, tokio::spawn(forward))
     }
 

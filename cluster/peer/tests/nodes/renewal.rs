@@ -135,7 +135,9 @@ async fn keys_of_a_retired_authority_cannot_forward_clients() {
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (accepted, from) = listener.accept().await.unwrap();
         let forwarder = forwarder.clone();
-        tokio::spawn(async move { forwarder.forward(accepted, from, "mqtts", pending()).await });
+        tokio::spawn(async move {
+            forwarder.forward(accepted, from, "mqtts", pending(), &false.into()).await
+        });
         client.write_all(b"hello").await.unwrap();
         client
     };
