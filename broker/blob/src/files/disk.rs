@@ -10,7 +10,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ use super::{BLOBS_DIR, FreeSpace};
 /// The content that one checksum covers, in bytes, and the buffer size of each transfer. It is part of the format.
 pub const CHUNK_BYTES: usize = 128 * 1024;
 const CHECKSUM_BYTES: usize = 4;
+/// Direct reads need a buffer whose address is a multiple of the block size of the disk.
+const DIRECT_ALIGNMENT: usize = 4096;
 /// An arriving copy is written to the disk in steps of this size. Otherwise its fsync, and those of the log at the same
 /// time, would have to wait for gigabytes.
 const WRITEBACK_BYTES: u64 = 4 << 20;
@@ -65,6 +67,7 @@ fn compute_checksum(content_key: u64, index: u64, chunk: &[u8]) -> [u8; CHECKSUM
 
 /// An open copy. It stays readable if it is deleted.
 pub(super) struct OpenCopy {
+    path: PathBuf,
     file: File,
     content_key: u64,
     bytes: u64,
@@ -73,27 +76,44 @@ pub(super) struct OpenCopy {
 impl OpenCopy {
     /// Reads and verifies a chunk.
     pub(super) fn read_chunk(&self, index: u64) -> io::Result<Bytes> {
-        if index >= count_chunks(self.bytes) {
-            return Err(ErrorKind::InvalidInput.into());
-        }
-        let start = index * CHUNK_BYTES as u64;
-        let mut chunk = vec![0; (self.bytes - start).min(CHUNK_BYTES as u64) as usize];
-        self.file.read_exact_at(&mut chunk, start)?;
-        let mut stored = [0; CHECKSUM_BYTES];
-        self.file.read_exact_at(&mut stored, self.bytes + index * CHECKSUM_BYTES as u64)?;
-        if stored != compute_checksum(self.content_key, index, &chunk) {
-            return Err(io::Error::new(
-                ErrorKind::InvalidData,
-                format!("wrong checksum at byte {start}"),
-            ));
-        }
+        let mut chunk = vec![0; self.measure_chunk(index)?];
+        self.file.read_exact_at(&mut chunk, index * CHUNK_BYTES as u64)?;
+        self.verify(index, &chunk)?;
         Ok(chunk.into())
     }
 
-    /// Makes the next read use the disk instead of the page cache.
-    pub(super) fn drop_cache(&self) {
-        // SAFETY: the descriptor is open. If the advice fails, the cache only stays as it is.
-        unsafe { libc::posix_fadvise(self.file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) };
+    /// Verifies a chunk on the disk. The page cache would hide damage, and dropping it would slow down downloads.
+    pub(super) fn check_chunk(&self, index: u64) -> io::Result<()> {
+        let length = self.measure_chunk(index)?;
+        let mut buffer = vec![0; CHUNK_BYTES + DIRECT_ALIGNMENT];
+        let start = buffer.as_ptr().align_offset(DIRECT_ALIGNMENT);
+        let chunk = &mut buffer[start..start + CHUNK_BYTES];
+        let direct = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(&self.path);
+        match direct.and_then(|file| file.read_at(chunk, index * CHUNK_BYTES as u64)) {
+            Ok(read) if read >= length => self.verify(index, &chunk[..length]),
+            Err(error) if error.raw_os_error() == Some(libc::EIO) => Err(error),
+            // Not all file systems support direct reads.
+            _ => self.read_chunk(index).map(drop),
+        }
+    }
+
+    fn measure_chunk(&self, index: u64) -> io::Result<usize> {
+        if index >= count_chunks(self.bytes) {
+            return Err(ErrorKind::InvalidInput.into());
+        }
+        Ok((self.bytes - index * CHUNK_BYTES as u64).min(CHUNK_BYTES as u64) as usize)
+    }
+
+    fn verify(&self, index: u64, chunk: &[u8]) -> io::Result<()> {
+        let mut stored = [0; CHECKSUM_BYTES];
+        self.file.read_exact_at(&mut stored, self.bytes + index * CHECKSUM_BYTES as u64)?;
+        if stored != compute_checksum(self.content_key, index, chunk) {
+            return Err(io::Error::new(
+                ErrorKind::InvalidData,
+                format!("wrong checksum in chunk {index}"),
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -212,8 +232,8 @@ impl Disk {
 
     /// Opens the copy of a file whose content has this length.
     pub(super) fn open_copy(&self, id: FileId, bytes: u64) -> io::Result<OpenCopy> {
-        let file = File::open(copy_path(&self.dir, id))?;
-        Ok(OpenCopy { file, content_key: id.content_key(), bytes })
+        let path = copy_path(&self.dir, id);
+        Ok(OpenCopy { file: File::open(&path)?, path, content_key: id.content_key(), bytes })
     }
 
     pub(super) fn has(&self, id: FileId) -> bool {

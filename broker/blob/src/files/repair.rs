@@ -21,9 +21,8 @@ const FETCHES_MAX: usize = 4;
 const RETRY_TIME: Duration = Duration::from_secs(2);
 /// The same for a lost file. An operator may put a copy back.
 const RETRY_LOST_TIME: Duration = Duration::from_secs(30);
-/// Chunks that the background check reads without a pause.
-const STEP_CHUNKS: u64 = 32;
-/// Its pause for each chunk. It reads at most 32 MiB per second.
+/// Pause of the background check after each chunk, so that an fsync of the log waits for one read at most. It reads up to
+/// 32 MiB per second.
 const CHUNK_PAUSE: Duration = Duration::from_millis(4);
 /// The pause after it has read all copies, as a multiple of the time for this, within [`SCRUB_PAUSE`].
 const SCRUB_PAUSE_FACTOR: u32 = 20;
@@ -131,16 +130,12 @@ impl Files {
     async fn check_copy(self: &Arc<Self>, id: FileId, pause: Duration) -> Result<bool, BlobError> {
         let Some(file) = self.host.file(id)? else { return Ok(true) };
         let chunks = count_chunks(file.bytes);
-        for first in (0..chunks.max(1)).step_by(STEP_CHUNKS as usize) {
-            let step = first..chunks.min(first + STEP_CHUNKS);
-            let pause = pause * (step.end - step.start) as u32;
+        // An empty file must exist, too.
+        for index in 0..chunks.max(1) {
             let is_intact = self.blocking(move |files| {
-                let read = files.disk.open_copy(id, file.bytes).and_then(|copy| {
-                    if first == 0 {
-                        copy.drop_cache();
-                    }
-                    step.into_iter().try_for_each(|index| copy.read_chunk(index).map(drop))
-                });
+                let copy = files.disk.open_copy(id, file.bytes);
+                let read =
+                    copy.and_then(|copy| if chunks > 0 { copy.check_chunk(index) } else { Ok(()) });
                 Ok(read.map_err(|error| files.note_unreadable(id, &error)).is_ok())
             });
             if !is_intact.await? {
