@@ -16,7 +16,7 @@ SECRET = "c2VjcmV0LWtleS1vZi1hLXJlcXVlc3Q="
 # Operations that only return data, or that are the normal work of devices and services.
 UNAUDITED = {
     "query", "query_jobs", "test_routes", "test_route", "test_configuration_queries", "verify_partition",
-    "list_policies", "get_policy",
+    "verify_files", "list_policies", "get_policy",
     "send_c2d", "receive_c2d", "complete_c2d", "abandon_c2d", "receive_feedback", "complete_feedback", "abandon_feedback",
     "send_d2c", "announce_upload", "finish_upload", "not_built", "list_scope", "get_scope_identity",
     "put_module_below", "get_module_below", "list_modules_below", "delete_module_below",

@@ -1,4 +1,4 @@
-"""Clients of Azure's storage SDK that connect to a chosen node, and the files that the nodes store."""
+"""Clients of Azure's storage SDK that connect to a chosen node."""
 
 import urllib.parse
 
@@ -76,16 +76,3 @@ def read_version(blob):
     if wrong is not None:
         raise WrongBytes(f"byte {wrong} of a download of version {version} is wrong")
     return version
-
-
-def list_files(machine):
-    """Returns the files with the content of large blobs and of blocks. Each starts with the content."""
-    return sorted((machine.data / "blobs" / "files").glob("*/*"))
-
-
-def flip_byte(file, position):
-    with open(file, "r+b") as stream:
-        stream.seek(position)
-        byte = stream.read(1)[0]
-        stream.seek(position)
-        stream.write(bytes([byte ^ 0xFF]))

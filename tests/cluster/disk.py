@@ -146,3 +146,16 @@ class Disk:
         self.speed_up()
         self.thaw()
         self.empty()
+
+
+def list_files(machine):
+    """Returns the files with the content of large blobs and of blocks. Each starts with the content."""
+    return sorted((machine.data / "blobs" / "files").glob("*/*"))
+
+
+def flip_byte(file, position):
+    with open(file, "r+b") as stream:
+        stream.seek(position)
+        byte = stream.read(1)[0]
+        stream.seek(position)
+        stream.write(bytes([byte ^ 0xFF]))

@@ -4,7 +4,7 @@ import time
 from dataclasses import dataclass
 from typing import Callable
 
-from blobs import flip_byte, list_files
+from disk import flip_byte, list_files
 from waiting import until
 
 MIB = 1 << 20

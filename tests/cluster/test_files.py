@@ -10,9 +10,9 @@ from azure.core.exceptions import AzureError, HttpResponseError
 from azure.storage.blob import BlobClient, LinearRetry
 
 import uploads
-from blobs import client_options, flip_byte, list_files, open_account, open_session, sign_url
+from blobs import client_options, open_account, open_session, sign_url
 from content import generate
-from disk import MIB
+from disk import MIB, flip_byte, list_files
 from network import run
 from waiting import until
 
