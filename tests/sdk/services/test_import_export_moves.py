@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 
+import pytest
 from azure.storage.blob import BlobServiceClient, ContainerSasPermissions, generate_container_sas
 
 from test_upload_places import ACCOUNT, azurite
@@ -60,6 +61,7 @@ def test_exported_registry_is_equal_after_an_import(new_hub, azurite, tmp_path):
     assert read_lines(account_container, "importErrors.log") == []
 
 
+@pytest.mark.one_node("another node ends the import before the second kill")
 def test_import_resumes_after_kills_and_handles_every_line_once(new_hub):
     hub = new_hub().start()
     client, uri = container(hub)
