@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
@@ -25,7 +25,7 @@ use super::sessions::Sessions;
 use super::{metrics, x509};
 
 /// How often the certificates are checked. Orchestrators mount secrets as links that change, so the hub polls
-/// modification times instead of watching the files.
+/// the files instead of watching them.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// Most plaintext in a TLS record of the handshake, in bytes. The whole record then fits the 4 KB buffers of
@@ -42,8 +42,8 @@ pub struct Certificates {
     source: CertificateSource,
     hostname: String,
     current: ArcSwap<Vec<Arc<CertifiedKey>>>,
-    /// The modification times of the files that were read. Locked while they are read.
-    seen: Mutex<Vec<Option<SystemTime>>>,
+    /// The contents of the files that were read. Locked while they are read.
+    seen: Mutex<Vec<Option<Vec<u8>>>>,
     changes: AtomicU64,
 }
 
@@ -57,7 +57,7 @@ impl Certificates {
     /// Reads the certificate chains and their keys. Logs a warning if a certificate is not valid for `hostname`.
     pub fn open(source: CertificateSource, hostname: &str) -> anyhow::Result<Arc<Self>> {
         let files = source()?;
-        let seen = Mutex::new(modification_times(&files));
+        let seen = Mutex::new(read_files(&files));
         let keys = load_all(&files)?;
         report(&keys, hostname);
         let current = ArcSwap::from_pointee(keys);
@@ -70,8 +70,7 @@ impl Certificates {
         }))
     }
 
-    /// Renews the certificates when necessary, and reloads them when the modification time of a file changes, or after
-    /// a signal. Never returns.
+    /// Renews the certificates when necessary, and reloads them when a file changes, or after a signal. Never returns.
     pub async fn watch(self: Arc<Self>, mut signals: Signal) {
         loop {
             let is_requested = tokio::select! {
@@ -107,7 +106,7 @@ impl Certificates {
                 return tracing::error!(error, "the server certificate cannot be renewed");
             }
         };
-        let now = modification_times(&files);
+        let now = read_files(&files);
         if now == *seen && !is_requested {
             return;
         }
@@ -133,9 +132,10 @@ impl Certificates {
     }
 }
 
-fn modification_times(files: &[ServerCertificate]) -> Vec<Option<SystemTime>> {
+/// Modification times would miss a change that follows another one within a tick of the file system's clock.
+fn read_files(files: &[ServerCertificate]) -> Vec<Option<Vec<u8>>> {
     let paths = files.iter().flat_map(|files| [&files.cert, &files.key]);
-    paths.map(|path| fs::metadata(path).and_then(|m| m.modified()).ok()).collect()
+    paths.map(|path| fs::read(path).ok()).collect()
 }
 
 impl ResolvesServerCert for Certificates {

@@ -272,6 +272,20 @@ async fn clients_verify_a_changed_certificate_instead_of_resuming() {
 }
 
 #[test]
+fn a_change_is_noticed_although_the_files_keep_their_times() {
+    let server = Server::new("times");
+    let files = ["server.pem", "server.key"].map(|name| server.dir.join(name));
+    let times = files.clone().map(|file| fs::metadata(file).unwrap().modified().unwrap());
+    fs::remove_file(server.dir.join("server.names")).unwrap();
+    (server.certificates.source)().unwrap();
+    for (file, time) in files.iter().zip(times) {
+        fs::File::open(file).unwrap().set_modified(time).unwrap();
+    }
+    server.certificates.check(false);
+    assert_eq!(server.certificates.changes(), 1);
+}
+
+#[test]
 fn certificates_are_valid_only_for_their_host_names() {
     let server = Server::new("names");
     let certified = load(&server.dir.join("server.pem"), &server.dir.join("server.key")).unwrap();
