@@ -8,6 +8,8 @@
 //! TLS, protocol "ironhub-node"   a member. Both ends show certificates          -> tls.rs, service.rs
 //!                                of the nodes' authority. gRPC over HTTP/2:
 //!                                Raft messages and calls
+//! TLS, protocol "ironhub-stream" a member, as above. The hub exchanges its own   -> stream.rs
+//!                                frames, on its own threads
 //! TLS, protocol "ironhub-join"   a node without a hub. Both ends prove that     -> join/
 //!                                they know the join token
 //! PROXY protocol v2              a client of another member, which forwards     -> forward/
@@ -40,6 +42,7 @@ mod port_handler;
 mod secrets;
 mod service;
 mod socket;
+mod stream;
 mod tls;
 mod transport;
 
@@ -53,6 +56,7 @@ pub use limits::{CALL_BYTES_MAX, CALLS_MAX};
 pub use members::{Member, Members};
 pub use port::{ClusterPort, Engine, Handler, PortConfig, PortError};
 pub use secrets::{Authority, Secrets};
+pub use stream::{IncomingStream, Stream};
 pub use transport::PeerTransport;
 
 /// Newest version of the protocol between nodes that this program speaks.

@@ -25,6 +25,7 @@ use crate::members::Members;
 use crate::metrics;
 use crate::port_handler::PortHandler;
 use crate::secrets::Secrets;
+use crate::stream::IncomingStream;
 use crate::tls::NodeTls;
 use crate::transport::PeerTransport;
 
@@ -43,6 +44,9 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Takes a client connection that another member forwarded to this one.
     fn on_forwarded(&self, connection: ForwardedConnection);
+
+    /// Takes a stream that another member has opened. Dropping it closes it.
+    fn on_stream(&self, _stream: IncomingStream) {}
 }
 
 /// The Raft engine, as the cluster port sees it. None of the methods may block.

@@ -20,7 +20,8 @@ use crate::identity::NodeName;
 use crate::join::Question;
 use crate::port::Shared;
 use crate::socket::{CloseOnDrop, detect_failures_quickly};
-use crate::tls::{JOIN_PROTOCOL, offers, server_peer};
+use crate::stream::IncomingStream;
+use crate::tls::{JOIN_PROTOCOL, STREAM_PROTOCOL, offers, server_peer};
 use crate::{forward, metrics, service};
 
 /// First byte of a TLS connection: a handshake record (RFC 8446 section 5.1).
@@ -34,6 +35,7 @@ pub(crate) struct PortHandler(pub(crate) Arc<Shared>);
 /// A connection with a proven identity.
 pub(crate) enum AuthenticatedConnection {
     Member(Box<TlsStream<TcpStream>>, NodeName, CloseOnDrop),
+    Stream(Box<IncomingStream>),
     Joining(Box<Question>),
     Client(ForwardedConnection),
 }
@@ -93,6 +95,7 @@ impl ConnectionHandler for PortHandler {
             AuthenticatedConnection::Member(stream, name, closer) => {
                 service::serve(Arc::clone(&self.0), *stream, name, closer).await;
             }
+            AuthenticatedConnection::Stream(stream) => self.0.handler.on_stream(*stream),
             AuthenticatedConnection::Joining(question) => self.0.answer(*question).await,
             AuthenticatedConnection::Client(forwarded) => self.0.handler.on_forwarded(forwarded),
         }
@@ -117,6 +120,10 @@ impl PortHandler {
             Ok(stream) => {
                 let (socket, tls) = stream.get_ref();
                 let name = server_peer(tls)?;
+                if tls.alpn_protocol() == Some(STREAM_PROTOCOL) {
+                    let stream = IncomingStream::accept(name.node, stream).await.ok()?;
+                    return Some(AuthenticatedConnection::Stream(Box::new(stream)));
+                }
                 let closer = CloseOnDrop::new(socket).ok()?;
                 Some(AuthenticatedConnection::Member(Box::new(stream), name, closer))
             }

@@ -6,13 +6,21 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use tokio::net::TcpStream;
 
-use crate::limits::{FORWARD_UNSENT_BYTES, UNACKNOWLEDGED_MAX};
+use crate::limits::{FORWARD_UNSENT_BYTES, PING_TIME, UNACKNOWLEDGED_MAX};
 
 /// Makes the system notice within about a second when packets to the peer are dropped.
 pub(crate) fn detect_failures_quickly(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     keep_alive(stream, 1)?;
     let milliseconds = UNACKNOWLEDGED_MAX.as_millis() as libc::c_int;
+    set(stream, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, milliseconds)
+}
+
+/// Like [`detect_failures_quickly`], for a peer that may not read for some seconds because its thread is busy.
+pub(crate) fn detect_failures(stream: &TcpStream) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    keep_alive(stream, 1)?;
+    let milliseconds = PING_TIME.as_millis() as libc::c_int;
     set(stream, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, milliseconds)
 }
 

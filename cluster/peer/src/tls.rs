@@ -23,6 +23,8 @@ use crate::secrets::{Authority, subject};
 
 /// TLS application protocol of members.
 pub(crate) const NODE_PROTOCOL: &[u8] = b"ironhub-node";
+/// TLS application protocol of a plain byte stream between members.
+pub(crate) const STREAM_PROTOCOL: &[u8] = b"ironhub-stream";
 /// TLS application protocol of nodes without a hub.
 pub(crate) const JOIN_PROTOCOL: &[u8] = b"ironhub-join";
 /// Proofs of the join token depend on keys that only TLS 1.3 binds to the whole handshake.
@@ -51,7 +53,7 @@ impl NodeTls {
             .with_client_cert_verifier(Arc::clone(&verifier) as _)
             .with_cert_resolver(Arc::clone(&certificates) as _);
         disable_resumption(&mut server);
-        server.alpn_protocols = vec![NODE_PROTOCOL.to_vec()];
+        server.alpn_protocols = vec![NODE_PROTOCOL.to_vec(), STREAM_PROTOCOL.to_vec()];
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(VERSIONS)
             .map_err(IdentityError::authority)?

@@ -1,7 +1,9 @@
-//! Places records in partitions, and replicas of partitions on nodes. Pure functions.
+//! Places records in partitions, and replicas and leaders of partitions on nodes. Pure functions.
 
+mod balance;
 mod reconcile;
 
+pub use balance::{Lead, Move, MoveReason, NodeCondition, balance};
 pub use reconcile::{Action, NodeReplica, ReplicaState, reconcile};
 
 /// Returns the device partition (0..) of a key. The hash must never change, because stored records are found through

@@ -1,0 +1,157 @@
+//! Decides which node should lead which partition.
+
+use std::collections::BTreeMap;
+
+use crate::{GroupId, NodeId};
+
+/// Most moves in one plan that only even out the load. Each one pauses the devices of its partition for a moment.
+const BALANCING_MOVES_MAX: usize = 4;
+
+/// The condition that a node reports. Nodes that do not answer have no condition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeCondition {
+    /// The node.
+    pub node: NodeId,
+    /// It serves clients, is not draining, and its disk is good.
+    pub can_lead: bool,
+    /// It has been able to lead for a while. A node that comes and goes would otherwise pause devices each time.
+    pub is_steady: bool,
+    /// It has an intact replica of every partition. Queries read them on the leader of group 0.
+    pub has_all_replicas: bool,
+    /// Nodes that it has reached for a while. Those whose state has just changed are in neither list.
+    pub reachable: Vec<NodeId>,
+    /// Nodes that it has not reached for a while.
+    pub unreachable: Vec<NodeId>,
+}
+
+/// A partition that has a leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lead {
+    /// The partition.
+    pub group: GroupId,
+    /// Its leader.
+    pub leader: NodeId,
+    /// Other nodes whose replicas vote and have nearly all entries.
+    pub successors: Vec<NodeId>,
+    /// An operator has chosen this leader. It moves only if its node must not lead.
+    pub is_pinned: bool,
+}
+
+/// Why a leader moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveReason {
+    /// Its node cannot lead.
+    Unfit,
+    /// Its node and another running node cannot reach each other.
+    Unreachable,
+    /// Its node leads more partitions than another one.
+    Balance,
+}
+
+/// A transfer of a leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Move {
+    /// The partition.
+    pub group: GroupId,
+    /// Its leader.
+    pub from: NodeId,
+    /// Its next leader.
+    pub to: NodeId,
+    /// Why it moves.
+    pub reason: MoveReason,
+}
+
+/// Returns the next transfers. Repeated calls end with no leader on a node that must not lead, as far as there are
+/// successors, and with numbers of leaders that differ by at most one.
+pub fn balance(nodes: &[NodeCondition], leads: &[Lead]) -> Vec<Move> {
+    let mut plan = Plan { nodes, loads: BTreeMap::new(), moves: Vec::new() };
+    for lead in leads {
+        *plan.loads.entry(lead.leader).or_default() += weight(lead);
+    }
+    for lead in leads {
+        let Some(leader) = plan.condition(lead.leader) else { continue };
+        if let Some(reason) = plan.find_obstacle(leader, lead)
+            && let Some(to) = plan.choose_successor(lead, |_| true)
+        {
+            plan.add(lead, to, reason);
+        }
+    }
+    if plan.moves.is_empty() {
+        while plan.moves.len() < BALANCING_MOVES_MAX
+            && let Some((lead, to)) = plan.find_balancing_move(leads)
+        {
+            plan.add(lead, to, MoveReason::Balance);
+        }
+    }
+    plan.moves
+}
+
+/// Group 0 has no devices. With half the weight, the numbers are even with it and without it.
+fn weight(lead: &Lead) -> usize {
+    if lead.group == GroupId(0) { 1 } else { 2 }
+}
+
+struct Plan<'a> {
+    nodes: &'a [NodeCondition],
+    /// The weights of the leaders of each node, after the moves.
+    loads: BTreeMap<NodeId, usize>,
+    moves: Vec<Move>,
+}
+
+impl Plan<'_> {
+    fn condition(&self, node: NodeId) -> Option<&NodeCondition> {
+        self.nodes.iter().find(|it| it.node == node)
+    }
+
+    fn load(&self, node: NodeId) -> usize {
+        self.loads.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Why a node must not lead this partition.
+    fn find_obstacle(&self, node: &NodeCondition, lead: &Lead) -> Option<MoveReason> {
+        let is_running = |other: &NodeId| self.nodes.iter().any(|it| it.reachable.contains(other));
+        if !node.can_lead || lead.group == GroupId(0) && !node.has_all_replicas {
+            Some(MoveReason::Unfit)
+        } else if node.unreachable.iter().any(is_running) {
+            Some(MoveReason::Unreachable)
+        } else {
+            None
+        }
+    }
+
+    /// The successor with the lowest load that may lead and meets the condition.
+    fn choose_successor(
+        &self,
+        lead: &Lead,
+        is_wanted: impl Fn(&NodeCondition) -> bool,
+    ) -> Option<NodeId> {
+        let successors = lead.successors.iter().filter_map(|node| self.condition(*node));
+        let fit = successors.filter(|it| self.find_obstacle(it, lead).is_none() && is_wanted(it));
+        fit.map(|it| it.node).min_by_key(|node| (self.load(*node), *node))
+    }
+
+    /// The move that reduces the largest difference. Group 0 stays, because its move restarts jobs.
+    fn find_balancing_move<'l>(&self, leads: &'l [Lead]) -> Option<(&'l Lead, NodeId)> {
+        let movable = leads.iter().filter(|lead| {
+            lead.group != GroupId(0)
+                && !lead.is_pinned
+                && self.condition(lead.leader).is_some()
+                && self.moves.iter().all(|it| it.group != lead.group)
+        });
+        let moves = movable.filter_map(|lead| {
+            let to = self.choose_successor(lead, |node| node.is_steady)?;
+            let difference = self.load(lead.leader).saturating_sub(self.load(to));
+            (difference > weight(lead)).then_some((difference, lead, to))
+        });
+        moves.max_by_key(|(difference, ..)| *difference).map(|(_, lead, to)| (lead, to))
+    }
+
+    fn add(&mut self, lead: &Lead, to: NodeId, reason: MoveReason) {
+        *self.loads.entry(lead.leader).or_default() -= weight(lead);
+        *self.loads.entry(to).or_default() += weight(lead);
+        self.moves.push(Move { group: lead.group, from: lead.leader, to, reason });
+    }
+}
+
+#[cfg(test)]
+mod tests;
