@@ -4,10 +4,11 @@
 //! | --- | --- |
 //! | [`backup`] | the commands `ironhub backup`, which need a client and the storage of a node |
 //! | [`node`] | the process: its storage, its replicas and its place in the cluster |
-//! | `hub` | starts and stops all layers below, on the node that leads |
+//! | `hub` | starts and stops all layers below |
 //! | [`frontends`], `tasks` | the protocols of clients; jobs, imports and exports |
-//! | [`router`] | passes each request to the leader of its partition |
+//! | [`router`] | the interface for frontends: requests, and sessions that follow their leaders |
 //! | [`leader`] | answers requests: device actors, queries, event logs, deliveries |
+//! | `links` | connections to the leaders on other nodes |
 //! | [`partition`] | the replicated state machine and its records |
 //! | [`config`], `clock`, `device_log`, [`metrics`] | used by all layers |
 //!
@@ -22,10 +23,12 @@
 pub mod backup;
 pub(crate) mod clock;
 pub mod config;
+pub(crate) mod defects;
 pub(crate) mod device_log;
 pub mod frontends;
 pub(crate) mod hub;
 pub mod leader;
+pub(crate) mod links;
 pub mod metrics;
 pub mod node;
 pub mod partition;

@@ -74,7 +74,7 @@ const ADAPTERS: &str = "crate::frontends::adapters";
 
 /// The layers of `broker/src`, from the top. A layer must not import one above it.
 const LAYERS: &[&str] =
-    &["backup", "node", "hub", "frontends", "tasks", "router", "leader", "partition"];
+    &["backup", "node", "hub", "frontends", "tasks", "router", "leader", "links", "partition"];
 
 const BEHIND_ROUTER: &[&str] = &[
     "crate::leader::actor",

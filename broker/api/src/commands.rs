@@ -46,7 +46,7 @@ choice!(Command {
     0x30 EnqueueC2d(..enqueue),
     0x31 LockC2d { 1 identity, 2 tokens, 3 holder, 4 now },
     0x32 SettleC2d { 1 identity, 2 lock, 3 settlement, 4 deliveries_max, 5 now },
-    0x33 ReleaseC2d { 1 identity, 2 now, 3 delivery_policy },
+    0x33 ReleaseC2d { 1 identity, 2 now, 3 delivery_policy, 4 keep },
     0x34 SweepC2d { 1 identity, 2 now, 3 delivery_policy },
     0x35 PurgeC2d { 1 identity, 2 now },
     0x38 PutSession { 1 identity, 2 session },
@@ -73,7 +73,7 @@ message!(PutWithTwin { 1 identity as Inline, 3 twin as Inline, 7 limits as Requi
 message!(UpdateTwin {
     1 identity, 2 update as Inline, 4 precondition, 5 limits as Required, 6 now, 7 assigned
 });
-message!(PatchReported { 1 identity, 2 patch, 3 if_version, 4 limits as Required, 5 now });
+message!(PatchReported { 1 identity, 2 patch, 3 if_version, 4 limits as Required, 5 now, 6 number });
 message!(EnqueueC2d { 1 identity, 2 message, 3 expires, 4 now });
 
 /// Whether an encoded command deletes data, or permits a later command to do so, such as the cursor of delivered events.

@@ -21,19 +21,34 @@ pub mod wire;
 use ironhub_domain::ids::DeviceId;
 
 /// A request to the hub.
-pub trait Request: wire::Value + Send + 'static {
+pub trait Request: wire::Value + Clone + Send + Sync + 'static {
     /// The reply.
     type Reply: wire::Member + Send + 'static;
     /// Identifies the type of the request. A number is never used for another request.
     const KIND: u32;
     /// The name, for logs.
     const NAME: &'static str;
+    /// The effect of the request.
+    const EFFECT: Effect;
 
     /// Where the request is answered.
     fn place(&self) -> Place<'_>;
 }
 
-/// Where a request is answered: always on the leader of a partition, because only it knows all acknowledged changes.
+/// The effect of a request. It determines whether the request is repeated when its reply is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Changes nothing. A quorum confirms that the reply includes all acknowledged changes.
+    Read,
+    /// Can be repeated without harm. The leader answers without a quorum, so the reply may be a second or two old.
+    Repeatable,
+    /// Must not be repeated. If its reply is lost, the caller gets `OutcomeUnknown`.
+    Change,
+    /// Like `Change`. Also when leaders move, such requests take effect in the order in which a node issued them.
+    OrderedChange,
+}
+
+/// Where a request is answered. Only the leader of a partition knows all its acknowledged changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place<'a> {
     /// The leader of the partition to which the device belongs.
@@ -42,4 +57,8 @@ pub enum Place<'a> {
     Partition(u32),
     /// The leader of the system partition.
     Hub,
+    /// The node with this id.
+    Node(u64),
+    /// The node of the caller, which composes the reply from other requests.
+    Here,
 }

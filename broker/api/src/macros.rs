@@ -254,18 +254,18 @@ macro_rules! through {
     };
 }
 
-/// Defines a request with its number, fields and reply, and where it is answered:
+/// Defines a request with its number, fields and reply, its [`Effect`](crate::Effect), and where it is answered:
 ///
 /// ```ignore
 /// request! {
 ///     /// Reads the twin of an identity.
-///     20 GetTwin { 1 identity: IdentityId } -> TwinView, at |it| Place::Device(&it.identity.device);
+///     20 GetTwin { 1 identity: IdentityId } -> TwinView, Read at |it| Place::Device(&it.identity.device);
 /// }
 /// ```
 macro_rules! request {
     ($($(#[$doc:meta])* $kind:literal $name:ident {
         $($(#[$about:meta])* $number:literal $field:ident: $type:ty),* $(,)?
-    } -> $reply:ty, at $place:expr;)*) => {$(
+    } -> $reply:ty, $effect:ident at $place:expr;)*) => {$(
         $(#[$doc])*
         #[allow(missing_docs, reason = "fields without a comment are named after their types")]
         #[derive(Clone, Debug)]
@@ -279,6 +279,7 @@ macro_rules! request {
             type Reply = $reply;
             const KIND: u32 = $kind;
             const NAME: &'static str = stringify!($name);
+            const EFFECT: $crate::Effect = $crate::Effect::$effect;
 
             fn place(&self) -> $crate::Place<'_> {
                 let place: fn(&Self) -> $crate::Place<'_> = $place;

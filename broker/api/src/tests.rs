@@ -31,7 +31,6 @@ fn requests_survive_the_encoding() {
     request.status_reason = Some(String::new());
     request.parent_scopes = vec![String::new(), "ms-azure-iot-edge://edge-1".to_owned()];
     let put = passed(&PutDevice { mode: PutMode::Create, request: request.clone() });
-    assert_eq!(put.place(), Place::Device(&device()));
     assert_eq!((put.mode, put.request), (PutMode::Create, request));
 
     let module = ModuleId::new("m").unwrap();
@@ -54,7 +53,7 @@ fn replies_survive_the_encoding() {
 #[test]
 fn the_encoding_does_not_change() {
     let request = GetDevice { device: device() };
-    assert_eq!(GetDevice::KIND, 1);
+    assert_eq!((GetDevice::KIND, request.place()), (1, Place::Device(&device())));
     assert_eq!(encode(&request), b"\x0a\x06\x0a\x04dev1");
     let features = Some(Features { c2d: true, ..Features::default() });
     let control = Control { features, credit: 300, end: true, ..Control::default() };

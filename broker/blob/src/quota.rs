@@ -77,7 +77,11 @@ impl Quota {
         let max = self.max.load(Ordering::Relaxed);
         let Some(device) = slot.device().filter(|_| max < u64::MAX) else { return Ok(None) };
         let usage = self.devices.lock().entry(device.clone()).or_default().clone();
-        usage.sums.lock().names.push(upload.name.clone());
+        {
+            let mut sums = usage.sums.lock();
+            sums.counted = sums.counted.filter(|(_, valid_until)| Instant::now() < *valid_until);
+            sums.names.push(upload.name.clone());
+        }
         let mut charge =
             Charge { usage, upload, max, reserved: 0, received: FILE_BYTES, is_kept: false };
         charge.reserve(announced.saturating_add(FILE_BYTES), slot).await?;
@@ -121,6 +125,8 @@ pub(super) struct Charge {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fit {
     Reserved,
+    /// The files of the device must be counted first.
+    Unknown,
     /// They fit if the other transfers of the device fail.
     WithoutOthers,
     /// The device must first delete this number of bytes.
@@ -154,6 +160,7 @@ impl Charge {
         loop {
             match self.try_reserve(bytes) {
                 Fit::Reserved => return Ok(()),
+                Fit::Unknown => self.count().await?,
                 Fit::Exceeds(excess) if self.drop_abandoned_blocks(excess).await? => {
                     self.count().await?
                 }
@@ -170,7 +177,7 @@ impl Charge {
 
     fn try_reserve(&mut self, bytes: u64) -> Fit {
         let mut sums = self.usage.sums.lock();
-        let Some((counted, _)) = sums.counted else { return Fit::Exceeds(u64::MAX) };
+        let Some((counted, _)) = sums.counted else { return Fit::Unknown };
         // The last count may not include a blob that an operator has written since.
         let replaced = self.upload.replaced.iter().flatten();
         let replaced = replaced.map(|bytes| self.max.min(bytes + FILE_BYTES)).sum();
@@ -191,7 +198,9 @@ impl Charge {
         let mut times = self.usage.counting.lock().await;
         match *times {
             // Another transfer has counted while this one waited.
-            Some((last, _)) if last > requested => return Ok(()),
+            Some((last, _)) if last > requested && self.usage.sums.lock().counted.is_some() => {
+                return Ok(());
+            }
             Some((_, next)) => sleep_until(next).await,
             None => {}
         }
@@ -216,8 +225,14 @@ impl Charge {
             Ok((bytes, files))
         });
         let (bytes, files) = counted.await?;
-        *times = Some((started, Instant::now() + started.elapsed() * COUNT_PAUSE_FACTOR));
-        let valid_until = started + COUNT_VALID_TIME + Duration::from_secs(files);
+        let next = Instant::now() + started.elapsed() * COUNT_PAUSE_FACTOR;
+        *times = Some((started, next));
+        // This node learns only by counting what the device has stored through other nodes.
+        let valid_until = if self.upload.container.files().has_other_nodes() {
+            next
+        } else {
+            started + COUNT_VALID_TIME + Duration::from_secs(files)
+        };
         let mut sums = self.usage.sums.lock();
         sums.counted = Some((bytes + files * FILE_BYTES, valid_until));
         sums.added -= added;

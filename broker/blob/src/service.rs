@@ -158,18 +158,19 @@ impl BlobService {
 
     /// The device that an upload URL was issued to, if `query` belongs to such a URL that `key` signed.
     /// [`SasError::Signature`] if the device's credential was removed.
-    pub(super) fn bearer(
+    pub(super) async fn bearer(
         &self,
         key: &SasKey,
         name: &BlobName,
         query: &Query,
-    ) -> Result<Option<Bearer>, SasError> {
+    ) -> Result<Option<Bearer>, BlobError> {
         let credential = key.credential(name, query);
         let (Some(credential), Some(check)) = (credential, self.credentials.get()) else {
             return Ok(None);
         };
+        self.containers.catch_up_device(name).await?;
         let bearer = Bearer::admit(name.device(), credential, check.clone());
-        bearer.map(Some).ok_or(SasError::Signature)
+        bearer.map(Some).ok_or(SasError::Signature.into())
     }
 
     /// Connection strings with access to all containers. For the same host, they change only when `blob.key` is
@@ -196,6 +197,11 @@ impl BlobService {
     /// Makes the old key invalid. All transfers end.
     pub async fn end_old_key(self: &Arc<Self>) -> Result<(), BlobError> {
         self.blocking(move |service| service.key.end_old().map_err(key_error)).await
+    }
+
+    /// Reads the signing keys again, after another node has changed their files. Blocks.
+    pub fn reload_key(&self) -> anyhow::Result<()> {
+        self.key.reload()
     }
 
     /// Time of the last request with the old key, if it was used since the renewal or the start of the hub.

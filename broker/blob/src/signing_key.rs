@@ -92,6 +92,21 @@ impl SigningKey {
         Ok(())
     }
 
+    /// Takes over the keys in the files. If one is no longer valid, all transfers end. Blocks.
+    pub(super) fn reload(&self) -> anyhow::Result<()> {
+        let _turn = self.renewing.lock();
+        let key = Arc::new(SasKey(StorageKey::read(&self.file)?));
+        let old = StorageKey::read(&old_file(&self.file)).ok().map(SasKey).map(Arc::new);
+        let valid = [Some(key.clone()), old.clone()];
+        let before = [Some(self.key.swap(key)), self.old.swap(old)];
+        let mut known = before.iter().flatten();
+        if known.any(|known| valid.iter().flatten().all(|key| key.bytes() != known.bytes())) {
+            self.old_used.store(0, Ordering::Relaxed);
+            self.renewals.send_modify(|count| *count += 1);
+        }
+        Ok(())
+    }
+
     /// Makes the old key invalid. Blocks.
     pub(super) fn end_old(&self) -> anyhow::Result<()> {
         let _turn = self.renewing.lock();

@@ -24,9 +24,12 @@ pub trait ReplicatedState: Send + Sync + 'static {
         command: BlobCommand,
     ) -> BoxFuture<'_, Result<Result<BlobOutcome, BlobRefusal>, BlobError>>;
 
-    /// Waits until this node can read every change of a container and its blobs that was acknowledged before this call.
-    /// Fails if the node no longer leads the partition.
-    fn catch_up<'c>(&'c self, container: &'c str) -> BoxFuture<'c, Result<(), BlobError>>;
+    /// Waits until this node can read every change that was acknowledged before this call, of the container with this name
+    /// and its blobs, and of the device with this id.
+    fn catch_up<'c>(&'c self, name: &'c str) -> BoxFuture<'c, Result<(), BlobError>>;
+
+    /// Like [`ReplicatedState::catch_up`], for all containers.
+    fn catch_up_all(&self) -> BoxFuture<'_, Result<(), BlobError>>;
 
     /// The current time of the lease clock.
     fn lease_clock(&self) -> UnixMs;

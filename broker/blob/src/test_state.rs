@@ -189,6 +189,10 @@ impl ReplicatedState for TestState {
         ready(Ok(())).boxed()
     }
 
+    fn catch_up_all(&self) -> BoxFuture<'_, Result<(), BlobError>> {
+        ready(Ok(())).boxed()
+    }
+
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {
         let stamp = Stamp { now, lease_clock: self.lease_clock() };
         self.apply(BlobCommand::store_clock(stamp)).map(|it| it.map(drop)).boxed()

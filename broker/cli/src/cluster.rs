@@ -81,7 +81,7 @@ pub struct PartitionArgs {
 /// Subcommands of `partition`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum PartitionCommand {
-    /// Make a node the leader of a partition. In this version one node leads all partitions, so all of them move
+    /// Make a node the leader of a partition. The hub leaves it there for 10 minutes, and moves others to stay balanced
     Transfer(TransferArgs),
 }
 
@@ -186,9 +186,11 @@ pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
     let PartitionCommand::Transfer(args) = &args.command;
     args.source.check_same_hub().await?;
     args.source.connection.rest()?.transfer_partition(args.partition, args.to).await?;
-    // A partition that has lost its majority has no leader.
     wait_until(&args.source, |status| {
-        leaders(status).all(|leader| leader.is_none_or(|leader| leader == args.to))
+        // A partition that has lost its majority has no leader.
+        let is_done = leaders(status).all(|leader| leader.is_none_or(|leader| leader == args.to));
+        let leader = leaders(status).nth(args.partition as usize).flatten();
+        if status["leaders"] == "spread" { leader == Some(args.to) } else { is_done }
     })
     .await
 }
@@ -283,7 +285,7 @@ fn problems(status: &Value) -> Vec<String> {
 }
 
 fn show(status: &Value) -> Result<(), CommandError> {
-    let heading = ["NODE", "ADDRESS", "ZONE", "HOST", "STATE", "VERSION", "CONNECTIONS"];
+    let heading = ["NODE", "ADDRESS", "ZONE", "HOST", "STATE", "VERSION", "CONNECTIONS", "LEADERS"];
     table::print(&heading, list(&status["nodes"]).map(node_row))?;
     if std::io::stdout().is_terminal() {
         println!();
@@ -301,6 +303,7 @@ fn node_row(node: &Value) -> Vec<String> {
         text(&node["state"]),
         text(&node["version"]),
         count(&node["connections"]),
+        count(&node["leaders"]),
     ]
 }
 

@@ -100,6 +100,15 @@ pub fn ensure(dir: &Path, hostname: &str, now: UnixMs) -> anyhow::Result<Vec<Ser
     Ok(made.into_iter().map(|(_, served)| served).collect())
 }
 
+/// The server certificates that another node has created with [`ensure`], the preferred one first.
+pub fn list(dir: &Path) -> Vec<ServerCertificate> {
+    let all = FAMILIES.iter().map(|family| ServerCertificate {
+        cert: dir.join(family.file("server.pem")),
+        key: dir.join(family.file("server.key")),
+    });
+    all.collect()
+}
+
 /// Whether the file contains the key of an authority, but is damaged.
 pub fn is_damaged_key(name: &str, content: &[u8]) -> bool {
     FAMILIES.iter().any(|family| family.file("ca.key") == name)

@@ -4,14 +4,14 @@ use std::fmt;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use ring::digest;
 use rustls::client::verify_server_name;
-use rustls::crypto::ring;
+use rustls::crypto::ring as crypto;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
@@ -22,6 +22,7 @@ use tokio::signal::unix::Signal;
 use super::certificates::ServerCertificate;
 use super::client_auth::AnyClient;
 use super::sessions::Sessions;
+pub use super::sessions::{TicketKey, TicketKeys};
 use super::{metrics, x509};
 
 /// How often the certificates are checked. Orchestrators mount secrets as links that change, so the hub polls
@@ -44,7 +45,6 @@ pub struct Certificates {
     current: ArcSwap<Vec<Arc<CertifiedKey>>>,
     /// The contents of the files that were read. Locked while they are read.
     seen: Mutex<Vec<Option<Vec<u8>>>>,
-    changes: AtomicU64,
 }
 
 impl fmt::Debug for Certificates {
@@ -61,13 +61,7 @@ impl Certificates {
         let keys = load_all(&files)?;
         report(&keys, hostname);
         let current = ArcSwap::from_pointee(keys);
-        Ok(Arc::new(Self {
-            source,
-            hostname: hostname.to_owned(),
-            current,
-            seen,
-            changes: AtomicU64::new(0),
-        }))
+        Ok(Arc::new(Self { source, hostname: hostname.to_owned(), current, seen }))
     }
 
     /// Renews the certificates when necessary, and reloads them when a file changes, or after a signal. Never returns.
@@ -86,9 +80,11 @@ impl Certificates {
         self.check_soon(true).await;
     }
 
-    /// The number of changes.
-    pub(super) fn changes(&self) -> u64 {
-        self.changes.load(Ordering::Relaxed)
+    /// Identifies the certificates that are in use.
+    pub fn fingerprint(&self) -> [u8; 32] {
+        let mut digest = digest::Context::new(&digest::SHA256);
+        self.current.load().iter().flat_map(|key| &key.cert).for_each(|cert| digest.update(cert));
+        digest.finish().as_ref().try_into().unwrap_or_default()
     }
 
     async fn check_soon(self: &Arc<Self>, is_requested: bool) {
@@ -97,7 +93,8 @@ impl Certificates {
         let _ = tokio::task::spawn_blocking(move || certificates.check(is_requested)).await;
     }
 
-    fn check(&self, is_requested: bool) {
+    /// Loads the certificates if their files have changed, or in any case if `is_requested`. Blocks.
+    pub fn check(&self, is_requested: bool) {
         let mut seen = self.seen.lock();
         let files = match (self.source)() {
             Ok(files) => files,
@@ -113,14 +110,8 @@ impl Certificates {
         match load_all(&files) {
             Ok(keys) => {
                 report(&keys, &self.hostname);
-                let current = self.current.load_full();
-                let has_changed =
-                    !keys.iter().map(|key| &key.cert).eq(current.iter().map(|key| &key.cert));
                 self.current.store(Arc::new(keys));
                 *seen = now;
-                if has_changed {
-                    self.changes.fetch_add(1, Ordering::Relaxed);
-                }
                 tracing::info!("server certificate reloaded");
             }
             // While someone replaces the files, certificate and key may not match. Keep the old pair and check again
@@ -149,7 +140,7 @@ impl ResolvesServerCert for Certificates {
 /// Returns whether the client offers a cipher suite and a signature scheme for this key.
 fn suits(key: &CertifiedKey, hello: &ClientHello<'_>) -> bool {
     let Some(signer) = key.key.choose_scheme(hello.signature_schemes()) else { return false };
-    ring::ALL_CIPHER_SUITES.iter().filter(|it| hello.cipher_suites().contains(&it.suite())).any(
+    crypto::ALL_CIPHER_SUITES.iter().filter(|it| hello.cipher_suites().contains(&it.suite())).any(
         |suite| match suite {
             SupportedCipherSuite::Tls12(suite) => suite.sign.contains(&signer.scheme()),
             SupportedCipherSuite::Tls13(_) => true,
@@ -188,7 +179,7 @@ pub(super) fn load(cert: &Path, key: &Path) -> anyhow::Result<CertifiedKey> {
     anyhow::ensure!(!chain.is_empty(), "{} holds no certificate", cert.display());
     let secret = PrivateKeyDer::from_pem_file(key)
         .with_context(|| format!("{} is not a PEM private key", key.display()))?;
-    let certified = CertifiedKey::from_der(chain, secret, &ring::default_provider())
+    let certified = CertifiedKey::from_der(chain, secret, &crypto::default_provider())
         .context("certificate and key do not belong together")?;
     Ok(certified)
 }
@@ -203,15 +194,16 @@ fn is_valid_for(certified: &CertifiedKey, hostname: &str) -> bool {
 /// Creates the TLS settings of a listener. `alpn` is empty for protocols without ALPN.
 pub fn server_config(
     certificates: Arc<Certificates>,
+    tickets: Arc<TicketKeys>,
     alpn: &[&[u8]],
 ) -> anyhow::Result<Arc<ServerConfig>> {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(crypto::default_provider()))
         .with_safe_default_protocol_versions()
         .context("TLS versions")?
         .with_client_cert_verifier(Arc::new(AnyClient::new()))
         .with_cert_resolver(certificates.clone());
     config.max_fragment_size = Some(HANDSHAKE_RECORD_MAX);
-    Sessions::install(certificates, &mut config).context("TLS tickets")?;
+    Sessions::install(certificates, tickets, &mut config);
     // One ticket is enough to resume a connection. A second one would only cost bytes, and memory in each idle session.
     config.send_tls13_tickets = 1;
     config.alpn_protocols = alpn.iter().map(|p| p.to_vec()).collect();

@@ -21,7 +21,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(5 * 60);
 
 static START: LazyLock<(Duration, i64)> = LazyLock::new(|| (machine::running(), millis(wall())));
 static CORRECTION_MS: AtomicI64 = AtomicI64::new(0);
-/// `None` while another node leads.
+/// `None` while this node has no contact with the hub. The leader of the system partition records it, the others adopt it.
 static HISTORY: Mutex<Option<Recorder>> = Mutex::new(None);
 
 /// Records the history of the clock while the hub runs on this node.
@@ -47,6 +47,11 @@ pub(crate) fn now() -> UnixMs {
     let passed = i64::try_from(passed).unwrap_or(i64::MAX);
     let now = time.saturating_add(passed).saturating_add(CORRECTION_MS.load(Ordering::Relaxed));
     UnixMs(u64::try_from(now).unwrap_or(0))
+}
+
+/// Milliseconds since the machine started, also while it was suspended. For leases.
+pub(crate) fn running_ms() -> u64 {
+    machine::running().as_millis() as u64
 }
 
 /// The time for deleting data that is older than `age` milliseconds. It may be behind, but is never too early.
@@ -124,7 +129,18 @@ pub(crate) fn resume(mut history: ClockHistory, newest_event: Option<UnixMs>) {
     *HISTORY.lock() = Some(Recorder { history, at: machine::running(), saved: None });
 }
 
-/// Ends the recording when this node no longer leads.
+/// The current history, for the other nodes.
+pub(crate) fn history() -> Option<ClockHistory> {
+    with_history(|history| history.clone())
+}
+
+/// Takes over the history of the node that records it.
+pub(crate) fn adopt(history: ClockHistory) {
+    process::clock_unconfirmed(history.unconfirmed_ms().is_some());
+    *HISTORY.lock() = Some(Recorder { history, at: machine::running(), saved: None });
+}
+
+/// Forgets the history when the hub ends on this node.
 pub(crate) fn pause() {
     *HISTORY.lock() = None;
     process::clock_unconfirmed(false);

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use ironhub_cli::duration::parse_seconds;
 use serde::Deserialize;
 
 use super::ConfigError;
@@ -19,8 +21,10 @@ const HOST_BYTES_MAX: usize = 253;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Leaders {
-    /// One node leads all partitions, and the others pass client connections on to it.
+    /// All nodes lead partitions and serve their own clients.
     #[default]
+    Spread,
+    /// One node leads all partitions, and the others pass client connections on to it.
     Together,
 }
 
@@ -51,9 +55,12 @@ pub struct ClusterArgs {
     #[arg(long, env = "IRONHUB_HOST", value_name = "NAME")]
     pub host: Option<String>,
 
-    /// Which nodes lead the partitions [default: together]
+    /// Which nodes lead the partitions [default: spread]
     #[arg(long, env = "IRONHUB_CLUSTER_LEADERS", value_name = "WHICH")]
     pub cluster_leaders: Option<Leaders>,
+    /// Time after which a node that reaches no leader closes its connections, from 3 to 600 seconds [default: 10]
+    #[arg(long, env = "IRONHUB_CLUSTER_ISOLATION_SECONDS", value_name = "DURATION", value_parser = parse_seconds)]
+    pub cluster_isolation_seconds: Option<u64>,
 }
 
 /// The `[cluster]` table.
@@ -67,6 +74,8 @@ pub(super) struct ClusterFile {
     pub zone: Option<String>,
     pub host: Option<String>,
     pub leaders: Option<Leaders>,
+    #[serde(default, deserialize_with = "super::file::seconds")]
+    pub isolation_seconds: Option<u64>,
 }
 
 /// The checked settings.
@@ -85,6 +94,8 @@ pub struct ClusterConfig {
     pub host: String,
     /// Which nodes lead the partitions.
     pub leaders: Leaders,
+    /// Time for which sessions wait for a leader, and a leader for the sessions of a node.
+    pub isolation: Duration,
     /// Address of the listener for other nodes.
     pub listen: ListenAddr,
     /// Whether the operator chose this address. Otherwise a node that is alone works without it.
@@ -127,6 +138,10 @@ pub(super) fn merge(
     if host.len() > HOST_BYTES_MAX {
         return refuse(format!("cluster.host: must be at most {HOST_BYTES_MAX} bytes"));
     }
+    let isolation = args.cluster_isolation_seconds.or(file.isolation_seconds).unwrap_or(10);
+    if !(3..=600).contains(&isolation) {
+        return refuse(format!("cluster.isolation_seconds: must be 3 to 600, found {isolation}"));
+    }
     let is_listener_required = listen.is_some() || advertise.is_some();
     let listen = match listen {
         Some(text) => parse("listen.cluster", &text)?,
@@ -144,6 +159,7 @@ pub(super) fn merge(
         zone,
         host,
         leaders: args.cluster_leaders.or(file.leaders).unwrap_or_default(),
+        isolation: Duration::from_secs(isolation),
         listen,
         is_listener_required,
     })

@@ -122,7 +122,7 @@ pub(super) struct Outbound {
 
 /// Reads a number of seconds, or a text with a unit. The durations among the settings of the hub are JSON values instead,
 /// because `HubSettings` checks them.
-fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+pub(super) fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let text = value_text(&Value::deserialize(deserializer)?);
     Unit::Seconds.parse(&text).map(Some).map_err(de::Error::custom)
 }

@@ -25,6 +25,7 @@ use crate::net::Peer;
 use crate::net::accept::{self, AcceptOptions, ForwardedClient, TlsOptions};
 use crate::net::admission::{Gate, Limits};
 use crate::net::proxy::TrustedProxies;
+use crate::net::tls::TicketKeys;
 use crate::net::tls::{Certificates, server_config};
 
 /// Interval between checks whether the hub has started.
@@ -258,12 +259,13 @@ where
 /// Settings of the TLS listeners with these application protocols.
 pub fn tls_entrance(
     certificates: &Arc<Certificates>,
+    tickets: &Arc<TicketKeys>,
     handshake_timeout: Duration,
     verify_chain: &Arc<dyn Fn(&PeerCertificate) + Send + Sync>,
     alpn: &[&[u8]],
 ) -> anyhow::Result<TlsOptions> {
     Ok(TlsOptions {
-        config: server_config(certificates.clone(), alpn)?,
+        config: server_config(certificates.clone(), tickets.clone(), alpn)?,
         deadline: handshake_timeout,
         verify: verify_chain.clone(),
     })

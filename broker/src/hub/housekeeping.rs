@@ -1,4 +1,4 @@
-//! Background tasks of the hub.
+//! Figures and metrics of the hub.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,21 +7,13 @@ use std::time::{Duration, Instant};
 use ironhub_cluster::storage::StorageError;
 
 use super::{Environment, Figures};
-use crate::leader::Leader;
-use crate::leader::actor::Directory;
-use crate::leader::context::{NodeFacts, PartitionContext};
-use crate::leader::previous_format::convert_documents;
-use crate::leader::sweep::{reset_stale_connections, sweep};
+use crate::leader::context::PartitionContext;
 
-use crate::leader::trimming::trim;
 use crate::metrics;
 use crate::net::admission::Gate;
 use crate::partition::records;
-use crate::router::{HubState, Router};
-use crate::tasks::jobs;
+use crate::router::HubState;
 
-/// Interval between checks for idle actors.
-const PASSIVATE_EVERY: Duration = Duration::from_secs(5);
 /// Interval between updates of the hub's figures.
 const FIGURES_EVERY: Duration = Duration::from_millis(250);
 /// Shortest interval between counts of the queued messages.
@@ -29,34 +21,10 @@ const QUEUED_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a count is at least this many times as long as the count, so that it uses little of one core.
 const QUEUED_PAUSE: u32 = 50;
 
-/// Starts all background tasks on the current thread.
-pub(super) fn start(
-    environment: &Environment,
-    state: &Arc<HubState>,
-    facts: &Arc<NodeFacts>,
-    gate: &Arc<Gate>,
-) {
+/// Starts to update the figures and metrics of the hub, on the current thread.
+pub(super) fn start(environment: &Environment, state: &Arc<HubState>, gate: &Arc<Gate>) {
     actix_rt::spawn(count(state.clone(), gate.clone(), environment.figures.clone()));
     actix_rt::spawn(count_queued(state.clone()));
-    actix_rt::spawn(jobs::run(Router::new(state.clone())));
-    actix_rt::spawn(reset_stale_connections(state.clone()));
-    actix_rt::spawn(convert_documents(Leader::new(state.clone())));
-    actix_rt::spawn(sweep(state.clone()));
-    actix_rt::spawn(passivate(state.clone(), environment.config.passivate_after));
-    for partition in environment.partitions[1..].iter().cloned() {
-        let store = environment.store.clone();
-        let watermarks = environment.watermarks.clone();
-        actix_rt::spawn(trim(partition, facts.clone(), store, watermarks));
-    }
-}
-
-async fn passivate(state: Arc<HubState>, idle: Duration) {
-    loop {
-        tokio::time::sleep(PASSIVATE_EVERY).await;
-        for directory in state.directories() {
-            directory.passivate(idle);
-        }
-    }
 }
 
 /// Updates the figures of the hub.
@@ -64,7 +32,7 @@ async fn count(state: Arc<HubState>, gate: Arc<Gate>, figures: Arc<Figures>) {
     loop {
         figures.connections.store(gate.open(), Ordering::Relaxed);
         metrics::connections::open(gate.open());
-        metrics::device::active(state.directories().iter().map(Directory::len).sum());
+        metrics::device::active(state.directories().iter().map(|it| it.len()).sum());
         tokio::time::sleep(FIGURES_EVERY).await;
     }
 }

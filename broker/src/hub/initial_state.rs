@@ -24,6 +24,16 @@ pub(crate) struct InitialState {
     pub(crate) authorities: Vec<Authority>,
 }
 
+/// Reads the data of the hub. `None` if its creation is not complete, as far as this node knows.
+pub(crate) fn load(store: &dyn StateStore) -> anyhow::Result<Option<InitialState>> {
+    let (Some(info), Some((settings, _)), Some(policies)) =
+        (records::hub(store)?, stored_settings::load(store)?, records::policies(store)?)
+    else {
+        return Ok(None);
+    };
+    Ok(Some(InitialState { info, settings, policies, authorities: records::authorities(store)? }))
+}
+
 /// Creates missing data in the system partition and returns the data of the hub. It can be interrupted and repeated:
 /// existing data is not changed, except for the host name (see [`stored_settings::load_or_create`]).
 pub(crate) async fn bootstrap_hub(

@@ -1,20 +1,19 @@
 //! The hub itself: device actors, router, frontends, jobs and deliveries.
 //!
-//! It runs on the node that leads the system partition, in threads of its own. When the node no longer leads it, the hub is
-//! stopped as a whole: all its tasks and sessions end. Commands that it proposes later are refused, because a
-//! [`Partition`] belongs to one term.
-//!
-//! A device partition without a leader refuses everything, and the hub works without it. When it has a leader again, the hub
-//! starts anew.
+//! It runs in threads of its own on every node that has contact with the majority, and outlives changes of leaders. With
+//! `--cluster-leaders together`, it runs only on the node that leads the system partition. `node/runner.rs` decides this.
 
-mod changes;
 mod disk_levels;
 pub(crate) mod guard;
 mod housekeeping;
 pub(crate) mod hub_env;
 mod initial_state;
+mod leading;
 #[cfg(test)]
 mod message_costs;
+#[cfg(test)]
+mod moves;
+mod services;
 pub(crate) mod shutdown;
 mod start;
 #[cfg(test)]
@@ -27,26 +26,34 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread;
 use std::time::Duration;
 
+use actix::ArbiterHandle;
 use actix_rt::System;
 use anyhow::Context;
+use arc_swap::ArcSwapOption;
+use futures_util::future::BoxFuture;
 use ironhub_cluster::storage::StateStore;
+use ironhub_peer::IncomingStream;
 use tokio::sync::{oneshot, watch};
 
 use crate::blob::files::Files;
 use crate::config::Config;
 use crate::frontends::http::ClusterControl;
 use crate::frontends::{Entry, Listeners};
+use crate::leader::Leader;
+use crate::leader::blob_state::LeaseClock;
 use crate::leader::context::NodeCondition;
+use crate::links::{Lane, Network};
 use crate::net::GradualClose;
+use crate::net::tls::TicketKeys;
 use crate::partition::{Partition, Watermarks};
 
 /// The parts of the node that the hub uses.
 #[derive(Clone)]
 pub(crate) struct Environment {
     pub(crate) config: Arc<Config>,
-    /// The system partition, which the node leads, and then all device partitions, of which some may have no leader.
+    /// The system partition, and then all device partitions.
     pub(crate) partitions: Vec<Partition>,
-    /// The records of the partitions that the node leads.
+    /// The records of the complete replicas on this node.
     pub(crate) store: Arc<dyn StateStore>,
     pub(crate) watermarks: Watermarks,
     /// Free memory and disk space of the node.
@@ -60,12 +67,69 @@ pub(crate) struct Environment {
     pub(crate) entry: Arc<Entry>,
     /// Operations on the nodes.
     pub(crate) control: Arc<dyn ClusterControl>,
-    /// The hub has no other nodes.
-    pub(crate) is_only_node: bool,
+    pub(crate) duties: Arc<dyn NodeDuties>,
+    pub(crate) network: Arc<dyn Network>,
+    /// Where the links of other nodes enter.
+    pub(crate) link_entry: Arc<LinkEntry>,
+    pub(crate) lease_clock: Arc<LeaseClock>,
+    /// The keys with which clients resume TLS sessions, on any node.
+    pub(crate) tickets: Arc<TicketKeys>,
     /// Closes the connections when another node leads.
     pub(crate) gradual_close: Arc<GradualClose>,
     /// Kept up to date by the hub.
     pub(crate) figures: Arc<Figures>,
+}
+
+/// The work that the node does for the hub.
+pub(crate) trait NodeDuties: Send + Sync + 'static {
+    /// Takes over the files and the clock when this node begins to lead the system partition. Returns whether the hub has no
+    /// other nodes.
+    fn take_over(&self) -> BoxFuture<'_, anyhow::Result<bool>>;
+
+    /// Stores changed files of the data directory for the other nodes, until dropped.
+    fn publish_files(&self) -> BoxFuture<'_, ()>;
+
+    /// Writes the files of the system partition's leader to the data directory, unless this node is the leader. Blocks.
+    fn copy_files(&self) -> anyhow::Result<()>;
+}
+
+/// Passes the links of other nodes to the threads of the hub. Closed while no hub runs here.
+#[derive(Default)]
+pub(crate) struct LinkEntry(ArcSwapOption<LinkServer>);
+
+struct LinkServer {
+    leader: Leader,
+    /// The hub's own thread, and then the workers.
+    threads: Vec<ArbiterHandle>,
+    patience: Duration,
+}
+
+impl LinkEntry {
+    /// Whether this node answers for the partitions that it leads.
+    pub(crate) fn is_open(&self) -> bool {
+        self.0.load().is_some()
+    }
+
+    pub(crate) fn serve(&self, incoming: IncomingStream) {
+        let Some(server) = self.0.load_full() else { return };
+        let lane = Lane::from_label(incoming.label);
+        let workers = server.threads.len() - 1;
+        let thread = usize::from(lane.number).checked_sub(1).map_or(0, |it| 1 + it % workers);
+        server.threads[thread].clone().spawn_fn(move || {
+            let node = incoming.from.0;
+            match incoming.adopt() {
+                Ok(stream) => {
+                    actix_rt::spawn(server.leader.clone().serve(
+                        node,
+                        lane,
+                        stream,
+                        server.patience,
+                    ));
+                }
+                Err(error) => tracing::warn!(node, %error, "failed to accept the link of a node"),
+            }
+        });
+    }
 }
 
 /// Figures of the hub for the node's status.
@@ -84,6 +148,8 @@ pub(crate) enum StopMode {
     Graceful(Duration),
     /// Another node serves the clients now. Idle devices are disconnected gradually, also after the end of the hub.
     Handover,
+    /// This node stops, and the others lead. Devices are disconnected gradually, and work until their turn.
+    Leave,
 }
 
 /// A running hub.

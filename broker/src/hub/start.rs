@@ -1,18 +1,23 @@
 //! Starts the parts of the hub in order, and stops them in reverse order.
 
+mod stop;
+
+use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use actix_rt::Arbiter;
-use ironhub_domain::auth::further_names;
-use ironhub_domain::partition::HubInfo;
+use actix::Arbiter;
+use ironhub_cluster::NodeId;
+use ironhub_domain::ids::{DeviceId, IdentityId};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::initial_state::{InitialState, bootstrap_hub};
-use super::{Environment, StopMode, housekeeping};
-use super::{changes, hub_env};
+use super::initial_state::{self, InitialState, bootstrap_hub};
+use super::leading::{self, Started};
+use super::services::Services;
+use super::{Environment, LinkServer, StopMode, housekeeping, hub_env};
 use crate::blob::Storage;
 use crate::clock;
 use crate::config::LiveSettings;
@@ -22,20 +27,24 @@ use crate::frontends::http::HttpContext;
 use crate::frontends::mqtt::MqttContext;
 use crate::frontends::websocket::WebSockets;
 use crate::frontends::{Frontends, https_host, tls_entrance};
-use crate::leader::actor::Directory;
-use crate::leader::context::{NodeFacts, PartitionContext};
-use crate::leader::delivery::{Deliveries, Health};
-use crate::leader::event_source::{EndpointLogs, HubEvents};
-use crate::leader::stored_settings::{self, index_tags};
+use crate::leader::blob_state::PartitionBlobs;
+use crate::leader::context::NodeFacts;
+use crate::leader::delivery::Deliveries;
+use crate::leader::event_source::HubEvents;
+use crate::leader::{NodeServices, stored_settings};
 use crate::metrics;
 use crate::net::accept::AcceptOptions;
 use crate::net::admission::Gate;
-use crate::net::gradual_close::{self, Handover};
+use crate::net::gradual_close::Handover;
 use crate::net::{authorities, certificates, tls};
-use crate::partition::blob_state::PartitionBlobs;
-use crate::router::request::CloseReason;
 use crate::router::{HubState, Router};
-use crate::tasks::transfer;
+use ironhub_domain::auth::further_names;
+use ironhub_domain::partition::HubInfo;
+
+/// Time after which the hub starts without the partitions that have no leader yet. Elections take about a second.
+const GATHER_TIME: Duration = Duration::from_secs(10);
+/// Interval between checks while the hub starts or stops.
+const CHECK: Duration = Duration::from_millis(10);
 
 /// Runs the hub until it is told to stop.
 pub(super) async fn run(
@@ -43,29 +52,37 @@ pub(super) async fn run(
     mut stopping: watch::Receiver<Option<StopMode>>,
 ) -> anyhow::Result<()> {
     metrics::device::reset();
-    let initial = load_initial_state(&environment).await?;
+    let mut stop = pin!(async {
+        let mode = stopping.wait_for(Option::is_some).await.ok().and_then(|mode| *mode);
+        mode.unwrap_or(StopMode::Graceful(Duration::ZERO))
+    });
+    let initial = tokio::select! {
+        initial = load_initial_state(&environment) => initial?,
+        _ = &mut stop => return Ok(()),
+    };
     let hub = Parts::new(environment, &initial);
-    hub.router.start().await?;
-    let certificates = hub.open_certificates()?;
-    let blob = hub.open_storage().await?;
-    let frontends = hub.create_frontends(&initial.info, &certificates, &blob)?;
-    hub.follow_changes(&initial, &frontends, &blob)?;
-    hub.accept_clients(frontends)?;
-    hub.start_tasks(blob);
-    hub.report_ready();
-
-    let mode = stopping.wait_for(Option::is_some).await.ok().and_then(|mode| *mode);
-    hub.stop(mode.unwrap_or(StopMode::Graceful(Duration::ZERO))).await;
-    Ok(())
+    let ended = tokio::select! {
+        Err(error) = hub.start(&initial) => Err(error),
+        mode = stop => Ok(mode),
+    };
+    hub.stop(*ended.as_ref().unwrap_or(&StopMode::Graceful(Duration::ZERO))).await;
+    ended.map(drop)
 }
 
+/// The leader of the system partition creates the data of a new hub. The other nodes wait for it.
 async fn load_initial_state(environment: &Environment) -> anyhow::Result<InitialState> {
-    let Environment { config, partitions, store, is_only_node, .. } = environment;
-    let count = partitions.len() as u32 - 1;
-    let initial =
-        bootstrap_hub(&partitions[0], &**store, &config.hub, count, *is_only_node).await?;
-    index_tags(&partitions[1..], &**store, &initial.settings.indexed_tags).await?;
-    Ok(initial)
+    let Environment { config, partitions, store, duties, .. } = environment;
+    loop {
+        if partitions[0].led_term().is_some() {
+            let is_only_node = duties.take_over().await?;
+            let count = partitions.len() as u32 - 1;
+            return bootstrap_hub(&partitions[0], &**store, &config.hub, count, is_only_node).await;
+        }
+        if let Some(initial) = initial_state::load(&**store)? {
+            return Ok(initial);
+        }
+        tokio::time::sleep(CHECK).await;
+    }
 }
 
 /// The parts of the hub that several steps of its start, or its stop, need.
@@ -80,12 +97,14 @@ struct Parts {
     /// Tells all sessions that the hub stops.
     drain: watch::Sender<bool>,
     handover: Handover,
-    health: Health,
+    pace: Handover,
+    started: watch::Sender<Option<Rc<Started>>>,
 }
 
 impl Parts {
     fn new(environment: Environment, initial: &InitialState) -> Self {
-        let Environment { config, partitions, store, condition, .. } = &environment;
+        let Environment { config, partitions, store, condition, watermarks, network, .. } =
+            &environment;
         let facts = NodeFacts::new(
             initial.settings.hostname.clone(),
             partitions.len() as u32 - 1,
@@ -96,27 +115,80 @@ impl Parts {
             condition.clone(),
         );
         let workers: Vec<Arbiter> = (0..config.workers).map(|_| Arbiter::new()).collect();
-        let directories = partitions[1..]
-            .iter()
-            .enumerate()
-            .map(|(n, partition)| {
-                let context =
-                    PartitionContext::new(partition.clone(), store.clone(), facts.clone());
-                Directory::new(context, workers[n % workers.len()].handle())
-            })
-            .collect();
-        let state = HubState::new(facts.clone(), directories, partitions[0].clone());
-
+        let state = HubState::new(
+            facts.clone(),
+            store.clone(),
+            watermarks.clone(),
+            partitions.clone(),
+            workers.iter().map(Arbiter::handle).collect(),
+            network.clone(),
+        );
         Self {
-            router: Router::new(state.clone()),
+            router: Router::start(state.clone(), config.cluster.isolation),
             gate: Gate::within(config.admission, condition.memory.clone()),
             drain: watch::Sender::new(false),
             handover: Handover::default(),
-            health: Health::default(),
+            pace: Handover::default(),
+            started: watch::Sender::new(None),
             environment,
             workers,
             facts,
             state,
+        }
+    }
+
+    async fn start(&self, initial: &InitialState) -> anyhow::Result<()> {
+        self.state.load_facts()?;
+        self.join_other_nodes();
+        self.wait_for_leaders().await;
+        self.environment.duties.copy_files()?;
+        let certificates = self.open_certificates()?;
+        let blob = self.open_storage().await?;
+        let frontends = self.create_frontends(&initial.info, &certificates, &blob)?;
+        self.offer_services(certificates, &blob, &frontends)?;
+        self.start_tasks(&initial.info, blob)?;
+        self.accept_clients(frontends)?;
+        self.report_ready();
+        Ok(())
+    }
+
+    /// Answers for the partitions that this node leads, and connects to the other leaders.
+    fn join_other_nodes(&self) {
+        let Self { environment, router, .. } = self;
+        let leader = router.leader();
+        leading::start(environment, router, self.started.subscribe());
+        actix_rt::spawn(leader.clone().follow_system());
+        actix_rt::spawn(leader.clone().keep_lease());
+        let mut threads = vec![Arbiter::current()];
+        threads.extend(self.workers.iter().map(Arbiter::handle));
+        actix_rt::spawn(self.state.links.clone().connect(threads.clone()));
+        let patience = environment.config.cluster.isolation;
+        let server = LinkServer { leader: leader.clone(), threads, patience };
+        environment.link_entry.0.store(Some(Arc::new(server)));
+    }
+
+    /// Waits until this node has the current facts and all partitions have a leader, except those that seem lost.
+    async fn wait_for_leaders(&self) {
+        let Self { environment, state, .. } = self;
+        let began = Instant::now();
+        loop {
+            let missing = environment.partitions.iter();
+            let missing: Vec<_> =
+                missing.filter(|it| state.links.leaders.get(it.group().0).is_none()).collect();
+            // A new leader applies the log first, which can take long.
+            let node = Some(NodeId(environment.network.node()));
+            let is_coming = missing.iter().any(|it| it.leadership().borrow().leader == node);
+            let is_late = began.elapsed() >= GATHER_TIME && !is_coming;
+            if self.router.leader().has_facts() && (missing.is_empty() || is_late) {
+                for partition in missing.iter().map(|it| it.group().0) {
+                    tracing::error!(
+                        partition,
+                        "the hub starts without this partition: it has no leader"
+                    );
+                }
+                return;
+            }
+            tokio::time::sleep(CHECK).await;
         }
     }
 
@@ -131,28 +203,34 @@ impl Parts {
             None => {
                 let dir = config.data_dir.clone();
                 let hostname = hostname.clone();
-                Box::new(move || certificates::ensure(&dir, &hostname, clock::now()))
+                let system = self.environment.partitions[0].clone();
+                // The leader of the system partition renews them for all nodes.
+                Box::new(move || match certificates::list(&dir) {
+                    all if system.led_term().is_none() && all.iter().all(|it| it.cert.exists()) => {
+                        Ok(all)
+                    }
+                    _ => certificates::ensure(&dir, &hostname, clock::now()),
+                })
             }
         };
         let certificates = tls::Certificates::open(source, hostname)?;
         actix_rt::spawn(certificates.clone().watch(signal(SignalKind::hangup())?));
-        let renewal = certificates::renewal::Renewal::read(&config.data_dir)?;
-        self.gate.observe_certificate(renewal.is_some_and(|renewal| renewal.switched));
         Ok(certificates)
     }
 
     async fn open_storage(&self) -> anyhow::Result<Arc<Storage>> {
-        let Environment { config, partitions, store, files, .. } = &self.environment;
+        let Environment { config, files, lease_clock, .. } = &self.environment;
         let settings = config.storage(&self.facts.hub_host);
-        let state = PartitionBlobs::new(partitions[1..].to_vec(), store.clone(), clock::now())?;
+        let state =
+            PartitionBlobs::new(self.router.leader().clone(), lease_clock.clone(), clock::now())?;
         let blob = Arc::new(Storage::open(&settings, state, files.clone(), clock::now()).await?);
-        changes::follow_uploads(&self.router, blob.endpoint());
-        stored_settings::follow(
-            self.facts.settings.clone(),
-            partitions[1..].to_vec(),
-            store.clone(),
-            blob.clone(),
-        );
+        // An upload URL ends with its device, and with the credential with which the device has requested it.
+        let router = self.router.clone();
+        blob.endpoint().check_credentials(Arc::new(move |device, credential| {
+            let device = DeviceId::new(device).map(IdentityId::device);
+            device.is_ok_and(|device| router.is_valid(&device, credential))
+        }));
+        actix_rt::spawn(stored_settings::follow_uploads(self.facts.settings.clone(), blob.clone()));
         actix_rt::spawn(blob.clone().watch(clock::cautious_now));
         Ok(blob)
     }
@@ -163,15 +241,16 @@ impl Parts {
         certificates: &Arc<tls::Certificates>,
         blob: &Arc<Storage>,
     ) -> anyhow::Result<Frontends> {
-        let Self { environment, facts, router, gate, handover, health, .. } = self;
-        let Environment { config, store, watermarks, .. } = environment;
+        let Self { environment, facts, router, gate, .. } = self;
+        let Environment { config, tickets, .. } = environment;
         let draining = self.drain.subscribe();
-        let endpoint_logs = EndpointLogs { facts: facts.clone(), watermarks: watermarks.clone() };
-        let events = Arc::new(HubEvents::new(info.clone(), store.clone(), endpoint_logs)?);
+        let events = Arc::new(HubEvents::new(info.clone(), router.leader().clone())?);
         let mut amqp = AmqpOptions::new(router.clone(), events, draining.clone());
         amqp.handshake_timeout = config.handshake_timeout;
-        amqp.handover = handover.clone();
-        let mqtt = MqttContext::new(router.clone(), config, draining.clone(), handover.clone());
+        amqp.handover = self.handover.clone();
+        amqp.pace = self.pace.clone();
+        let mqtt =
+            MqttContext::new(router.clone(), config, draining.clone(), self.handover.clone());
         let amqp = AmqpContext::new(amqp);
 
         let timeout = config.handshake_timeout;
@@ -184,16 +263,21 @@ impl Parts {
                 upgrade: Some(Arc::new(WebSockets { mqtt, amqp })),
                 blob: Some(blob.clone()),
                 settings: facts.settings.clone(),
-                deliveries: health.clone(),
                 cluster: Some(environment.control.clone()),
-                certificates: config.tls.is_none().then(|| certificates.clone()),
+                makes_certificates: config.tls.is_none(),
                 draining: draining.clone(),
                 login: Default::default(),
             }),
             adapters: AdapterContext::new(router.clone(), draining),
-            plain_alpn: tls_entrance(certificates, timeout, &verify_chain, &[])?,
-            http_alpn: tls_entrance(certificates, timeout, &verify_chain, &[b"h2", b"http/1.1"])?,
-            grpc_alpn: tls_entrance(certificates, timeout, &verify_chain, &[b"h2"])?,
+            plain_alpn: tls_entrance(certificates, tickets, timeout, &verify_chain, &[])?,
+            http_alpn: tls_entrance(
+                certificates,
+                tickets,
+                timeout,
+                &verify_chain,
+                &[b"h2", b"http/1.1"],
+            )?,
+            grpc_alpn: tls_entrance(certificates, tickets, timeout, &verify_chain, &[b"h2"])?,
             accept_options: AcceptOptions {
                 gate: gate.clone(),
                 proxies: config.proxies.clone(),
@@ -203,24 +287,23 @@ impl Parts {
         })
     }
 
-    /// Writes `hub.env`, and keeps it and the frontends up to date.
-    fn follow_changes(
+    fn offer_services(
         &self,
-        initial: &InitialState,
+        certificates: Arc<tls::Certificates>,
+        blob: &Arc<Storage>,
         frontends: &Frontends,
-        blob: &Storage,
     ) -> anyhow::Result<()> {
-        let Environment { config, addresses, watermarks, .. } = &self.environment;
-        let hostname = &self.facts.hub_host;
-        let host = https_host(hostname, addresses);
-        let endpoint = blob.endpoint().clone();
-        let write =
-            hub_env::hub_env_writer(&config.data_dir, hostname, &initial.info.entity, move || {
-                endpoint.connection_strings(&host)
-            });
-        write(&initial.policies)?;
-        changes::follow(&self.router, watermarks.subscribe_system(), &frontends.amqp, write);
-        Ok(())
+        let services: Arc<Box<dyn NodeServices>> = Arc::new(Box::new(Services {
+            duties: self.environment.duties.clone(),
+            data_dir: self.environment.config.data_dir.clone(),
+            certificates,
+            blob: blob.clone(),
+            gate: self.gate.clone(),
+            http: frontends.http.clone(),
+            is_switched: false.into(),
+        }));
+        self.state.services.store(Some(services.clone()));
+        Ok(services.load_shared_files()?)
     }
 
     fn accept_clients(&self, frontends: Frontends) -> anyhow::Result<()> {
@@ -230,22 +313,23 @@ impl Parts {
         Ok(())
     }
 
-    fn start_tasks(&self, blob: Arc<Storage>) {
-        let Self { environment, facts, state, router, gate, health, .. } = self;
-        let Environment { config, partitions, store, watermarks, .. } = environment;
-        let transfers = config.data_dir.join("transfers");
-        actix_rt::spawn(transfer::run(router.clone(), blob.clone(), transfers));
-        let deliveries = Deliveries {
-            facts: facts.clone(),
-            partitions: partitions[1..].to_vec(),
-            store: store.clone(),
-            watermarks: watermarks.clone(),
-            blobs: blob,
-            health: health.clone(),
-            outbound: config.outbound.clone(),
-        };
-        actix_rt::spawn(deliveries.run());
-        housekeeping::start(environment, state, facts, gate);
+    fn start_tasks(&self, info: &HubInfo, blob: Arc<Storage>) -> anyhow::Result<()> {
+        let Self { environment, facts, state, .. } = self;
+        let Environment { config, addresses, partitions, .. } = environment;
+        let host = https_host(&facts.hub_host, addresses);
+        let endpoint = blob.endpoint().clone();
+        let write =
+            hub_env::hub_env_writer(&config.data_dir, &facts.hub_host, &info.entity, move || {
+                endpoint.connection_strings(&host)
+            });
+        if partitions[0].led_term().is_some() {
+            write(&self.router.policies())?;
+        }
+        let outbound = config.outbound.clone();
+        actix_rt::spawn(Deliveries { state: state.clone(), blobs: blob.clone(), outbound }.run());
+        housekeeping::start(environment, state, &self.gate);
+        self.started.send_replace(Some(Rc::new(Started { blob, write_hub_env: Box::new(write) })));
+        Ok(())
     }
 
     fn report_ready(&self) {
@@ -271,48 +355,5 @@ impl Parts {
             ca_file = ca_file.as_ref().map(|file| tracing::field::display(file.display())),
             "hub is ready"
         );
-    }
-
-    async fn stop(self, mode: StopMode) {
-        let Self { environment, workers, facts, router, gate, drain, handover, health, .. } = self;
-        environment.figures.ready.store(false, Ordering::Relaxed);
-        tracing::info!("stopping the hub: refusing new connections and closing sessions");
-        environment.entry.close();
-        gate.close();
-        facts.stopping.store(true, Ordering::Relaxed);
-        if matches!(mode, StopMode::Handover) {
-            let _ = handover.set(environment.gradual_close.clone());
-        }
-        // Sending fails if there are no receivers.
-        let _ = drain.send(true);
-        match mode {
-            StopMode::Graceful(patience) => stop_workers(workers, router, gate, patience).await,
-            // The threads run until the idle clients are disconnected.
-            StopMode::Handover => {
-                let stopped = stop_workers(workers, router, gate, gradual_close::TIME_MAX);
-                environment.gradual_close.spawn(stopped);
-            }
-        }
-        metrics::device::reset();
-        metrics::configurations::set_rolling_out(false);
-        metrics::connections::open(0);
-        environment.figures.connections.store(0, Ordering::Relaxed);
-        health.clear();
-    }
-}
-
-/// Closes all device sessions, waits at most this time for the end of all connections, and stops the threads.
-async fn stop_workers(workers: Vec<Arbiter>, router: Router, gate: Arc<Gate>, patience: Duration) {
-    let close_all = async {
-        router.close_sessions(CloseReason::ShuttingDown).await;
-        while gate.open() > 0 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    if tokio::time::timeout(patience, close_all).await.is_err() {
-        tracing::info!(open = gate.open(), "some connections did not close within the time limit");
-    }
-    for worker in workers {
-        worker.stop();
     }
 }

@@ -1,19 +1,24 @@
-//! The hub for the tests of this crate, and a session that records what the hub sends to it. The actors and the
-//! replication engine are real; the disk and the store are in memory.
+//! The hub for the tests of this crate. The actors and the replication engine are real; the disk and the store are in memory.
 
-use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
+mod client;
+pub mod cluster;
+mod network;
+
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use self::network::{WireEnd, Wires};
 use actix_rt::{Arbiter, System};
+use ironhub_api::requests::registry::PutDevice;
+use ironhub_api::requests::twins::SendC2d;
+use ironhub_api::requests::twins::UpdateTwin;
 use ironhub_cluster::log::{LogOptions, SegmentLog};
-use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
+use ironhub_cluster::partition::{Node, NodeConfig};
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::auth::{Authority, PeerCertificate, PolicySet, SymmetricKeys, Verdict};
-use ironhub_domain::c2d::{AckMode, C2dMessage, Delivery, LockToken};
+use ironhub_domain::c2d::{AckMode, C2dMessage, Delivery};
 use ironhub_domain::event::Event;
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
@@ -22,20 +27,19 @@ use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode,
 };
 use ironhub_domain::time::UnixMs;
-use ironhub_domain::twin::{DesiredNotice, TwinUpdate};
-use parking_lot::Mutex;
-use tokio::sync::Notify;
+use ironhub_domain::twin::TwinUpdate;
 
 use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::config::LiveSettings;
-use crate::leader::actor::Directory;
-use crate::leader::actor::{ConnectRequest, SessionSink};
-use crate::leader::context::{NodeCondition, NodeFacts, PartitionContext};
+use crate::leader::context::{NodeCondition, NodeFacts};
 use crate::leader::{HubState, Leader};
-use crate::partition::{EventReader, LedStore, Partition, PartitionMachine, Watermarks};
-use crate::router::{DeviceSession, Router};
-use ironhub_api::session::{CloseReason, Features, MethodRequest, Push, SessionStart};
+use crate::partition::{EventReader, GuardedStore, Partition, PartitionMachine, Watermarks};
+use crate::router::Router;
+use crate::router::request::ConnectRequest;
+use ironhub_api::session::SessionStart;
 use ironhub_api::views::Credentials;
+
+pub use client::{C2D, Client, DESIRED, METHODS, Sink};
 
 pub const HOST: &str = "hub1.example.test";
 pub const KEY: &str = "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=";
@@ -59,10 +63,11 @@ impl Disks {
 
 pub struct TestHub {
     pub router: Leader,
+    frontend: Router,
     pub state: Arc<HubState>,
     pub store: Arc<dyn StateStore>,
     pub watermarks: Watermarks,
-    node: Node<PartitionMachine>,
+    node: Arc<Node<PartitionMachine>>,
 }
 
 impl TestHub {
@@ -88,6 +93,26 @@ impl TestHub {
         disks: &Disks,
         settings: HubSettings,
     ) -> Self {
+        let config = NodeConfig::single(NodeId(1));
+        let mut hub = Self::assemble(lost, disks, settings, config, Wires::default().end(1));
+        for group in (0..=PARTITIONS).filter(|group| lost != Some(GroupId(*group))) {
+            let partition = hub.state.partition(group);
+            partition.led().await.unwrap();
+            hub.state.lead(group, partition.led_term());
+        }
+        hub.router = hub.router.as_system_leader().unwrap();
+        hub.state.load_facts().unwrap();
+        hub
+    }
+
+    /// Starts a node that leads nothing yet.
+    fn assemble(
+        lost: Option<GroupId>,
+        disks: &Disks,
+        settings: HubSettings,
+        config: NodeConfig,
+        network: WireEnd,
+    ) -> Self {
         let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
         let log = SegmentLog::open(Arc::new(disks.log.clone()), options).unwrap();
         let store: Arc<dyn StateStore> = Arc::new(disks.store.clone());
@@ -95,17 +120,10 @@ impl TestHub {
         let machine =
             |group| (GroupId(group), PartitionMachine::new(GroupId(group), watermarks.clone()));
         let machines = (0..=PARTITIONS).map(machine).collect();
-        let config = NodeConfig::single(NodeId(1));
-        let node = Node::start(config, Arc::new(log), store.clone(), machines, NoPeers).unwrap();
-        let mut partitions: Vec<_> =
-            (0..=PARTITIONS).map(|group| Partition::new(node.partition(GroupId(group)))).collect();
-        for partition in &mut partitions {
-            partition.led().await.unwrap();
-            if lost == Some(partition.group()) {
-                *partition = partition.in_term(None);
-            }
-        }
-        let store: Arc<dyn StateStore> = LedStore::new(store, partitions.clone());
+        let node = Node::start(config, Arc::new(log), store.clone(), machines, network.clone());
+        let node = Arc::new(node.unwrap());
+        let partitions = (0..=PARTITIONS).map(|it| Partition::new(node.partition(GroupId(it))));
+        let store: Arc<dyn StateStore> = GuardedStore::new(store, move |group| lost != Some(group));
         let policies = PolicySet::defaults(|| POLICY_KEY.to_owned());
         let facts = NodeFacts::new(
             HOST.into(),
@@ -116,15 +134,35 @@ impl TestHub {
             LiveSettings::new(settings),
             NodeCondition::default(),
         );
-        let directory = |partition: &Partition| {
-            let context = PartitionContext::new(partition.clone(), store.clone(), facts.clone());
-            Directory::new(context, Arbiter::current())
-        };
-        let directories = partitions[1..].iter().map(directory).collect();
-        let state = HubState::new(facts.clone(), directories, partitions[0].clone());
+        let workers = vec![Arbiter::current()];
+        let state = HubState::new(
+            facts,
+            store.clone(),
+            watermarks.clone(),
+            partitions.collect(),
+            workers,
+            Arc::new(network),
+        );
         let router = Leader::new(state.clone());
-        actix_rt::spawn(router.clone().follow_system(watermarks.subscribe_system()));
-        Self { router, state, store, watermarks, node }
+        actix_rt::spawn(router.clone().follow_system());
+        let frontend = Router::start(state.clone(), Duration::from_secs(600));
+        Self { router, frontend, state, store, watermarks, node }
+    }
+
+    /// Starts the background work of the device partitions.
+    pub fn maintain_partitions(&self) -> tokio::task::JoinHandle<()> {
+        let leader = self.router.clone();
+        actix_rt::spawn(async move {
+            let maintain =
+                |number| leader.maintain_partition(number, Duration::MAX, Duration::ZERO);
+            futures_util::future::join_all((0..PARTITIONS).map(maintain)).await;
+        })
+    }
+
+    /// Starts to apply configurations.
+    pub fn roll_out(&self) {
+        let leader = self.router.clone();
+        actix_rt::spawn(async move { leader.keep_rolled_out().await });
     }
 
     /// Returns when all active devices have checked their sessions.
@@ -138,7 +176,7 @@ impl TestHub {
 
     /// Creates the router for a frontend.
     pub fn frontend_router(&self) -> Router {
-        Router::new(self.state.clone())
+        self.frontend.clone()
     }
 
     /// Waits until the built-in event log has at least `count` events, and returns all of them.
@@ -167,7 +205,7 @@ impl TestHub {
     pub async fn create(&self, device: &str) {
         let mut request = DeviceRequest::new(DeviceId::new(device).unwrap());
         request.authentication = AuthenticationRequest::Sas(keys(KEY));
-        self.router.put(PutMode::Create, request).await.unwrap();
+        self.router.call(PutDevice { mode: PutMode::Create, request }).await.unwrap();
     }
 
     pub async fn put_module(&self, mode: PutMode, authentication: AuthenticationRequest) {
@@ -181,7 +219,7 @@ impl TestHub {
         let mut request = DeviceRequest::new(DeviceId::new("d").unwrap());
         request.authentication = AuthenticationRequest::Sas(keys(KEY));
         change(&mut request);
-        self.router.put(PutMode::Update(IfMatch::Any), request).await.unwrap();
+        self.router.call(PutDevice { mode: PutMode::Update(IfMatch::Any), request }).await.unwrap();
     }
 
     pub async fn connect(&self, identity: &IdentityId) -> Client {
@@ -198,12 +236,15 @@ impl TestHub {
             protocol: "test",
             sink: sink.clone(),
         };
-        let session = self.router.connect(request).await.unwrap().into();
+        let session = self.frontend.connect(request).await.unwrap();
         Client { session, sink }
     }
 
     pub async fn send_c2d(&self, identity: &IdentityId, body: &str) -> u64 {
-        self.router.send_c2d(identity, message(body)).await.unwrap()
+        self.router
+            .call(SendC2d { identity: identity.clone(), message: message(body) })
+            .await
+            .unwrap()
     }
 
     pub async fn set_tags(&self, identity: &IdentityId, json: &str) {
@@ -215,7 +256,8 @@ impl TestHub {
     pub async fn set_desired(&self, identity: &IdentityId, json: &str) -> u64 {
         let body = format!(r#"{{"properties":{{"desired":{json}}}}}"#);
         let update = TwinUpdate::parse_patch(body.as_bytes()).unwrap();
-        let view = self.router.update_twin(identity, update, IfMatch::Any).await.unwrap();
+        let request = UpdateTwin { identity: identity.clone(), update, if_match: IfMatch::Any };
+        let view = self.router.call(request).await.unwrap();
         view.twin.desired.version
     }
 }
@@ -230,122 +272,6 @@ fn verify(known: &[Authority], certificate: &PeerCertificate, _: UnixMs) -> Verd
     certifier
         .map(|it| it.thumbprint.clone())
         .ok_or_else(|| "no certificate authority signed it".into())
-}
-
-pub struct Client {
-    pub session: DeviceSession,
-    pub sink: Arc<Sink>,
-}
-
-impl Client {
-    pub fn want(&self, features: Features) {
-        self.session.set_features(features);
-    }
-
-    pub fn want_c2d(&self, credit: u32) {
-        self.want(Features { c2d: true, ..Features::default() });
-        self.session.add_c2d_credit(credit);
-    }
-
-    /// The next `count` messages.
-    pub async fn c2d(&self, count: usize) -> Vec<Delivery> {
-        let mut deliveries = Vec::new();
-        while deliveries.len() < count {
-            match self.sink.next().await {
-                Push::C2d(more) => deliveries.extend(more),
-                other => panic!("{other:?}"),
-            }
-        }
-        deliveries
-    }
-
-    pub async fn next_desired(&self) -> DesiredNotice {
-        match self.sink.next().await {
-            Push::Desired(notice) => notice,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    pub async fn method(&self) -> MethodRequest {
-        match self.sink.next().await {
-            Push::Method(request) => request,
-            other => panic!("{other:?}"),
-        }
-    }
-}
-
-pub const C2D: Features = Features { c2d: true, methods: false, desired: false };
-pub const METHODS: Features = Features { c2d: false, methods: true, desired: false };
-pub const DESIRED: Features = Features { c2d: false, methods: false, desired: true };
-
-#[derive(Default)]
-pub struct Sink {
-    pushes: Mutex<VecDeque<Push>>,
-    closed: Mutex<Option<CloseReason>>,
-    changed: Notify,
-    pub full: AtomicBool,
-    /// The session ends by itself when the hub asks it to finish.
-    pub finishes: AtomicBool,
-}
-
-impl SessionSink for Sink {
-    fn finish(&self, reason: CloseReason) -> bool {
-        let finishes = self.finishes.load(Ordering::Relaxed);
-        if finishes {
-            self.close(reason);
-        }
-        finishes
-    }
-
-    fn close(&self, reason: CloseReason) {
-        self.closed.lock().get_or_insert(reason);
-        self.changed.notify_one();
-    }
-
-    fn push(&self, push: Push) -> bool {
-        if self.full.load(Ordering::Relaxed) {
-            return false;
-        }
-        self.pushes.lock().push_back(push);
-        self.changed.notify_one();
-        true
-    }
-
-    fn unsent_c2d(&self) -> Vec<LockToken> {
-        let locks = |push: &Push| match push {
-            Push::C2d(messages) => messages.iter().map(|message| message.lock).collect(),
-            Push::Desired(_) | Push::Method(_) => Vec::new(),
-        };
-        self.pushes.lock().iter().flat_map(locks).collect()
-    }
-}
-
-impl Sink {
-    pub async fn next(&self) -> Push {
-        loop {
-            if let Some(push) = self.pushes.lock().pop_front() {
-                return push;
-            }
-            self.changed.notified().await;
-        }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.pushes.lock().is_empty()
-    }
-
-    pub fn close_reason(&self) -> Option<CloseReason> {
-        *self.closed.lock()
-    }
-
-    pub async fn wait_for_close(&self) -> CloseReason {
-        loop {
-            if let Some(reason) = self.close_reason() {
-                return reason;
-            }
-            self.changed.notified().await;
-        }
-    }
 }
 
 pub fn device() -> &'static IdentityId {

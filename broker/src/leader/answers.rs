@@ -1,27 +1,33 @@
 //! Connects each request with the function that answers it. Requests that come from another node are decoded here.
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use ironhub_api::requests::configurations::*;
 use ironhub_api::requests::connections::*;
 use ironhub_api::requests::device::*;
 use ironhub_api::requests::edge::*;
 use ironhub_api::requests::hub::*;
 use ironhub_api::requests::jobs::*;
+use ironhub_api::requests::nodes::*;
 use ironhub_api::requests::notices::*;
+use ironhub_api::requests::receivers::*;
 use ironhub_api::requests::registry::*;
+use ironhub_api::requests::steps::*;
 use ironhub_api::requests::tasks::*;
 use ironhub_api::requests::twins::*;
 use ironhub_api::{Request, wire};
 use ironhub_domain::HubError;
+use ironhub_domain::partition::Command;
 use ironhub_domain::query::Target;
 
 use super::Leader;
+use crate::links::Terms;
 
 use crate::clock;
 
 /// Answers requests of one type.
 pub trait Answer<R: Request> {
-    fn answer(&self, request: R) -> impl Future<Output = Result<R::Reply, HubError>>;
+    fn answer(&self, request: R) -> impl Future<Output = Result<R::Reply, HubError>> + Send;
 }
 
 macro_rules! answers {
@@ -31,36 +37,48 @@ macro_rules! answers {
                 &self,
                 request: $request,
             ) -> Result<<$request as Request>::Reply, HubError> {
-                let ($leader, $request { $($field),* }) = (self, request);
+                let ($leader, $request { $($field,)* .. }) = (self, request);
                 $answer
             }
         })*
 
         impl Leader {
-            /// Answers an encoded request of the given kind. The reply is an encoded `Result`.
-            pub(crate) async fn answer_encoded(&self, kind: u32, request: Bytes) -> Vec<u8> {
-                match kind {
-                    $($request::KIND => Box::pin(self.decode_and_answer::<$request>(request)).await,)*
+            /// Answers an encoded request of the given kind, as [`Leader::answer_in_term`] does. The reply is an encoded `Result`.
+            pub(super) async fn answer_encoded(
+                &self,
+                kind: u32,
+                terms: Terms,
+                request: Bytes,
+            ) -> Option<Vec<u8>> {
+                let answer: BoxFuture<'_, _> = match kind {
+                    $($request::KIND => self.decode_and_answer::<$request>(terms, request),)*
                     other => {
                         let why = format!("unknown request {other}, sent by a newer node");
-                        wire::encode(&Err::<(), _>(HubError::Internal(why)))
+                        return Some(wire::encode(&Err::<(), _>(HubError::Internal(why))));
                     }
-                }
+                };
+                answer.await
             }
         }
     };
 }
 
 impl Leader {
-    async fn decode_and_answer<R: Request>(&self, request: Bytes) -> Vec<u8>
+    fn decode_and_answer<R: Request>(
+        &self,
+        terms: Terms,
+        request: Bytes,
+    ) -> BoxFuture<'_, Option<Vec<u8>>>
     where
         Self: Answer<R>,
     {
-        let answer: Result<R::Reply, HubError> = match wire::decode::<R>(request) {
-            Ok(request) => self.answer(request).await,
-            Err(error) => Err(error.into()),
-        };
-        wire::encode(&answer)
+        Box::pin(async move {
+            let answer: Result<R::Reply, HubError> = match wire::decode::<R>(request) {
+                Ok(request) => self.answer_in_term(terms, request).await?,
+                Err(error) => Err(error.into()),
+            };
+            Some(wire::encode(&answer))
+        })
     }
 }
 
@@ -78,9 +96,9 @@ answers! { leader:
     ChangeRegistry { items } => Ok(leader.bulk(items).await);
     RegenerateKeys { request } => Ok(leader.regenerate_keys(&request).await);
     RunQuery { policy, text, rows_max, continuation } => {
-        leader.queries().page(&policy, &text, rows_max, continuation.as_deref()).await
+        leader.current_queries().await.page(&policy, &text, rows_max, continuation.as_deref()).await
     };
-    CountRegistry {} => leader.queries().counts();
+    CountRegistry {} => leader.current_queries().await.counts();
 
     GetTwin { identity } => leader.twin(&identity).await;
     UpdateTwin { identity, update, if_match } => {
@@ -135,11 +153,11 @@ answers! { leader:
     ApplyContent { device, content } => leader.apply_configuration_content(&device, content).await;
 
     CreateJob { request } => leader.create_job(request).await;
-    GetJob { id } => leader.job(&id);
+    GetJob { id } => leader.job(&id).await;
     ListJobs { job_type, status } => leader.jobs(|job| {
         job_type.is_none_or(|wanted| wanted == job.action.job_type())
             && status.is_none_or(|wanted| wanted == job.status)
-    });
+    }).await;
     CancelJob { id } => leader.cancel_job(&id).await;
     CreateTransfer { request } => leader.create_transfer(request).await;
     ListTransfers {} => leader.transfers();
@@ -154,10 +172,11 @@ answers! { leader:
     ChangeJob { id, event } => leader.change_job(&id, event).await;
     StoreMissingEvent { id } => leader.store_missing_event(&id).await;
     DeleteJob { id } => leader.delete_job(&id).await;
-    CountJob { id } => leader.job_statistics(&id);
+    CountJob { id } => leader.job_statistics(&id).await;
     UpdateJobRows { job, action } => leader.update_job_rows(&job, action).await;
     FindTargets { condition, from, max } => {
-        leader.queries().targets(&Target::of_job(&condition)?, from, max).await
+        let target = Target::of_job(&condition)?;
+        leader.current_queries().await.targets(&target, from, max).await
     };
     AddTargets { job, job_type, identities } => leader.target_job(&job, job_type, identities).await;
     ListUnfinished { partition, job, after, max } => {
@@ -183,12 +202,12 @@ answers! { leader:
     };
     ImportConfiguration { item } => leader.import_configuration(&item).await;
 
-    TakeNotices { kind } => Ok(leader.notices().take(kind, clock::now()));
+    TakeNotices { kind } => Ok(leader.system()?.notices.take(leader, kind, clock::now()));
     SettleNotices { kind, lock, settlement } => {
-        leader.notices().settle(kind, lock, settlement, clock::now()).await
+        leader.system()?.notices.settle(leader, kind, lock, settlement, clock::now()).await
     };
     ReleaseNotices { kind, lock } => {
-        leader.notices().release(kind, lock);
+        leader.system()?.notices.release(kind, lock);
         Ok(())
     };
 
@@ -201,4 +220,48 @@ answers! { leader:
         leader.scope_entry(&gateway, &edge, &identity).await
     };
     LogInEdgeDevice { device, credentials } => leader.log_in_edge_device(device, &credentials).await;
+
+    GetAppliedIndex { group } => Ok(*leader.state.partition(group).applied_index().borrow());
+    StoreDevice { mode, request } => leader.store_device(mode, request).await;
+    StoreOperation { operation } => leader.store_operation(operation).await;
+    VerifyCredentials { identity, credentials } => {
+        leader.verify_credentials(&identity, &credentials).await
+    };
+    CheckCredential { identity, credential } => leader.is_valid(&identity, credential);
+    ReviewChildren { partition, scope } => leader.review_children(partition, &scope).await;
+    DispatchMethod { identity, call, id, repeated_after } => {
+        leader.dispatch_method(identity, call, id, repeated_after).await
+    };
+    ConfigureTwin { identity } => leader.configure(identity).await;
+    ChangeJobRows { partition, command } => leader.change_job_rows(partition, command).await;
+    StoreJobEvent { key, job, correlation_id } => {
+        let context = leader.state.context(&key);
+        context.store_job_event(&key.into(), &job, &correlation_id).await
+    };
+    DropNotices { partition, kind, sequences } => {
+        leader.change_partition(partition, &Command::DropNotices { kind, sequences }).await.map(drop)
+    };
+    DeleteEventLog { partition, stream } => {
+        leader.change_partition(partition, &Command::DeleteStream(stream)).await.map(drop)
+    };
+    ChangeBlob { partition, command } => leader.change_blob(partition, command).await;
+    GetRecentActivity { partition, identities } => leader.recent_activity(partition, identities);
+
+    RenewFacts { node } => leader.grant_lease(node);
+    LoadFacts { version } => leader.load_version(version).await;
+    GetEndpointHealth { endpoint } => Ok(leader.state.health.get(&endpoint));
+    GetKeyUse { devices } => Ok(leader.services()?.describe_key_use(devices));
+    Administer { method, target, token } => {
+        Ok(leader.services()?.administer(Administer { method, target, token }).await)
+    };
+
+    AdmitReceiver { key, claim } => leader.admit_receiver(key, claim).await;
+    HoldReceiver { key, claim, admission } => leader.hold_receiver(key, claim, admission).await;
+    GetEventLog { partition, stream } => Ok(leader.open_reader(partition, stream)?.bounds());
+    FindPosition { partition, stream, position } => {
+        leader.find_position(partition, stream, position).await
+    };
+    ReadEvents { partition, stream, sequence, bytes_max } => {
+        leader.read_events(partition, stream, sequence, bytes_max).await
+    };
 }

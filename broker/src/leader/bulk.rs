@@ -4,6 +4,9 @@
 use std::collections::HashMap;
 
 use futures_util::future::join_all;
+use ironhub_api::requests::registry::{self, GetDevice};
+use ironhub_api::requests::steps::StoreOperation;
+use ironhub_api::requests::tasks::{ImportIdentity, ReleaseDevice};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::partition::{IdentityPut, PutWithTwin};
@@ -40,12 +43,14 @@ impl Leader {
         let carried = devices.into_iter().map(|(device, items)| async move {
             let mut faults = Vec::new();
             for (at, item) in items {
-                if let Err(error) = self.carry_out(item.operation.clone()).await {
+                if let Err(error) =
+                    self.call(ImportIdentity { operation: item.operation.clone() }).await
+                {
                     faults.push((at, ItemFault::of(&item, error)));
                 }
             }
-            // The next bulk request rarely contains the same device.
-            self.state.directory(&device).release(&device);
+            // The next bulk request rarely contains the same device. If this fails, the actor leaves memory later.
+            let _ = self.call(ReleaseDevice { device }).await;
             faults
         });
         faults.extend(join_all(carried).await.into_iter().flatten());
@@ -55,12 +60,22 @@ impl Leader {
 
     /// Executes one item and returns when it is durable. An identity and its twin are changed together or not at all.
     pub async fn carry_out(&self, operation: RegistryOperation) -> Result<(), HubError> {
+        let mut _hierarchy = None;
+        if let RegistryOperation::PutDevice { request, .. } = &operation {
+            request.validate()?;
+            _hierarchy = self.lock_hierarchy(request).await?;
+            // As in Azure IoT Hub, the parent may be missing. Single requests are checked.
+            self.check_cycle(request).await?;
+        }
+        self.call(StoreOperation { operation }).await
+    }
+
+    pub(super) async fn store_operation(
+        &self,
+        operation: RegistryOperation,
+    ) -> Result<(), HubError> {
         match operation {
             RegistryOperation::PutDevice { mode, request, twin } => {
-                request.validate()?;
-                let _hierarchy = self.lock_hierarchy(&request).await;
-                // As in Azure IoT Hub, the parent may be missing. Single requests are checked.
-                self.check_cycle(&request).await?;
                 let handle = match mode {
                     // An update of a missing device must not create an actor.
                     PutMode::Update(_) => self.existing_actor(&request.id)?,
@@ -162,17 +177,19 @@ impl Leader {
         let new_keys = random_values::generate(clock::now()).keys;
         let keys = match &identity.module {
             None => {
-                let current = self.identity(&identity.device).await?.identity;
+                let current =
+                    self.call(GetDevice { device: identity.device.clone() }).await?.identity;
                 let keys = request.policy_key.rotate(&current.authentication, &new_keys)?;
                 let etag = IfMatch::Tags(vec![current.etag.clone()]);
                 let authentication = AuthenticationRequest::Sas(keys.clone());
                 let changed =
                     DeviceRequest { authentication, ..DeviceRequest::from_device(current) };
-                self.put(PutMode::Update(etag), changed).await?;
+                self.call(registry::PutDevice { mode: PutMode::Update(etag), request: changed })
+                    .await?;
                 keys
             }
             Some(module) => {
-                let current = self.module(&identity.device, module).await?.identity;
+                let current = self.get_module(&identity.device, module).await?.identity;
                 let keys = request.policy_key.rotate(&current.authentication, &new_keys)?;
                 let mode = PutMode::Update(IfMatch::Tags(vec![current.etag]));
                 let changed = ModuleRequest {
@@ -181,7 +198,7 @@ impl Leader {
                     authentication: AuthenticationRequest::Sas(keys.clone()),
                     managed_by: current.managed_by,
                 };
-                self.put_module(mode, changed).await?;
+                self.call(registry::PutModule { mode, request: changed }).await?;
                 keys
             }
         };

@@ -2,6 +2,7 @@
 
 use ironhub_domain::HubError;
 use ironhub_domain::auth::CredentialMark;
+use ironhub_domain::auth::{IdSpace, RegisteredIds, Resource, SasToken};
 use ironhub_domain::c2d::{Delivery, LockToken, Settlement};
 use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::{DeviceId, IdentityId};
@@ -10,6 +11,7 @@ use ironhub_domain::upload::{UploadResult, UploadTicket};
 use tokio::time::Instant;
 
 use super::Leader;
+use super::calls::confirm_lead;
 use crate::leader::actor::{D2cReply, is_valid};
 use ironhub_api::views::{Connected, Credentials};
 
@@ -21,24 +23,65 @@ impl Leader {
         credentials: &Credentials,
     ) -> Result<Connected, HubError> {
         let since = Instant::now();
-        let login = match self.existing_actor(&identity.device) {
-            Ok(device) => device.authenticate(identity.module.clone(), credentials.clone()).await,
-            Err(unknown) => Err(unknown),
-        };
-        match login {
+        match self.verify_credentials(identity, credentials).await {
             Ok(connected) => Ok(connected),
             Err(error) => Err(self.refusal(identity, credentials, error, since).await),
         }
     }
 
-    /// Whether a credential is still valid for `identity`: it is registered, and the device is enabled. `credential`
-    /// comes from [`Leader::authenticate`] or [`Leader::connect`].
-    pub fn is_valid(&self, identity: &IdentityId, credential: CredentialMark) -> bool {
-        let context = self.state.directory(&identity.device).context();
-        is_valid(context, identity, credential).unwrap_or_else(|error| {
-            tracing::error!(%error, "failed to read an identity");
-            false
-        })
+    /// Like [`Leader::authenticate`], but the error reveals whether the identity exists.
+    pub(super) async fn verify_credentials(
+        &self,
+        identity: &IdentityId,
+        credentials: &Credentials,
+    ) -> Result<Connected, HubError> {
+        self.catch_up_ids(identity, credentials).await?;
+        let device = self.existing_actor(&identity.device)?;
+        device.authenticate(identity.module.clone(), credentials.clone()).await
+    }
+
+    /// Lets the replicas of this node catch up if the check of a token must look for similar ids. They are in all partitions.
+    pub(super) async fn catch_up_ids(
+        &self,
+        identity: &IdentityId,
+        credentials: &Credentials,
+    ) -> Result<(), HubError> {
+        let token = credentials.token.as_deref().filter(|_| self.state.links.has_others());
+        let token = token.and_then(|token| SasToken::parse(token).ok());
+        let Some(token) = token.filter(|it| it.key_name().is_some_and(|name| !name.is_empty()))
+        else {
+            return Ok(());
+        };
+        let mut path = vec!["devices", identity.device.as_str()];
+        path.extend(identity.module.iter().flat_map(|module| ["modules", module.as_str()]));
+        if Resource::parse(token.resource_raw()).covers(&path, &UnknownIds).is_err() {
+            self.catch_up_all().await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the check of a token's scope. If it must look for similar ids, the replicas of this node catch up first.
+    pub(crate) async fn check_with_ids(
+        &self,
+        check: impl Fn(&dyn RegisteredIds) -> Result<(), HubError>,
+    ) -> Result<(), HubError> {
+        if self.state.links.has_others() {
+            match check(&UnknownIds) {
+                Err(HubError::Busy) => self.catch_up_all().await?,
+                decided => return decided,
+            }
+        }
+        check(self)
+    }
+
+    /// Whether a verified credential is still valid for `identity`, according to the replica on this node: it is registered,
+    /// and the device is enabled.
+    pub fn is_valid(
+        &self,
+        identity: &IdentityId,
+        credential: CredentialMark,
+    ) -> Result<bool, HubError> {
+        is_valid(&self.state.context(&identity.device), identity, credential)
     }
 
     /// Counts a change of the registry that the device itself requests. Returns `Busy` if disk space is scarce and the
@@ -63,7 +106,12 @@ impl Leader {
     pub async fn receive_c2d(&self, identity: &IdentityId) -> Result<Option<Delivery>, HubError> {
         let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
-        device.ask(|actor, reply, ctx| actor.receive_c2d(module, reply, ctx)).await
+        let received =
+            device.ask(|actor, reply, ctx| actor.receive_c2d(module, reply, ctx)).await?;
+        if received.is_none() {
+            confirm_lead(self.state.context(&identity.device).partition()).await?;
+        }
+        Ok(received)
     }
 
     /// Settles a delivery, even if another request or session received it. Returns `LockLost` if its lock has expired.
@@ -118,7 +166,7 @@ impl Leader {
     ) -> Result<UploadTicket, HubError> {
         let device = self.existing_actor(device)?;
         let id = correlation_id.to_owned();
-        device.ask(|actor, reply, ctx| actor.upload(id, reply, ctx)).await
+        device.ask(move |actor, reply, _| drop(reply.send(actor.upload(&id)))).await
     }
 
     /// Completes an upload. If `notify` is set, services receive a notification.
@@ -132,5 +180,14 @@ impl Leader {
         let device = self.existing_actor(device)?;
         let id = correlation_id.to_owned();
         device.ask(move |actor, reply, _| actor.close_upload(id, result, notify, reply)).await
+    }
+}
+
+/// Fails if a check depends on the registered ids.
+struct UnknownIds;
+
+impl RegisteredIds for UnknownIds {
+    fn has_other(&self, _: IdSpace<'_>, _: &str, _: &str) -> Result<bool, HubError> {
+        Err(HubError::Busy)
     }
 }

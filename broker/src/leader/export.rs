@@ -26,12 +26,8 @@ impl Leader {
         partition: u32,
         after: Option<DeviceId>,
     ) -> Result<RegistryEntries, HubError> {
-        let state = self.state.clone();
-        run_blocking(move || match state.directories().get(partition as usize) {
-            Some(directory) => read(directory, after.as_ref()),
-            None => Ok(RegistryEntries::default()),
-        })
-        .await?
+        let directory = self.state.directory_at(partition)?;
+        run_blocking(move || read(&directory, after.as_ref())).await?
     }
 }
 

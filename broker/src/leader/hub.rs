@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::{Leader, random_values};
 use crate::clock;
-use crate::partition::{SystemChanges, reader::hub_error, records};
+use crate::partition::{reader::hub_error, records};
 
 /// Maximum attempts to change a policy if it is changed concurrently.
 const POLICY_ATTEMPTS_MAX: usize = 16;
@@ -42,9 +42,7 @@ impl Leader {
         let etag = random_values::generate(clock::now()).etag;
         let document = Document { id: id.to_owned(), etag, body };
         let put = Command::PutDocument { kind, document, mode };
-        let outcome = self.state.system().change(&put).await;
-        self.state.refresh_documents(kind);
-        match outcome? {
+        match self.change_system(&put).await? {
             Outcome::Document(document) => Ok(document),
             other => Err(HubError::Internal(format!("unexpected outcome: {other:?}"))),
         }
@@ -58,9 +56,18 @@ impl Leader {
         precondition: IfMatch,
     ) -> Result<(), HubError> {
         let delete = Command::DeleteDocument { kind, id: id.to_owned(), precondition };
-        let outcome = self.state.system().change(&delete).await;
-        self.state.refresh_documents(kind);
-        outcome.map(|_| ())
+        self.change_system(&delete).await.map(drop)
+    }
+
+    /// Changes the system partition. If this changes a fact, it is in force on all nodes when this function returns.
+    pub(super) async fn change_system(&self, command: &Command) -> Result<Outcome, HubError> {
+        let outcome = self.system()?.partition.change(command).await?;
+        match command {
+            Command::PutDocument { kind, .. } | Command::DeleteDocument { kind, .. }
+                if matches!(kind, DocumentKind::Job | DocumentKind::Transfer) => {}
+            _ => self.spread_facts().await?,
+        }
+        Ok(outcome)
     }
 
     /// Notifies the receiver when this node has applied a change of a document of this kind.
@@ -117,9 +124,8 @@ impl Leader {
             let before = policies.unwrap_or_default().get(name).cloned();
             let policy = decide(before.as_ref())?;
             let is_new = before.is_none();
-            match self.change_policies(Command::PutPolicy { policy: policy.clone(), before }).await
-            {
-                Ok(()) => return Ok((policy, is_new)),
+            match self.change_system(&Command::PutPolicy { policy: policy.clone(), before }).await {
+                Ok(_) => return Ok((policy, is_new)),
                 Err(HubError::PreconditionFailed { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -139,15 +145,15 @@ impl Leader {
 
     /// Rebuilds the state of the hub whenever this node applies a change of the system partition. Closes device sessions
     /// that depend on a removed policy or certificate authority, or on a gateway that lost its permission.
-    pub(crate) async fn follow_system(self, mut applied: watch::Receiver<SystemChanges>) {
+    pub(crate) async fn follow_system(self) {
         let mut changes = self.watch_credentials();
+        let mut applied = self.state.watermarks.subscribe_system();
         applied.mark_changed();
         let refresh = async {
-            let mut before = SystemChanges::default();
             while applied.changed().await.is_ok() {
-                let now = *applied.borrow_and_update();
-                self.state.follow(&before, &now);
-                before = now;
+                if let Err(error) = self.state.load_facts() {
+                    tracing::error!(%error, "failed to read changed policies, routes or settings");
+                }
             }
         };
         let review = async {
@@ -167,14 +173,7 @@ impl Leader {
 
     /// Deletes a shared access policy. Returns `PolicyNotFound` if the policy does not exist.
     pub async fn delete_policy(&self, name: &str) -> Result<(), HubError> {
-        self.change_policies(Command::DeletePolicy(name.to_owned())).await
-    }
-
-    async fn change_policies(&self, command: Command) -> Result<(), HubError> {
-        let outcome = self.state.system().change(&command).await;
-        // Also if the outcome is unknown, because the change may have been applied.
-        self.state.refresh_credentials()?;
-        outcome.map(|_| ())
+        self.change_system(&Command::DeletePolicy(name.to_owned())).await.map(drop)
     }
 
     /// All consumer groups, with `$Default` first.
@@ -189,7 +188,7 @@ impl Leader {
     /// Creates a consumer group, or returns the existing one with this name.
     pub async fn put_consumer_group(&self, name: &str) -> Result<ConsumerGroup, HubError> {
         let group = ConsumerGroup { name: name.to_owned(), created: clock::now() };
-        self.state.system().change(&Command::PutConsumerGroup(group.clone())).await?;
+        self.change_system(&Command::PutConsumerGroup(group.clone())).await?;
         let groups = self.consumer_groups()?;
         Ok(groups.into_iter().find(|known| known.is_named(name)).unwrap_or(group))
     }
@@ -197,7 +196,6 @@ impl Leader {
     /// Deletes a consumer group. Returns `InvalidArgument` if it does not exist or is `$Default`.
     pub async fn delete_consumer_group(&self, name: &str) -> Result<(), HubError> {
         let delete = Command::DeleteConsumerGroup(name.to_owned());
-        let outcome = self.state.system().change(&delete).await;
-        outcome.map(|_| ())
+        self.change_system(&delete).await.map(drop)
     }
 }

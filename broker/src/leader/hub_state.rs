@@ -1,106 +1,149 @@
-//! The partitions of this node.
+//! The state of the hub on this node.
 
 use std::sync::Arc;
 
+use actix_rt::ArbiterHandle;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
-use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::{DeviceId, IdentityId};
-use parking_lot::{Mutex, MutexGuard};
+use ironhub_domain::ids::DeviceId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::Directories;
-use super::configurations::Counts;
-use super::notices::NoticeQueues;
-use crate::leader::actor::Directory;
-use crate::leader::context::NodeFacts;
-use crate::leader::query::Queries;
+use super::actor::Directory;
+use super::call_order::CallOrder;
+use super::context::{NodeFacts, PartitionContext};
+use super::delivery::Health;
+use super::facts::{LoadedFacts, NodeServices};
+use super::query::Queries;
+use super::system::SystemScope;
+use crate::defects::Defect;
+use crate::links::{Links, Network};
 use crate::partition::reader::hub_error;
-use crate::partition::{Partition, SystemChanges, records};
-use ironhub_api::views::DeviceView;
+use crate::partition::{Partition, SystemChanges, Watermarks, records};
 
-/// The state of the hub on this node: facts for all devices, one directory for each device partition, and the system
-/// partition.
+/// The state that exists once on each node: facts for all devices, links to the other nodes, and the *scope* of each partition that it
+/// leads. A scope is everything that belongs to one term: a [`Directory`] with its actors, or the [`SystemScope`].
 pub struct HubState {
     facts: Arc<NodeFacts>,
-    directories: Directories,
-    system: Partition,
-    notices: NoticeQueues,
+    store: Arc<dyn StateStore>,
+    pub(super) watermarks: Watermarks,
+    /// The system partition, and then all device partitions.
+    partitions: Vec<Partition>,
+    /// One for each device partition. It has no actors while another node leads.
+    directories: Vec<ArcSwap<Directory>>,
+    pub(super) system: ArcSwapOption<SystemScope>,
+    workers: Vec<ArbiterHandle>,
+    pub(crate) links: Arc<Links>,
+    /// One for each partition.
+    pub(super) orders: Vec<CallOrder>,
     queries: Queries,
-    counts: Counts,
+    pub(crate) health: Health,
+    /// Set while the frontends run.
+    pub(crate) services: ArcSwapOption<Box<dyn NodeServices>>,
+    /// Locked while facts are loaded, so that an older state never replaces a newer one.
+    pub(super) loaded: Mutex<LoadedFacts>,
     /// Counts the changes of each kind of document.
     documents: [watch::Sender<u64>; DocumentKind::ALL.len()],
     /// Counts the changes of credentials: shared access policies, certificate authorities and the storage key.
     credential_changes: watch::Sender<u64>,
     event_log_changes: watch::Sender<u64>,
-    /// Locked while a job event is stored, so that no event is stored twice.
-    job_event_lock: tokio::sync::Mutex<()>,
-    /// Locked while facts are loaded from the system partition, so that an older state never replaces a newer one.
-    refresh: Mutex<()>,
-    /// Locked while an import or export is created, because only one may run at a time.
-    transfers: tokio::sync::Mutex<()>,
-    /// Locked while a gateway gets a parent.
-    hierarchy: tokio::sync::Mutex<()>,
 }
 
 impl HubState {
+    /// Creates the state of a node that leads nothing yet. `workers` run the actors.
     pub(crate) fn new(
         facts: Arc<NodeFacts>,
-        directories: Directories,
-        system: Partition,
+        store: Arc<dyn StateStore>,
+        watermarks: Watermarks,
+        partitions: Vec<Partition>,
+        workers: Vec<ArbiterHandle>,
+        network: Arc<dyn Network>,
     ) -> Arc<Self> {
-        let contexts: Vec<_> =
-            directories.iter().map(|directory| directory.context().clone()).collect();
-        let queries = Queries::new(contexts.clone());
-        let notices = NoticeQueues::new(contexts, facts.settings.clone());
-        let documents = DocumentKind::ALL.map(|_| watch::Sender::new(0));
+        let directories = partitions[1..].iter().map(|partition| {
+            let context =
+                PartitionContext::new(partition.in_term(None), store.clone(), facts.clone(), false);
+            ArcSwap::from_pointee(Directory::new(context, workers[0].clone()))
+        });
         Arc::new(Self {
-            facts,
-            directories,
-            system,
-            notices,
-            queries,
-            counts: Counts::default(),
-            documents,
-            refresh: Mutex::default(),
+            directories: directories.collect(),
+            links: Links::new(network, partitions.len()),
+            orders: partitions.iter().map(|_| CallOrder::default()).collect(),
+            system: ArcSwapOption::empty(),
+            queries: Queries::default(),
+            health: Health::default(),
+            services: ArcSwapOption::empty(),
+            loaded: Mutex::default(),
+            documents: DocumentKind::ALL.map(|_| watch::Sender::new(0)),
             credential_changes: watch::Sender::new(0),
             event_log_changes: watch::Sender::new(0),
-            job_event_lock: tokio::sync::Mutex::default(),
-            transfers: tokio::sync::Mutex::default(),
-            hierarchy: tokio::sync::Mutex::default(),
+            facts,
+            store,
+            watermarks,
+            partitions,
+            workers,
         })
+    }
+
+    /// Replaces the scope of a partition: this node leads it in `term`, or does not lead it. Work of the former scope that is
+    /// still running has no effect, because its commands are refused.
+    pub(crate) fn lead(&self, group: u32, term: Option<u64>) {
+        let partition = self.partition(group).in_term(term);
+        match group.checked_sub(1) {
+            None => self.system.store(term.map(|term| SystemScope::new(self, partition, term))),
+            Some(number) => {
+                // The sessions of this node survive the election of its own replica, too.
+                let awaits_sessions = term.is_some()
+                    && partition.has_peers()
+                    && !Defect::DisconnectedAtMove.is_seeded();
+                let store = self.store.clone();
+                let context =
+                    PartitionContext::new(partition, store, self.facts.clone(), awaits_sessions);
+                let directory = Directory::new(context, self.worker(number).clone());
+                self.directories[number as usize].store(Arc::new(directory));
+            }
+        }
+        self.links.leaders.announce(group, term, None);
+    }
+
+    /// The thread of the actors of a device partition.
+    pub(crate) fn worker(&self, partition: u32) -> &ArbiterHandle {
+        &self.workers[partition as usize % self.workers.len()]
     }
 
     /// The records that this node has applied.
     pub(crate) fn store(&self) -> &dyn StateStore {
-        // There is at least one partition, and all partitions share the store.
-        self.directories[0].context().store()
+        &*self.store
     }
 
-    /// Rebuilds the state that depends on changed records of the system partition, and notifies its watchers. Every node
-    /// that runs the hub calls this after it has applied changes, also those that another node requested.
-    pub(super) fn follow(&self, before: &SystemChanges, now: &SystemChanges) {
-        if let Err(error) = self.refresh_credentials() {
-            tracing::error!(%error, "failed to read policies and certificate authorities");
-        }
+    pub(crate) fn shared_store(&self) -> Arc<dyn StateStore> {
+        self.store.clone()
+    }
+
+    /// Rebuilds the state that depends on changed records of the system partition, and notifies its watchers.
+    pub(super) fn follow(
+        &self,
+        before: Option<&SystemChanges>,
+        now: &SystemChanges,
+    ) -> Result<(), HubError> {
+        self.refresh_credentials()?;
         for kind in DocumentKind::ALL {
             let at = kind as usize;
-            if before.documents[at] != now.documents[at] {
-                self.refresh_documents(kind);
+            if before.is_none_or(|before| before.documents[at] != now.documents[at]) {
+                self.refresh_documents(kind)?;
                 self.watcher(kind).send_modify(|count| *count += 1);
             }
         }
-        if before.consumer_groups != now.consumer_groups {
+        if before.is_some_and(|before| before.consumer_groups != now.consumer_groups) {
             self.event_logs_changed();
         }
+        Ok(())
     }
 
-    /// Lets changed documents take effect. The node that requested a change calls this before it replies, so that the
-    /// caller finds the new state.
-    pub(super) fn refresh_documents(&self, kind: DocumentKind) {
-        let refreshed = match kind {
+    fn refresh_documents(&self, kind: DocumentKind) -> Result<(), HubError> {
+        match kind {
             DocumentKind::Configuration => self.refresh_configurations(),
             DocumentKind::Routing => self.refresh_routes(),
             DocumentKind::Settings => self.refresh_settings(),
@@ -108,9 +151,6 @@ impl HubState {
             | DocumentKind::Transfer
             | DocumentKind::Cluster
             | DocumentKind::SharedFile => Ok(()),
-        };
-        if let Err(error) = refreshed {
-            tracing::error!(?kind, %error, "failed to read changed documents");
         }
     }
 
@@ -124,8 +164,7 @@ impl HubState {
 
     /// Loads the shared access policies and certificate authorities from the applied records, and notifies watchers if
     /// they changed.
-    pub(super) fn refresh_credentials(&self) -> Result<(), HubError> {
-        let _one_at_a_time = self.refresh.lock();
+    fn refresh_credentials(&self) -> Result<(), HubError> {
         // There is no record before the first start is complete.
         let policies = records::policies(self.store()).map_err(hub_error)?;
         let policies = policies.filter(|policies| *policies != **self.facts.policies.load());
@@ -140,11 +179,6 @@ impl HubState {
         self.facts.authorities.store(Arc::new(authorities));
         self.credentials_changed();
         Ok(())
-    }
-
-    /// Locks the storing of job events.
-    pub(super) async fn lock_job_events(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.job_event_lock.lock().await
     }
 
     pub(super) fn credentials_changed(&self) {
@@ -163,98 +197,40 @@ impl HubState {
         self.event_log_changes.subscribe()
     }
 
-    pub(super) fn transfers(&self) -> &tokio::sync::Mutex<()> {
-        &self.transfers
+    /// Queries of this node's replicas, which may lag.
+    pub(super) fn queries(&self) -> Queries {
+        self.queries.of(self.directories().iter().map(|directory| directory.context().clone()))
     }
 
-    pub(super) fn hierarchy(&self) -> &tokio::sync::Mutex<()> {
-        &self.hierarchy
+    /// A partition, in no particular term. Group 0 is the system partition.
+    pub(crate) fn partition(&self, group: u32) -> &Partition {
+        &self.partitions[group as usize]
     }
 
-    /// Notifications for services.
-    pub(super) fn notices(&self) -> &NoticeQueues {
-        &self.notices
-    }
-
-    /// The metrics of configurations.
-    pub(super) fn counts(&self) -> &Counts {
-        &self.counts
-    }
-
-    /// Locks the loading of facts from the system partition.
-    pub(super) fn refreshing(&self) -> MutexGuard<'_, ()> {
-        self.refresh.lock()
-    }
-
-    /// Queries of this node's partitions.
-    pub(super) fn queries(&self) -> &Queries {
-        &self.queries
-    }
-
-    /// The partition with the data of the hub itself.
-    pub(super) fn system(&self) -> &Partition {
-        &self.system
-    }
-
-    pub(crate) fn facts(&self) -> &NodeFacts {
+    pub(crate) fn facts(&self) -> &Arc<NodeFacts> {
         &self.facts
     }
 
-    pub(crate) fn directories(&self) -> &[Directory] {
-        &self.directories
+    pub(crate) fn directories(&self) -> Vec<Arc<Directory>> {
+        self.directories.iter().map(ArcSwap::load_full).collect()
     }
 
-    pub(crate) fn directory(&self, device: &DeviceId) -> &Directory {
-        // There is at least one partition, and the hash is lower than their number.
-        &self.directories
-            [partition_of(device.as_str().as_bytes(), self.directories.len() as u32) as usize]
+    /// The directory of the device partition with this number, starting at 0.
+    pub(crate) fn directory_at(&self, partition: u32) -> Result<Arc<Directory>, HubError> {
+        let directory = self.directories.get(partition as usize).map(ArcSwap::load_full);
+        directory.ok_or_else(|| HubError::InvalidArgument(format!("no partition {partition}")))
     }
 
-    /// The first `top` devices behind `after` by id, from all partitions. All are shown as disconnected. Reads the disk, so
-    /// it must not run on a worker thread.
-    pub(super) fn list(
-        &self,
-        top: usize,
-        mut after: Option<DeviceId>,
-    ) -> Result<Vec<DeviceView>, HubError> {
-        // Ids are spread evenly, so twice its share from each partition usually fills the list in one round.
-        let share = top.min(2 * top / self.directories.len() + 16);
-        let mut all = Vec::new();
-        while all.len() < top {
-            let mut found = Vec::new();
-            // The lowest id behind which a partition has not been read.
-            let mut end: Option<DeviceId> = None;
-            for directory in &self.directories {
-                let context = directory.context();
-                let group = context.partition().group();
-                let page = records::list_devices(context.store(), group, after.as_ref(), share)
-                    .map_err(hub_error)?;
-                let last = page.get(share - 1).map(|device| device.id.clone());
-                end = end.into_iter().chain(last).min();
-                found.extend(page);
-            }
-            all.extend(found.into_iter().filter(|it| end.as_ref().is_none_or(|end| it.id <= *end)));
-            if end.is_none() {
-                break;
-            }
-            after = end;
-        }
-        all.sort_by(|a, b| a.id.cmp(&b.id));
-        all.truncate(top);
-        all.into_iter().map(|identity| self.offline(identity)).collect()
+    /// The number of the partition of a device, starting at 0.
+    pub(crate) fn partition_of(&self, device: &DeviceId) -> u32 {
+        partition_of(device.as_str().as_bytes(), self.facts.partitions)
     }
 
-    /// The view of a device that has no active actor on this node.
-    pub(super) fn offline(&self, identity: DeviceIdentity) -> Result<DeviceView, HubError> {
-        let context = self.directory(&identity.id).context();
-        let id = IdentityId::device(identity.id.clone());
-        let c2d_count = context.c2d_count(&id)?;
-        let presence = context.presence(&id)?;
-        Ok(DeviceView {
-            c2d_count,
-            last_activity: presence.last_activity,
-            connection_updated: presence.connection_updated,
-            ..DeviceView::offline(identity)
-        })
+    pub(crate) fn directory(&self, device: &DeviceId) -> Arc<Directory> {
+        self.directories[self.partition_of(device) as usize].load_full()
+    }
+
+    pub(crate) fn context(&self, device: &DeviceId) -> Arc<PartitionContext> {
+        self.directories[self.partition_of(device) as usize].load().context().clone()
     }
 }

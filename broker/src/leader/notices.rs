@@ -1,25 +1,28 @@
 //! Delivers feedback and file upload notifications to services. Each kind has one queue for all partitions, with locks
 //! (service-protocols.md 3.5, 3.6).
 //!
-//! The notices are records of their partitions, but their locks are only in memory. After a restart, locked notices are
-//! therefore delivered again. Completed notices are deleted from their partition before the service gets a response.
+//! The notices are records of their partitions, but their locks are only in memory. When the system partition gets another
+//! leader, locked notices are therefore delivered again. Completed notices are deleted from their partition before the service gets a response.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
+use ironhub_api::requests::steps::DropNotices;
 use ironhub_api::views::NoticeBatch;
+use ironhub_cluster::GroupId;
+use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::limits::FEEDBACK_BATCH_MAX;
 use ironhub_domain::notice::NoticeKind;
-use ironhub_domain::partition::Command;
 use ironhub_domain::time::UnixMs;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::notice_queue::{Item, Queue};
+use super::{HubState, Leader};
 use crate::clock;
 use crate::config::LiveSettings;
-use crate::leader::context::PartitionContext;
 use crate::partition::records;
 
 /// Maximum number of notices that are read from a partition in advance.
@@ -27,15 +30,17 @@ const READ_AHEAD_MAX: usize = 256;
 
 /// Delivers notices to services; see the module.
 pub struct NoticeQueues {
-    contexts: Vec<Arc<PartitionContext>>,
+    /// The replicas of this node. If one lags, its notices are delivered later.
+    store: Arc<dyn StateStore>,
     feedback: Mutex<Queue>,
     file_uploads: Mutex<Queue>,
     settings: LiveSettings,
 }
 
 impl NoticeQueues {
-    pub(crate) fn new(contexts: Vec<Arc<PartitionContext>>, settings: LiveSettings) -> Self {
-        let partitions = contexts.len();
+    pub(super) fn new(state: &HubState) -> Self {
+        let partitions = state.facts().partitions as usize;
+        let settings = &state.facts().settings;
         let current = settings.load();
         Self {
             feedback: Mutex::new(Queue::new(NoticeKind::Feedback, current.feedback, partitions)),
@@ -44,13 +49,13 @@ impl NoticeQueues {
                 current.file_notifications,
                 partitions,
             )),
-            contexts,
+            store: state.shared_store(),
             settings: settings.clone(),
         }
     }
 
     /// Locks and returns the next batch, or `None` if no batch is due. Reads a small amount of data from the disk.
-    pub fn take(&self, kind: NoticeKind, now: UnixMs) -> Option<NoticeBatch> {
+    pub fn take(&self, leader: &Leader, kind: NoticeKind, now: UnixMs) -> Option<NoticeBatch> {
         let mut queue = self.lock(kind);
         let ttl = queue.settings.ttl_seconds.saturating_mul(1000);
         let old_before = UnixMs(clock::cautious_now(ttl).0.saturating_sub(ttl));
@@ -62,7 +67,7 @@ impl NoticeQueues {
         // The feedback of a device is deleted together with the device.
         let batch = queue.next(|item| self.is_there(kind, item), LockToken(rand::random()), now);
         drop(queue);
-        self.forget(kind, ended);
+        forget(leader, kind, ended);
         batch
     }
 
@@ -70,6 +75,7 @@ impl NoticeQueues {
     /// `LockLost` if the lock has expired.
     pub async fn settle(
         &self,
+        leader: &Leader,
         kind: NoticeKind,
         lock: LockToken,
         how: Settlement,
@@ -80,10 +86,10 @@ impl NoticeQueues {
         let lapsed = held.until <= now;
         if lapsed || how == Settlement::Abandon {
             let ended = self.lock(kind).return_items(items, true);
-            self.forget(kind, ended);
+            forget(leader, kind, ended);
             return if lapsed { Err(HubError::LockLost) } else { Ok(()) };
         }
-        if let Err(error) = self.remove(kind, &items).await {
+        if let Err(error) = remove(leader, kind, &items).await {
             // Notices that were already deleted are skipped at the next delivery.
             self.lock(kind).return_items(items, false);
             return Err(error);
@@ -113,63 +119,53 @@ impl NoticeQueues {
     }
 
     fn read_ahead(&self, queue: &mut Queue) {
-        for (partition, context) in self.contexts.iter().enumerate() {
-            if !context.partition().is_led() {
-                continue;
-            }
-            let group = context.partition().group();
+        for partition in 0..queue.cursors.len() {
+            let group = GroupId(partition as u32 + 1);
             let from = queue.cursors[partition];
-            match records::notices(context.store(), group, queue.kind, from, READ_AHEAD_MAX) {
+            match records::notices(&*self.store, group, queue.kind, from, READ_AHEAD_MAX) {
                 Ok(found) => {
                     for (sequence, notice) in found {
                         queue.cursors[partition] = sequence + 1;
                         queue.ready.push_back(Item { partition, sequence, deliveries: 0, notice });
                     }
                 }
+                // The replica is being replaced. A later call reads it.
+                Err(StorageError::NoLeader(_)) => {}
                 Err(error) => tracing::error!(group = group.0, %error, "failed to read notices"),
             }
         }
     }
 
     fn is_there(&self, kind: NoticeKind, item: &Item) -> bool {
-        let context = &self.contexts[item.partition];
-        let found =
-            records::notices(context.store(), context.partition().group(), kind, item.sequence, 1);
-        found.is_ok_and(|found| found.first().is_some_and(|(number, _)| *number == item.sequence))
+        let group = GroupId(item.partition as u32 + 1);
+        match records::notices(&*self.store, group, kind, item.sequence, 1) {
+            Ok(found) => found.first().is_some_and(|(number, _)| *number == item.sequence),
+            Err(_) => true,
+        }
     }
+}
 
-    async fn remove(&self, kind: NoticeKind, items: &[Item]) -> Result<(), HubError> {
-        for (partition, context) in self.contexts.iter().enumerate() {
-            let sequences: Vec<u64> = items
-                .iter()
-                .filter(|item| item.partition == partition)
-                .map(|item| item.sequence)
-                .collect();
-            if !sequences.is_empty() {
-                context.partition().change(&Command::DropNotices { kind, sequences }).await?;
-            }
-        }
-        Ok(())
+async fn remove(leader: &Leader, kind: NoticeKind, items: &[Item]) -> Result<(), HubError> {
+    let mut by_partition: HashMap<u32, Vec<u64>> = HashMap::new();
+    for item in items {
+        by_partition.entry(item.partition as u32).or_default().push(item.sequence);
     }
+    let requests = by_partition.into_iter();
+    let drops = requests
+        .map(|(partition, sequences)| leader.call(DropNotices { partition, kind, sequences }));
+    try_join_all(drops).await.map(drop)
+}
 
-    /// Deletes notices that have expired or were delivered too often. If this fails, they are read again after the next
-    /// start, and then deleted.
-    fn forget(&self, kind: NoticeKind, ended: Vec<Item>) {
-        if ended.is_empty() {
-            return;
-        }
-        let mut by_partition: HashMap<usize, Vec<u64>> = HashMap::new();
-        for item in ended {
-            by_partition.entry(item.partition).or_default().push(item.sequence);
-        }
-        for (partition, sequences) in by_partition {
-            let partition = self.contexts[partition].partition().clone();
-            actix_rt::spawn(async move {
-                let command = Command::DropNotices { kind, sequences };
-                if let Err(error) = partition.change(&command).await {
-                    tracing::debug!(%error, "failed to delete expired notices");
-                }
-            });
-        }
+/// Deletes notices that have expired or were delivered too often. If this fails, the next leader reads them again, and deletes
+/// them.
+fn forget(leader: &Leader, kind: NoticeKind, ended: Vec<Item>) {
+    if ended.is_empty() {
+        return;
     }
+    let leader = leader.clone();
+    tokio::spawn(async move {
+        if let Err(error) = remove(&leader, kind, &ended).await {
+            tracing::debug!(%error, "failed to delete expired notices");
+        }
+    });
 }

@@ -24,7 +24,7 @@ const REFUSAL_TIME: Duration = Duration::from_millis(20);
 impl Leader {
     /// Converts the `error` of a login that started at `since` to the error for the client. The reason is written to
     /// the device log, because the client may learn only errors that the token itself shows.
-    pub(super) async fn refusal(
+    pub(crate) async fn refusal(
         &self,
         identity: &IdentityId,
         credentials: &Credentials,
@@ -54,6 +54,8 @@ impl Leader {
     fn record_login(&self, identity: &IdentityId, credentials: &Credentials, error: &HubError) {
         let Some(client) = credentials.client else { return };
         let report = match error {
+            // The node of the client tries again.
+            HubError::NoLeader { .. } => return,
             HubError::Unauthorized(why) => self.diagnose(identity, credentials, why),
             error => device_log::report_error(Event::ConnectionRefused, error),
         };
@@ -81,7 +83,7 @@ impl Leader {
 
     fn load_authentication(&self, identity: &IdentityId) -> Result<Authentication, HubError> {
         let IdentityId { device, module } = identity;
-        let context = self.state.directory(device).context();
+        let context = self.state.context(device);
         let record = context.load_identity(device)?;
         let record = record.ok_or_else(|| HubError::DeviceNotFound(device.to_string()))?;
         let Some(module) = module else { return Ok(record.authentication) };
@@ -90,7 +92,7 @@ impl Leader {
     }
 
     pub(crate) fn is_registered(&self, device: &DeviceId) -> bool {
-        matches!(self.state.directory(device).context().load_identity(device), Ok(Some(_)))
+        matches!(self.state.context(device).load_identity(device), Ok(Some(_)))
     }
 
     pub(crate) fn record_claim(&self, report: Report) {

@@ -1,14 +1,15 @@
 //! Message routing: one document with the routes, the endpoints, and the number of each endpoint's event log.
 //!
 //! The number of an event log is never reused. When an endpoint is deleted, its log remains in the document until all
-//! partitions have deleted it. If the node stops in between, it continues at the next start.
+//! partitions have deleted it. If a node stops in between, the leader of the system partition continues.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ironhub_api::requests::steps::DeleteEventLog;
 use ironhub_domain::HubError;
 use ironhub_domain::document::{Document, DocumentKind};
-use ironhub_domain::partition::{Command, Stream};
+use ironhub_domain::partition::Stream;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::routing::{Routing, RoutingTable};
 use serde::{Deserialize, Serialize};
@@ -87,7 +88,6 @@ impl StoredRouting {
 impl HubState {
     /// Loads the routing from the applied records.
     pub(super) fn refresh_routes(&self) -> Result<(), HubError> {
-        let _one_at_a_time = self.refreshing();
         let document = self.routing_document()?;
         let routes = match &document {
             None => Routes::default(),
@@ -108,12 +108,6 @@ impl HubState {
 }
 
 impl Leader {
-    /// Loads the routing, and deletes the event logs that an interrupted change has left. Called at the start.
-    pub(crate) async fn start_routing(&self) -> Result<(), HubError> {
-        self.state.refresh_routes()?;
-        self.forget_retired().await
-    }
-
     /// The routing with its secrets, and its ETag. The ETag is empty if the routing was never changed.
     pub fn routing(&self) -> Result<(Routing, String), HubError> {
         match self.state.routing_document()? {
@@ -151,7 +145,8 @@ impl Leader {
         let stored = stored.with_routing(&routing);
         stored.routes(&routing, self.state.facts().hub_name())?;
         let document = self.put_stored(&stored, mode).await?;
-        self.forget_retired().await?;
+        // The change is stored. A later change of a leader repeats this.
+        let _ = self.forget_retired().await;
         Ok(self.state.routing_document()?.map_or(document.etag, |document| document.etag))
     }
 
@@ -165,20 +160,19 @@ impl Leader {
         self.put_document(DocumentKind::Routing, ID, body.into(), mode).await
     }
 
-    /// Deletes the event logs of deleted endpoints in all partitions. If one has no leader, the next change or start repeats it.
-    async fn forget_retired(&self) -> Result<(), HubError> {
+    /// Deletes the event logs of deleted endpoints in all partitions. If one has no leader, a later call repeats it.
+    pub(super) async fn forget_retired(&self) -> Result<(), HubError> {
         let Some(document) = self.state.routing_document()? else { return Ok(()) };
         let mut stored = StoredRouting::read(&document)?;
         if stored.retired.is_empty() {
             return Ok(());
         }
         for stream in std::mem::take(&mut stored.retired) {
-            for directory in self.state.directories() {
-                let partition = directory.context().partition();
-                match partition.change(&Command::DeleteStream(Stream(stream))).await {
+            for partition in 0..self.partitions() {
+                match self.call(DeleteEventLog { partition, stream: Stream(stream) }).await {
                     Err(HubError::NoLeader { .. }) => return Ok(()),
                     other => other?,
-                };
+                }
             }
         }
         let mode = PutMode::Update(IfMatch::Tags(vec![document.etag]));

@@ -1,6 +1,7 @@
 //! Requests of services to devices and modules.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, IdSpace, RegisteredIds};
@@ -11,6 +12,8 @@ use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::registry::{IfMatch, ModuleRequest, PutMode, PutModule};
 use ironhub_domain::twin::TwinUpdate;
 
+use super::actor::Invocation;
+use super::calls::confirm_lead;
 use super::{Leader, random_values};
 use crate::clock;
 use crate::partition::records;
@@ -49,7 +52,7 @@ impl Leader {
     pub async fn twin(&self, identity: &IdentityId) -> Result<TwinView, HubError> {
         let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
-        device.ask(|actor, reply, ctx| actor.twin(module, reply, ctx)).await
+        device.ask(move |actor, reply, _| drop(reply.send(actor.twin(module.as_ref())))).await
     }
 
     /// Updates tags and desired properties, and notifies the device if it is connected.
@@ -68,17 +71,19 @@ impl Leader {
             .await
     }
 
-    /// Calls a direct method and waits for the response, within the timeouts of the call. First confirms that this node
-    /// leads: after a pause of the whole process, the caller may have given up long ago.
-    ///
-    /// Errors: `NotOnline`, `DeviceDisconnected`, `MethodTimeout`, `TooManyMethods`.
-    pub async fn invoke_method(
+    /// Sends one attempt of a direct method to the session. First confirms that this node leads: after a pause of the whole
+    /// process, the caller may have given up long ago.
+    pub(super) async fn dispatch_method(
         &self,
-        identity: &IdentityId,
+        identity: IdentityId,
         call: MethodCall,
+        id: u64,
+        repeated_after: Option<Duration>,
     ) -> Result<MethodAnswer, HubError> {
-        self.confirm_lead().await?;
-        self.existing_actor(&identity.device)?.invoke_method(identity.module.clone(), call).await
+        let first_attempt = repeated_after.and_then(|time| Instant::now().checked_sub(time));
+        confirm_lead(self.state.context(&identity.device).partition()).await?;
+        let invocation = Invocation { call, id, first_attempt };
+        self.existing_actor(&identity.device)?.invoke_method(identity.module, invocation).await
     }
 
     /// A module with its presence.
@@ -145,10 +150,7 @@ impl Leader {
         let authority = Box::new(Authority { etag, created: now, updated: now, ..authority });
         let precondition = if_match.unwrap_or(IfMatch::Any);
         let put = Command::PutAuthority { authority, precondition };
-        let outcome = self.state.system().change(&put).await;
-        // Also if the outcome is unknown, because the change may have been applied.
-        self.state.refresh_credentials()?;
-        match outcome? {
+        match self.change_system(&put).await? {
             Outcome::Authority(authority) => Ok(*authority),
             other => Err(HubError::Internal(format!("unexpected outcome: {other:?}"))),
         }
@@ -163,9 +165,7 @@ impl Leader {
         let name = name.to_owned();
         let precondition = if_match.unwrap_or(IfMatch::Any);
         let delete = Command::DeleteAuthority { name, precondition };
-        let outcome = self.state.system().change(&delete).await;
-        self.state.refresh_credentials()?;
-        outcome.map(|_| ())
+        self.change_system(&delete).await.map(drop)
     }
 
     /// Largest payload of a direct method, for requests and for responses, in bytes.

@@ -17,7 +17,6 @@ const ATTEMPTS_MAX: usize = 16;
 impl HubState {
     /// Puts the stored settings into force, if this node has applied a change.
     pub(super) fn refresh_settings(&self) -> Result<(), HubError> {
-        let _one_at_a_time = self.refreshing();
         if let Some((settings, _)) = stored_settings::load(self.store())? {
             self.facts().settings.replace(settings);
         }
@@ -38,7 +37,7 @@ impl Leader {
     }
 
     /// Changes some settings, as [`HubSettings::with_changes`] describes, and returns all of them with their ETag. They are
-    /// in force on this node when this function returns, and on other nodes when these have applied the change.
+    /// in force on all nodes when this function returns.
     ///
     /// Errors: `InvalidArgument` with the key and the reason, `PreconditionFailed`.
     pub async fn change_settings(

@@ -16,6 +16,7 @@ use ironhub_domain::registry::{IfMatch, PutMode};
 
 use crate::blob::Storage;
 use crate::config::{HubOptions, LiveSettings};
+use crate::leader::context::PartitionContext;
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, records};
 
@@ -112,40 +113,36 @@ async fn put(system: &Partition, settings: &HubSettings, mode: PutMode) -> Resul
     system.change(&put).await.map(drop)
 }
 
-/// Applies the settings that are not read at each use, now and after each change: the limits of uploaded files and the
-/// indexed tags. `partitions` are the device partitions.
-pub(crate) fn follow(
-    settings: LiveSettings,
-    partitions: Vec<Partition>,
-    store: Arc<dyn StateStore>,
-    blobs: Arc<Storage>,
-) {
+/// Applies the limits of uploaded files, now and after each change of the settings.
+pub(crate) async fn follow_uploads(settings: LiveSettings, blobs: Arc<Storage>) {
     let mut changes = settings.subscribe();
-    limit_uploads(&blobs, &settings.load());
-    actix_rt::spawn(async move {
-        while changes.changed().await.is_ok() {
-            let current = settings.load_full();
-            limit_uploads(&blobs, &current);
-            if let Err(error) = index_tags(&partitions, &*store, &current.indexed_tags).await {
-                tracing::warn!(error = format!("{error:#}"), "failed to change the indexed tags");
-                tokio::time::sleep(RETRY_AFTER).await;
-                changes.mark_changed();
-            }
+    loop {
+        limit_uploads(&blobs, &settings.load());
+        if changes.changed().await.is_err() {
+            return;
         }
-    });
+    }
 }
 
-/// Sets the indexed tags of all device partitions that have a leader. New paths require reading all twins.
-pub(crate) async fn index_tags(
-    partitions: &[Partition],
-    store: &dyn StateStore,
-    paths: &[String],
-) -> anyhow::Result<()> {
-    for partition in partitions.iter().filter(|partition| partition.has_lead()) {
-        if records::indexed_tags(store, partition.group())? != paths {
-            tracing::info!(partition = partition.group().0, ?paths, "indexing tags");
-            partition.change(&Command::SetIndexedTags(paths.to_vec())).await?;
+/// Sets the indexed tags of a partition, now and after each change of the settings. New paths require reading all twins.
+pub(super) async fn follow_tags(context: &PartitionContext) {
+    let settings = &context.facts().settings;
+    let mut changes = settings.subscribe();
+    loop {
+        if let Err(error) = index_tags(context, &settings.load_full().indexed_tags).await {
+            tracing::warn!(%error, "failed to change the indexed tags");
+            tokio::time::sleep(RETRY_AFTER).await;
+        } else if changes.changed().await.is_err() {
+            return;
         }
+    }
+}
+
+async fn index_tags(context: &PartitionContext, paths: &[String]) -> Result<(), HubError> {
+    let partition = context.partition();
+    if context.read(records::indexed_tags)? != paths {
+        tracing::info!(partition = partition.group().0, ?paths, "indexing tags");
+        partition.change(&Command::SetIndexedTags(paths.to_vec())).await?;
     }
     Ok(())
 }

@@ -1,11 +1,10 @@
 //! Periodic maintenance of message queues: expired locks are released and expired messages removed, also for inactive
-//! devices. After a start of the node, stale connection states are reset.
+//! devices. After a change of the leader, stale connection states are reset.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
+use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
@@ -17,43 +16,50 @@ use crate::partition::{index, records};
 
 /// Interval between searches for queues with expired locks or messages.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
+/// Interval between checks whether all nodes have attached their sessions.
+const RESUMES_CHECK: Duration = Duration::from_millis(100);
+
 /// Maximum number of queues that one round processes for each partition. The next round continues after them, because queues
 /// with messages that may have expired stay due.
 const QUEUES_AT_ONCE: usize = 256;
 /// Maximum number of queues that are processed at the same time.
 const UNDER_WAY_MAX: usize = 16;
 
-/// Processes the queues of this node's partitions until dropped. Each queue is processed by the actor of its device,
-/// which also delivers the released messages.
-pub(crate) async fn sweep(hub: Arc<HubState>) {
-    // Each partition has its own loop, so that a slow one does not delay the others.
-    join_all(hub.directories().iter().map(|directory| async move {
-        let mut last = None;
-        loop {
-            tokio::time::sleep(SWEEP_EVERY).await;
-            if let Err(error) = sweep_partition(directory, &mut last).await {
-                tracing::warn!(%error, "failed to process expired C2D messages");
-            }
+/// Processes the queues of a partition until dropped. Each queue is processed by the actor of its device, which also delivers
+/// the released messages.
+pub(super) async fn sweep(directory: &Directory) {
+    let mut last = None;
+    loop {
+        tokio::time::sleep(SWEEP_EVERY).await;
+        if let Err(error) = sweep_partition(directory, &mut last).await {
+            tracing::warn!(%error, "failed to process expired C2D messages");
         }
-    }))
-    .await;
+    }
 }
 
-/// Marks all identities as disconnected that were connected when the node stopped, unless they have already
-/// reconnected.
-pub(crate) async fn reset_stale_connections(hub: Arc<HubState>) {
-    join_all(hub.directories().iter().map(|directory| async move {
-        if let Err(error) = reset_partition_connections(directory).await {
-            tracing::warn!(%error, "failed to reset stale connection states");
+/// Waits until all nodes have attached their sessions, or have been silent for `patience`. Then marks the identities as
+/// disconnected that are connected only according to their records.
+pub(super) async fn reset_stale_connections(
+    hub: &HubState,
+    directory: &Directory,
+    patience: Duration,
+) {
+    let context = directory.context();
+    let network = &hub.links.network;
+    while context.awaits_sessions() {
+        let nodes = [&network.others()[..], &[network.node()]].concat();
+        if nodes.into_iter().all(|node| context.resumes().is_over(node, 0, None, patience)) {
+            context.resumes().stop_waiting();
+        } else {
+            tokio::time::sleep(RESUMES_CHECK).await;
         }
-    }))
-    .await;
+    }
+    if let Err(error) = reset_partition_connections(directory).await {
+        tracing::warn!(%error, "failed to reset stale connection states");
+    }
 }
 
 async fn reset_partition_connections(directory: &Directory) -> Result<(), HubError> {
-    if !directory.context().partition().has_lead() {
-        return Ok(());
-    }
     let Some(value) = index::index_value(&"Connected".into()) else { return Ok(()) };
     let mut after = None;
     loop {
@@ -73,15 +79,12 @@ async fn reset_partition_connections(directory: &Directory) -> Result<(), HubErr
     }
 }
 
-/// Marks the identity as disconnected if its record says "connected" but it has no live session. The record of a device is
-/// checked when its actor starts.
+/// Marks the identity as disconnected if its record says "connected" but it has no live session.
 async fn reset_connection(directory: &Directory, identity: IdentityId) -> Result<(), HubError> {
     let device = directory.handle(&identity.device)?;
     device
         .ask(move |actor, reply, ctx| {
-            if let Some(module) = &identity.module {
-                actor.restore_presence(Some(module), ctx);
-            }
+            actor.stop_waiting(identity.module.as_ref(), CloseReason::NodeLost, ctx);
             let _ = reply.send(Ok(()));
         })
         .await

@@ -21,7 +21,7 @@ impl Leader {
     /// Creates an import or export job, which then starts by itself. Returns [`HubError::TooManyJobs`] while another
     /// one is running.
     pub async fn create_transfer(&self, request: TransferRequest) -> Result<TransferJob, HubError> {
-        let _one_at_a_time = self.state.transfers().lock().await;
+        let _one_at_a_time = self.system()?.transfers.lock().await;
         let now = clock::now();
         for old in admit(&self.transfers()?, now)? {
             self.delete_document(KIND, old.as_str(), IfMatch::Any).await?;
@@ -73,15 +73,10 @@ impl Leader {
         self.advance_transfer(id, TransferEvent::Cancel).await
     }
 
-    /// Whether this node leads the system partition and therefore runs the operations of the hub itself.
-    pub fn leads_system(&self) -> bool {
-        self.state.system().is_led()
-    }
-
     /// Whether the registry already contains the result of the operation.
     pub fn is_already_applied(&self, operation: &RegistryOperation) -> Result<bool, HubError> {
         let identity = operation.identity();
-        let context = self.state.directory(&identity.device).context();
+        let context = self.state.context(&identity.device);
         let store = context.store();
         let group = context.partition().group();
         let device = records::device(store, group, &identity.device).map_err(hub_error)?;

@@ -1,15 +1,13 @@
 //! Deletes old events from all event logs, whether they were delivered or not.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_cluster::storage::StateStore;
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::partition::{Command, Retention, Stream};
 
+use super::HubState;
 use crate::clock;
-use crate::leader::context::NodeFacts;
-use crate::partition::{EventReader, Partition, Watermarks};
+use crate::partition::{EventReader, Partition};
 
 /// Interval between two checks of the retention time.
 const RETENTION_EVERY: Duration = Duration::from_secs(30);
@@ -17,12 +15,8 @@ const RETENTION_EVERY: Duration = Duration::from_secs(30);
 const AHEAD_MS: u64 = 60_000;
 
 /// Applies the retention settings to the event logs of a partition, until dropped.
-pub(crate) async fn trim(
-    partition: Partition,
-    facts: Arc<NodeFacts>,
-    store: Arc<dyn StateStore>,
-    watermarks: Watermarks,
-) {
+pub(super) async fn trim(hub: &HubState, partition: &Partition) {
+    let facts = hub.facts();
     let group = partition.group();
     let mut changes = facts.settings.subscribe();
     loop {
@@ -30,13 +24,17 @@ pub(crate) async fn trim(
             () = tokio::time::sleep(RETENTION_EVERY) => {}
             Ok(()) = changes.changed() => {}
         }
+        // The retention may have been raised.
+        if !facts.condition.lease.is_valid() {
+            continue;
+        }
         let retention = retention(&facts.settings.load());
         let routes = facts.routes.load_full();
         let places = 0..routes.table().endpoints().len();
         let streams = places.filter_map(|place| routes.stream(place));
         for stream in std::iter::once(Stream::BUILT_IN).chain(streams) {
-            let Some(watermark) = watermarks.subscribe(group, stream) else { continue };
-            let reader = EventReader::new(store.clone(), group, stream, watermark);
+            let Some(watermark) = hub.watermarks.subscribe(group, stream) else { continue };
+            let reader = EventReader::new(hub.shared_store(), group, stream, watermark);
             // The next round retries.
             let time = clock::now();
             let newest = reader.bounds().last_enqueued;

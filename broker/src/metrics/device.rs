@@ -17,7 +17,7 @@ pub const D2C_REFUSED: &str = "ironhub.d2c.refused.total";
 pub const UNROUTED: &str = "ironhub.routing.unrouted.total";
 /// Messages that were not delivered to an endpoint because enrichments made them too large.
 pub const ENRICHED_TOO_LARGE: &str = "ironhub.routing.enriched_too_large.total";
-/// Number of devices with a live session.
+/// Number of devices with a live session on this node.
 pub const CONNECTED: &str = "ironhub.devices.connected";
 /// Number of device actors in memory.
 pub const ACTIVE: &str = "ironhub.devices.active";

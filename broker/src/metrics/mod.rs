@@ -5,6 +5,7 @@ pub mod configurations;
 pub mod delivery;
 pub mod device;
 pub mod keys;
+pub(crate) mod leaders;
 pub mod partitions;
 pub mod process;
 
@@ -26,6 +27,7 @@ pub fn install() -> anyhow::Result<PrometheusHandle> {
     delivery::describe();
     device::describe();
     http::describe();
+    leaders::describe();
     partitions::describe();
     process::describe();
     crate::blob::files::metrics::describe();

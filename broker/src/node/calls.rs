@@ -85,6 +85,31 @@ messages! {
         15 lost_files: u64,
         /// It has large blobs of the previous version, which are not replicated yet.
         16 has_previous_files: bool,
+        /// Its version and options allow spread leaders.
+        17 can_spread: bool,
+        /// It answers for the partitions that it leads.
+        18 has_hub: bool,
+        /// It is draining, or its disk is slow or full.
+        19 is_reluctant: bool,
+        /// The nodes that it has reached for a while, and those that it has not.
+        20 reachable: Vec<u64>,
+        21 unreachable: Vec<u64>,
+        /// The partitions that it leads.
+        22 leads: Vec<LeadReport>,
+        /// Its clock of blob leases.
+        23 lease_clock: Option<u64>,
+    }
+
+    /// The condition of a partition, from its leader.
+    LeadReport {
+        1 group: u32,
+        2 term: u64,
+        /// The nodes that could take over at once.
+        3 successors: Vec<u64>,
+        /// The nodes whose replicas lag or do not answer.
+        4 behind: Vec<u64>,
+        /// The replicas are being changed.
+        5 is_changing: bool,
     }
 
     /// The condition of one replica.
@@ -102,6 +127,8 @@ messages! {
         6 empty: bool,
         /// It has no complete state yet.
         7 fetching: bool,
+        /// It has all records of some moment.
+        8 is_complete: bool,
     }
 
     /// Asks the leader for the state of the cluster, as `GET /cluster` shows it.
@@ -114,6 +141,16 @@ messages! {
         2 time: u64,
         /// The id of the newest running backup, which may need the files of deleted blobs.
         3 backup: Option<u64>,
+        /// The history of the hub's clock, or null.
+        4 clock_history: serde_json::Value,
+        /// The keys of TLS session tickets, in hexadecimal.
+        5 ticket_keys: Vec<String>,
+    }
+
+    /// Tells the leader of a partition to hand it over.
+    TransferLeader {
+        1 group: u32,
+        2 to: u64,
     }
 
     /// Tells the leader that a node has started.
@@ -205,6 +242,11 @@ impl Call for ChangeReplicas {
 
 impl Call for SetDraining {
     const METHOD: &'static str = "v2/drain";
+    type Answer = ();
+}
+
+impl Call for TransferLeader {
+    const METHOD: &'static str = "v2/transfer-leader";
     type Answer = ();
 }
 

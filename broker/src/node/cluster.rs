@@ -25,13 +25,17 @@ use super::digest::digest_at;
 use super::identity::NodeFile;
 use super::keys::authority_id;
 use super::membership::{Membership, store_membership, stored_membership};
+use super::network::Neighbors;
 use super::shared_files::SharedFiles;
 use super::{secrets, status};
 use crate::blob::files::Files;
 use crate::clock;
 use crate::frontends::Entry;
 use crate::hub::Figures;
+use crate::hub::LinkEntry;
+use crate::leader::blob_state::LeaseClock;
 use crate::leader::context::NodeCondition;
+use crate::net::tls::TicketKeys;
 use crate::partition::{Partition, PartitionMachine, Watermarks};
 
 /// A node of a cluster, which may have only this node.
@@ -47,6 +51,12 @@ pub(super) struct Cluster {
     pub(super) store: Arc<dyn StateStore>,
     pub(super) watermarks: Watermarks,
     pub(super) entry: Arc<Entry>,
+    pub(super) link_entry: Arc<LinkEntry>,
+    /// The options of this node allow spread leaders.
+    pub(super) can_spread: bool,
+    pub(super) neighbors: Neighbors,
+    pub(super) lease_clock: Arc<LeaseClock>,
+    pub(super) tickets: Arc<TicketKeys>,
     pub(super) figures: Arc<Figures>,
     pub(super) condition: NodeCondition,
     pub(super) is_stopping: AtomicBool,
@@ -62,6 +72,8 @@ pub(super) struct Cluster {
     pub(super) changing: Mutex<()>,
     /// Held while the shared files are read and stored, so that nobody stores an older version of a file.
     pub(super) sharing: Mutex<()>,
+    /// Held while the shared files are written to the data directory.
+    pub(super) copying: parking_lot::Mutex<()>,
     /// The secrets that admit nodes. The cluster port follows them.
     pub(super) secrets: watch::Sender<Arc<Secrets>>,
     pub(super) backups: backup::Sessions,
@@ -138,6 +150,7 @@ impl Cluster {
 
     /// Stores the list of members in the node file, too. Returns the newest members.
     pub(super) fn remember(&self, membership: &Membership) -> anyhow::Result<Members> {
+        self.set_neighbors(membership);
         let mut node_file = self.node_file.lock();
         node_file.remember(&self.data_dir, membership)?;
         Ok(node_file.members())
@@ -203,6 +216,7 @@ impl Cluster {
     pub(super) fn report(&self) -> Report {
         let clock = clock::of_this_node();
         let files = self.files.get().map(|files| files.report()).unwrap_or_default();
+        let statuses = self.statuses();
         Report {
             version: env!("CARGO_PKG_VERSION").into(),
             host: self.host.clone(),
@@ -210,8 +224,7 @@ impl Cluster {
                 + self.forwarded.get().map_or(0, |count| count()),
             stopping: self.is_stopping.load(Ordering::Relaxed),
             starting: self.engine.get().is_none(),
-            replicas: self
-                .statuses()
+            replicas: statuses
                 .iter()
                 .filter_map(|(group, status)| report_replica(*group, status))
                 .collect(),
@@ -225,6 +238,17 @@ impl Cluster {
             missing_files: files.missing,
             lost_files: files.lost,
             has_previous_files: files.has_previous_format,
+            can_spread: self.can_spread,
+            has_hub: self.link_entry.is_open(),
+            is_reluctant: statuses.iter().any(|(_, status)| status.reluctant)
+                || self.condition.disk.check_telemetry().is_err(),
+            reachable: self.list_steady(true),
+            unreachable: self.list_steady(false),
+            leads: statuses
+                .iter()
+                .filter_map(|(group, it)| status::report_lead(*group, it))
+                .collect(),
+            lease_clock: self.lease_clock.now().map(|time| time.0),
         }
     }
 
@@ -277,6 +301,7 @@ fn report_replica(group: u32, status: &GroupStatus) -> Option<ReplicaReport> {
         partly_damaged: replica.is_partly_damaged,
         empty: replica.is_empty,
         fetching: !status::has_caught_up(status),
+        is_complete: status.leadership.is_complete,
     })
 }
 

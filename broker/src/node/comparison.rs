@@ -15,7 +15,9 @@ use crate::metrics;
 /// Interval between two comparisons, of one partition each. A hub of 32 partitions has compared all of them after 33 hours.
 const INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// Attempts to find a log index at which all replicas can be compared.
-const ATTEMPTS: u32 = 12;
+const ATTEMPTS: u32 = 16;
+/// The first attempts use an index that exists, because a future one never comes if the writes end.
+const PRESENT_ATTEMPTS: u32 = 4;
 
 /// How fast a node reads its data for a digest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,8 +101,7 @@ pub(super) async fn compare(
     };
     let nodes: Vec<NodeId> = status.members.replicas().map(|replica| replica.node()).collect();
     let mut index = status.applied;
-    let mut ahead = 8;
-    for _ in 0..ATTEMPTS {
+    for attempt in 0..ATTEMPTS {
         let digest = async |node: &NodeId| {
             let call = GetDigest { group, index, pace };
             let outcome = match (*node == cluster.node, cluster.peers.get()) {
@@ -125,8 +126,7 @@ pub(super) async fn compare(
             return (index, Ok(digests));
         }
         // The partition is being written. All replicas can show their state at an index that is still to come.
-        index = beyond + ahead;
-        ahead *= 2;
+        index = beyond + attempt.checked_sub(PRESENT_ATTEMPTS).map_or(0, |doubled| 8 << doubled);
     }
     (index, Err("the partition changes too fast to compare its replicas".into()))
 }

@@ -1,21 +1,27 @@
-//! Operations of the administrator on the nodes of the hub. They run on the node that leads.
+//! Operations of the administrator on the nodes of the hub. Those that change the list of members run on the leader of the system
+//! partition.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::HubError;
 use serde_json::{Value, json};
 
 use super::calls::{self, SetDraining};
+use super::calls::{Report, TransferLeader};
 use super::cluster::{Cluster, internal_error, refuse};
 use super::comparison::{self, Pace};
+use super::membership::Membership;
 use super::{diagnostics, status};
+use crate::clock;
 use crate::frontends::http::{ClusterCommand, ClusterControl, ClusterReply};
 
-/// Time for the response before the hub moves to another node, which closes all connections.
+/// Time for the response before the system partition moves to another node.
 const RESPONSE_TIME: Duration = Duration::from_millis(100);
 
 /// The nodes of the hub, for the HTTPS frontend.
@@ -122,35 +128,71 @@ fn check_partition(cluster: &Cluster, partition: u32) -> Result<(), HubError> {
 
 async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<Value, HubError> {
     check_partition(cluster, partition)?;
-    // One node leads all partitions: the others follow the system partition.
-    if let Some(partition) = cluster.partition_without_vote(to) {
-        return refuse(format!("node {} has no voting replica of partition {partition}", to.0));
+    let (membership, _) = cluster.membership().map_err(internal_error)?.ok_or(HubError::Busy)?;
+    let reports = cluster.reports(&membership).await;
+    let statuses = cluster.statuses();
+    // With leaders together, all partitions follow the system partition.
+    let moving =
+        if cluster.is_spread() { &statuses[partition as usize..][..1] } else { &statuses[..] };
+    check_successor(&membership, &reports, moving, to)?;
+    let (group, status) = &moving[0];
+    let lead = status::find_lead(&reports, *group, status);
+    let from = NodeId(lead.ok_or(HubError::NoLeader { partition })?.0);
+    if *group > 0 {
+        let pin = cluster.change(|hub: &mut Membership| {
+            hub.pin(partition, to.0, clock::now());
+            Ok::<_, HubError>(true)
+        });
+        pin.await?;
     }
-    match cluster.report_of(to).await {
-        None => return refuse(format!("node {} does not answer", to.0)),
-        Some(report) if report.stopping => return refuse(format!("node {} is stopping", to.0)),
+    let call = TransferLeader { group: *group, to: to.0 };
+    let cluster = cluster.clone();
+    tokio::spawn(async move {
+        if call.group == 0 {
+            tokio::time::sleep(RESPONSE_TIME).await;
+        }
+        if from != to
+            && let Err(error) = cluster.move_leader(from, &call).await
+        {
+            tracing::warn!(%error, "the leadership cannot be transferred");
+        }
+    });
+    Ok(json!({}))
+}
+
+/// Refuses a node that cannot take over these partitions at once.
+fn check_successor(
+    membership: &Membership,
+    reports: &BTreeMap<u64, Report>,
+    partitions: &[(u32, GroupStatus)],
+    to: NodeId,
+) -> Result<(), HubError> {
+    let node = to.0;
+    // The voters are unknown if the replica on this node is missing or damaged.
+    let lacks_vote =
+        |it: &GroupStatus| !it.members.voters.is_empty() && it.members.voter_on(to).is_none();
+    if let Some((partition, _)) = partitions.iter().find(|(_, status)| lacks_vote(status)) {
+        return refuse(format!("node {node} has no voting replica of partition {partition}"));
+    }
+    let is_draining = membership.nodes.get(&node).is_some_and(|node| node.draining);
+    match reports.get(&node) {
+        None => return refuse(format!("node {node} does not answer")),
+        Some(report) if report.stopping => return refuse(format!("node {node} is stopping")),
+        Some(_) if is_draining => return refuse(format!("node {node} is being drained")),
+        Some(report) if membership.spreads_leaders && !report.has_hub => {
+            return refuse(format!("node {node} is starting; try again later"));
+        }
         Some(_) => {}
     }
-    let membership = cluster.membership().ok().flatten();
-    if membership.is_some_and(|(it, _)| it.nodes.get(&to.0).is_some_and(|node| node.draining)) {
-        return refuse(format!("node {} is being drained", to.0));
+    for (partition, status) in partitions {
+        let lead = status::find_lead(reports, *partition, status);
+        if lead.is_some_and(|(leader, lead)| leader != node && !lead.successors.contains(&node)) {
+            return refuse(format!(
+                "node {node} has not caught up with partition {partition} yet; try again later"
+            ));
+        }
     }
-    if let Some(partition) = status::partition_behind(&cluster.statuses(), to) {
-        return refuse(format!(
-            "node {} has not caught up with partition {partition} yet; try again later",
-            to.0
-        ));
-    }
-    if to != cluster.node {
-        let system = cluster.partition(GroupId(0))?;
-        tokio::spawn(async move {
-            tokio::time::sleep(RESPONSE_TIME).await;
-            if let Err(error) = system.transfer_leader(to) {
-                tracing::warn!(%error, "the leadership cannot be transferred");
-            }
-        });
-    }
-    Ok(json!({}))
+    Ok(())
 }
 
 async fn verify(cluster: &Cluster, partition: u32) -> Result<Value, HubError> {

@@ -23,7 +23,7 @@ use crate::blob::BlobError;
 use crate::blob::files::{FileHost, FileNodes, Files, Verification};
 use crate::config::Config;
 use crate::hub::guard;
-use crate::partition::blob_state::{of_storage, partition_of_container};
+use crate::leader::blob_state::{of_storage, partition_of_container};
 use crate::partition::records;
 
 const REQUEST: &str = "v2/file";

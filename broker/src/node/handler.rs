@@ -7,10 +7,12 @@ use bytes::Bytes;
 use ironhub_cluster::NodeId;
 use ironhub_domain::HubError;
 use ironhub_peer::Handler;
+use ironhub_peer::IncomingStream;
 use ironhub_peer::forward::ForwardedConnection;
 use ironhub_peer::join::{Grant, JoinRequest, Refusal};
 use serde_json::Value;
 
+use super::calls::TransferLeader;
 use super::calls::{
     self, Announce, Call, ChangeReplicas, GetDigest, GetReport, GetStatus, HubStatus, Leave,
     ReportDamage, SetDraining,
@@ -33,6 +35,8 @@ impl Handler for Cluster {
                 cluster: Value::clone(&self.status.load()),
                 time: clock::now().0,
                 backup: self.backups.ids().pop(),
+                clock_history: clock::history().map_or(Value::Null, |history| history.to_json()),
+                ticket_keys: self.tickets.current().iter().map(hex::encode).collect(),
             }),
             Announce::METHOD => {
                 let Announce { address, zone } = calls::read(body)?;
@@ -49,6 +53,10 @@ impl Handler for Cluster {
                 let SetDraining { draining } = calls::read(body)?;
                 self.drain(draining)?;
                 calls::answer::<SetDraining>(&())
+            }
+            TransferLeader::METHOD => {
+                self.move_leader(self.node, &calls::read(body)?).await?;
+                calls::answer::<TransferLeader>(&())
             }
             Leave::METHOD => {
                 self.entry.node_stops(from);
@@ -74,6 +82,10 @@ impl Handler for Cluster {
             }
             leader => Err(Refusal::NotLeader(leader)),
         }
+    }
+
+    fn on_stream(&self, stream: IncomingStream) {
+        self.link_entry.serve(stream);
     }
 
     fn on_forwarded(&self, connection: ForwardedConnection) {

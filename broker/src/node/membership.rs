@@ -10,6 +10,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::partition::Command;
 use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::time::UnixMs;
 use ironhub_peer::join::{JoinRequest, Refusal};
 use ironhub_peer::{Member, Members};
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,8 @@ pub(super) const NODES_MAX: usize = 3;
 /// More serial numbers than the lost nodes of a hub can have assigned without the node that continues.
 const SERIALS_LOST_MAX: u32 = 10_000;
 
+/// Time for which a leader stays where an operator has moved it.
+const PIN_MS: u64 = 10 * 60_000;
 /// Id of the only document of its kind.
 pub(super) const DOCUMENT: &str = "cluster";
 
@@ -41,6 +44,12 @@ pub(super) struct Membership {
     /// All nodes can apply the commands for replicated files. An old node drops this field.
     #[serde(default)]
     pub(super) replicates_files: bool,
+    /// All nodes can work with spread leaders. An old node drops this field.
+    #[serde(default)]
+    pub(super) spreads_leaders: bool,
+    /// By partition: the leader that an operator has chosen, and until when, in milliseconds since 1970.
+    #[serde(default)]
+    pub(super) pins: BTreeMap<u32, (u64, u64)>,
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
     #[serde(default)]
     pub(super) latest_backup: u64,
@@ -84,6 +93,8 @@ impl Membership {
             clock: serde_json::Value::Null,
             has_codec: true,
             replicates_files: true,
+            spreads_leaders: false,
+            pins: BTreeMap::new(),
             latest_backup: 0,
         }
     }
@@ -150,6 +161,16 @@ impl Membership {
         let changed = (entry.draining, entry.stop_turn) != (draining, stop_turn);
         (entry.draining, entry.stop_turn) = (draining, stop_turn);
         Some(changed)
+    }
+
+    /// Keeps the leader of a partition on a node for a while, even if the node then leads more than its share.
+    pub(super) fn pin(&mut self, partition: u32, node: u64, now: UnixMs) {
+        self.pins.retain(|_, (_, until)| *until > now.0);
+        self.pins.insert(partition, (node, now.0 + PIN_MS));
+    }
+
+    pub(super) fn is_pinned(&self, partition: u32, leader: u64, now: UnixMs) -> bool {
+        self.pins.get(&partition).is_some_and(|(node, until)| *node == leader && *until > now.0)
     }
 
     /// Hands out a serial number, which is never used again.

@@ -1,7 +1,7 @@
-//! Implements `ironhub serve`: opens the storage of this node, runs its replicas, and runs the [hub](crate::hub) while
-//! this node leads. Otherwise it passes clients on to the node that leads.
+//! Implements `ironhub serve`: opens the storage of this node, and runs its replicas and the [hub](crate::hub).
 
 pub mod backup;
+mod balancer;
 mod calls;
 mod cluster;
 mod comparison;
@@ -9,6 +9,7 @@ mod control;
 mod data_dir;
 mod diagnostics;
 mod digest;
+mod duties;
 mod files;
 mod first_step;
 mod forwarding;
@@ -16,11 +17,11 @@ mod handler;
 mod identity;
 mod keys;
 mod leader_log;
-mod leadership;
 mod links;
 mod log_level;
 pub mod logging;
 mod membership;
+mod network;
 mod placement;
 mod previous_format;
 mod recover;

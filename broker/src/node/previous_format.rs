@@ -40,10 +40,18 @@ pub(super) async fn follow_versions(
     let replicates_files = (membership.nodes.keys()).all(|node| {
         reports.get(node).map_or(membership.replicates_files, |report| report.replicates_files)
     });
+    // A node that is down keeps leaders together only if they are not spread yet.
+    let spreads_leaders = (membership.nodes.keys()).all(|node| {
+        reports.get(node).map_or(membership.spreads_leaders, |report| report.can_spread)
+    });
     cluster.condition.old_nodes.store(!has_codec, Ordering::Relaxed);
-    if has_codec != membership.has_codec || replicates_files != membership.replicates_files {
+    if spreads_leaders != membership.spreads_leaders
+        || has_codec != membership.has_codec
+        || replicates_files != membership.replicates_files
+    {
         let change = cluster.change(|hub: &mut Membership| {
             hub.has_codec = has_codec;
+            hub.spreads_leaders = spreads_leaders;
             hub.replicates_files = replicates_files;
             Ok::<_, HubError>(true)
         });
@@ -51,6 +59,7 @@ pub(super) async fn follow_versions(
             Ok(_) => {
                 tracing::info!(
                     has_old_nodes = !replicates_files,
+                    spreads_leaders,
                     "the versions of the nodes have changed"
                 )
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
@@ -21,9 +22,9 @@ use tokio::sync::{Semaphore, watch};
 
 use super::cluster::Cluster;
 use super::control::Control;
+use super::duties::Duties;
 use super::forwarding::Forwarding;
 use super::identity::{self, NodeFile};
-use super::leadership::Leadership;
 use super::links::Links;
 use super::membership::Membership;
 use super::runner::Runner;
@@ -37,7 +38,11 @@ use crate::leader::context::NodeCondition;
 use crate::metrics;
 use crate::net::admission::Gate;
 use crate::net::{ClientMemory, GradualClose, accept};
+use crate::partition::{GuardedStore, Partition};
 use crate::partition::{PartitionMachine, Watermarks};
+
+/// Time after the end of its lease for which a node stays ready, so that an election does not take all nodes out of service.
+const ELECTION_TIME: Duration = Duration::from_secs(1);
 
 /// A node after its start.
 pub(super) struct Started {
@@ -73,7 +78,7 @@ impl Admin {
         {
             self.has_caught_up.store(true, Ordering::Relaxed);
         }
-        let is_here = cluster.leader() == Some(cluster.node);
+        let is_here = cluster.is_spread() || cluster.leader() == Some(cluster.node);
         let is_served = if is_here {
             cluster.figures.ready.load(Ordering::Relaxed)
         } else {
@@ -88,6 +93,7 @@ impl Admin {
             self.may_be_ready.load(Ordering::Relaxed)
                 && (is_served || !is_here && self.was_served.load(Ordering::Relaxed)),
             cluster.is_stopping.load(Ordering::Relaxed),
+            cluster.is_spread() && is_served && cluster.condition.lease.overdue() < ELECTION_TIME,
         )
     }
 
@@ -188,6 +194,11 @@ fn create_cluster(
         store,
         watermarks: Watermarks::new(node_file.partitions),
         entry: Arc::default(),
+        link_entry: Arc::default(),
+        can_spread: config.cluster.leaders == Leaders::Spread,
+        neighbors: Default::default(),
+        lease_clock: Arc::default(),
+        tickets: Arc::default(),
         figures: Arc::default(),
         condition: NodeCondition { memory, ..NodeCondition::default() },
         is_stopping: AtomicBool::new(false),
@@ -199,6 +210,7 @@ fn create_cluster(
         files: OnceLock::new(),
         changing: Default::default(),
         sharing: Default::default(),
+        copying: Default::default(),
         secrets: watch::Sender::new(Arc::new(secrets::read(&config.data_dir)?)),
     }))
 }
@@ -291,12 +303,15 @@ fn create_runner(
     cluster: &Arc<Cluster>,
     place: (String, String),
 ) -> anyhow::Result<Runner> {
+    let partitions = cluster.partitions();
+    let is_complete =
+        move |group: GroupId| partitions.get(group.0 as usize).is_some_and(Partition::is_complete);
     let environment = Environment {
         addresses: listeners.addresses()?,
         gradual_close: GradualClose::new(config.disconnects_per_second),
         config,
         partitions: cluster.partitions(),
-        store: cluster.store.clone(),
+        store: GuardedStore::new(cluster.store.clone(), is_complete),
         watermarks: cluster.watermarks.clone(),
         condition: cluster.condition.clone(),
         files: cluster.files()?.clone(),
@@ -304,13 +319,15 @@ fn create_runner(
         entry: cluster.entry.clone(),
         control: Arc::new(Control(cluster.clone())),
         figures: cluster.figures.clone(),
-        is_only_node: true,
+        duties: Arc::new(Duties { cluster: cluster.clone(), place }),
+        network: cluster.clone(),
+        link_entry: cluster.link_entry.clone(),
+        lease_clock: cluster.lease_clock.clone(),
+        tickets: cluster.tickets.clone(),
     };
     Ok(Runner {
         cluster: cluster.clone(),
         environment,
-        leadership: Leadership::watch(cluster.node, cluster.partitions()),
-        place,
         forwarding: watch::Sender::new(false),
         leaving: watch::Sender::new(false),
         running: None,

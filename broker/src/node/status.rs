@@ -7,6 +7,7 @@ use ironhub_cluster::partition::{GroupStatus, Membership as Replicas};
 use ironhub_cluster::{NodeId, ReplicaId};
 use serde_json::{Value, json};
 
+use super::calls::LeadReport;
 use super::calls::Report;
 use super::membership::{Membership, NODES_MAX, NodeEntry};
 
@@ -17,9 +18,10 @@ pub(super) fn cluster(
     reports: &BTreeMap<u64, Report>,
     partitions: &[(u32, GroupStatus)],
 ) -> Value {
-    // The leader also counts the connections that other nodes pass on to it.
+    // With leaders together, the leader also counts the connections that other nodes pass on to it.
     let leader = partitions.first().and_then(|(_, status)| status.leadership.leader);
     let others = reports.iter().filter(|(id, _)| leader.is_some_and(|leader| leader.0 != **id));
+    let others = others.filter(|_| !membership.spreads_leaders);
     let passed: usize = others.map(|(_, report)| report.connections).sum();
     // The list of members notes this a moment later.
     let is_upgraded =
@@ -47,12 +49,15 @@ pub(super) fn cluster(
             },
             "version": report.map(|report| &report.version),
             "connections": report.map_or(0, |report| report.connections.saturating_sub(passed)),
+            "leaders": partitions.iter().filter(|(_, it)| it.leadership.leader == Some(NodeId(*id))).count(),
+            "unreachable": report.map_or(&[][..], |report| &report.unreachable),
             "missing_files": report.map_or(0, |report| report.missing_files),
             "lost_files": report.map_or(0, |report| report.lost_files),
         })
     });
     json!({
         "hub": if is_ready { "ready" } else { "starting" },
+        "leaders": if membership.spreads_leaders { "spread" } else { "together" },
         "nodes": nodes.collect::<Vec<_>>(),
         "partitions": partitions.iter().map(|it| partition(it, reports)).collect::<Vec<_>>(),
     })
@@ -93,47 +98,78 @@ fn node_ids(replicas: &[ReplicaId]) -> BTreeSet<u64> {
     replicas.iter().map(|replica| replica.node().0).collect()
 }
 
+/// The report of this node about a partition, if it leads it.
+pub(super) fn report_lead(group: u32, status: &GroupStatus) -> Option<LeadReport> {
+    let behind = status.lag.iter().filter(|(_, lag)| lag.is_none_or(|lag| lag > LAG_MAX));
+    let behind = behind.map(|(replica, _)| *replica).chain(status.unsettled.iter().copied());
+    let successors = status.lag.iter().filter(|(replica, lag)| {
+        status.members.voters.contains(replica) && lag.is_some_and(|lag| lag <= LEADER_LAG_MAX)
+    });
+    status.leadership.leading.then(|| LeadReport {
+        group,
+        term: status.leadership.term,
+        successors: successors.map(|(replica, _)| replica.node().0).collect(),
+        behind: node_ids(&behind.collect::<Vec<_>>()).into_iter().collect(),
+        is_changing: !status.members.outgoing.is_empty() || !status.unsettled.is_empty(),
+    })
+}
+
+/// The node that leads a partition, with its report. `status` is that of the replica on this node.
+pub(super) fn find_lead<'r>(
+    reports: &'r BTreeMap<u64, Report>,
+    group: u32,
+    status: &GroupStatus,
+) -> Option<(u64, &'r LeadReport)> {
+    let leads = reports.iter().flat_map(|(node, it)| it.leads.iter().map(|lead| (*node, lead)));
+    let leads =
+        leads.filter(|(_, lead)| lead.group == group && lead.term >= status.leadership.term);
+    leads.max_by_key(|(_, lead)| lead.term)
+}
+
 fn partition((group, status): &(u32, GroupStatus), reports: &BTreeMap<u64, Report>) -> Value {
     let Replicas { voters, learners, outgoing } = &*status.members;
-    let behind: Vec<ReplicaId> = status
-        .lag
-        .iter()
-        .filter(|(_, lag)| lag.is_none_or(|lag| lag > LAG_MAX))
-        .map(|(replica, _)| *replica)
-        .chain(status.unsettled.iter().copied())
-        .collect();
+    let own = report_lead(*group, status);
+    let lead = find_lead(reports, *group, status);
+    let leader = lead.map(|(node, _)| node).or(status.leadership.leader.map(|node| node.0));
+    let lead = own.as_ref().or(lead.map(|(_, lead)| lead));
     let failed = reports.iter().filter(|(_, report)| {
         report.replicas.iter().any(|replica| replica.group == *group && replica.failed)
     });
     json!({
         "id": group,
         "event_partition": group.checked_sub(1).map(|partition| partition.to_string()),
-        "leader": status.leadership.leader.map(|node| node.0),
+        "leader": leader,
         "replicas": node_ids(voters),
         "learners": node_ids(learners),
-        "behind": node_ids(&behind),
-        "changing": !outgoing.is_empty() || !status.unsettled.is_empty(),
+        "behind": lead.map_or(&[][..], |lead| &lead.behind),
+        "changing": lead.map_or(!outgoing.is_empty(), |lead| lead.is_changing),
         "failed": failed.map(|(node, _)| node).collect::<Vec<_>>(),
-        "term": status.leadership.term,
+        "term": lead.map_or(status.leadership.term, |lead| lead.term),
         "applied_index": status.applied,
     })
 }
 
-/// Enters the present leaders. The hub on a new one has to start first.
+/// Enters the present leaders. With leaders together, the hub on a new one has to start first.
 pub(super) fn update_leaders(cluster: &mut Value, partitions: &[(u32, GroupStatus)]) {
+    let is_spread = cluster["leaders"] == "spread";
     let Some(known) = cluster["partitions"].as_array_mut() else { return };
-    let mut moved = false;
+    let mut must_start = false;
     for (entry, (group, status)) in known.iter_mut().zip(partitions) {
         let leader = json!(status.leadership.leader.map(|node| node.0));
         // A replica without a vote notices the end of a leader only when there is a new one.
-        let is_newer = leader.is_null() || entry["term"].as_u64() < Some(status.leadership.term);
+        let is_newer = leader.is_null() && status.replica.is_some() && status.failure.is_none()
+            || entry["term"].as_u64() < Some(status.leadership.term);
         if entry["id"] == *group && entry["leader"] != leader && is_newer {
-            moved = true;
+            must_start |= !is_spread || *group == 0;
             entry["leader"] = leader;
             entry["term"] = json!(status.leadership.term);
         }
     }
-    if moved {
+    let leaders: Vec<Value> = known.iter().map(|entry| entry["leader"].clone()).collect();
+    for node in cluster["nodes"].as_array_mut().into_iter().flatten() {
+        node["leaders"] = json!(leaders.iter().filter(|leader| **leader == node["id"]).count());
+    }
+    if must_start {
         cluster["hub"] = json!("starting");
     }
 }
@@ -178,16 +214,6 @@ fn misses_one_replica(partitions: &[(u32, GroupStatus)]) -> bool {
     !has_vote && missing.next().is_none()
 }
 
-/// The first partition whose replica on `node` would have to catch up before it could lead.
-pub(super) fn partition_behind(partitions: &[(u32, GroupStatus)], node: NodeId) -> Option<u32> {
-    let behind = partitions.iter().find(|(_, status)| {
-        status.lag.iter().any(|(replica, lag)| {
-            replica.node() == node && lag.is_none_or(|lag| lag > LEADER_LAG_MAX)
-        })
-    });
-    behind.map(|(group, _)| *group)
-}
-
 /// Entries that a new leader may lack. It gets them within a moment, in which the partition accepts no writes.
 const LEADER_LAG_MAX: u64 = 64;
 /// Entries that a replica may lack and still count as up to date.
@@ -200,12 +226,13 @@ fn host(address: &str) -> &str {
 }
 
 /// The reasons for which a node is not ready. `is_served` says whether a hub accepted clients through this node since its
-/// start.
+/// start. A node that `has_contact` with the majority stays ready during an election.
 pub(super) fn not_ready(
     partitions: &[(u32, GroupStatus)],
     has_caught_up: bool,
     is_served: bool,
     is_stopping: bool,
+    has_contact: bool,
 ) -> Vec<String> {
     let mut reasons = Vec::new();
     if is_stopping {
@@ -214,7 +241,7 @@ pub(super) fn not_ready(
     let system = partitions.first().map(|(_, status)| status);
     if let Some(failure) = system.and_then(|status| status.failure.as_deref()) {
         reasons.push(format!("partition 0 has stopped on this node: {failure}"));
-    } else if system.is_none_or(|status| status.leadership.leader.is_none()) {
+    } else if !has_contact && system.is_none_or(|status| status.leadership.leader.is_none()) {
         reasons
             .push("no contact with a majority of the nodes: partition 0 has no leader".to_owned());
     }
@@ -259,22 +286,20 @@ mod tests {
             (vec![good(), behind(false), behind(false)], false),
         ] {
             let partitions: Vec<_> = (0..).zip(partitions).collect();
-            let reasons = not_ready(&partitions, false, true, false);
+            let reasons = not_ready(&partitions, false, true, false, false);
             assert_eq!(reasons.is_empty(), is_ready, "{partitions:?}: {reasons:?}");
         }
     }
 
     #[test]
     fn a_node_that_lags_or_is_silent_cannot_take_over() {
-        let status = |lag| {
-            let lag =
-                vec![(ReplicaId::first(NodeId(2)), Some(3)), (ReplicaId::first(NodeId(3)), lag)];
-            GroupStatus { lag, ..led_by(Some(1)) }
-        };
-        for (lag, expected) in [(Some(0), None), (Some(65), Some(1)), (None, Some(1))] {
-            let partitions = [(0, status(Some(2))), (1, status(lag)), (2, led_by(Some(1)))];
-            assert_eq!(partition_behind(&partitions, NodeId(3)), expected, "{lag:?}");
-            assert_eq!(partition_behind(&partitions, NodeId(2)), None);
+        let [second, third] = [2, 3].map(|node| ReplicaId::first(NodeId(node)));
+        for (lag, successors) in [(Some(0), &[2, 3][..]), (Some(65), &[2]), (None, &[2])] {
+            let mut status =
+                GroupStatus { lag: vec![(second, Some(3)), (third, lag)], ..led_by(Some(1)) };
+            status.leadership.leading = true;
+            status.members = Replicas { voters: vec![second, third], ..Replicas::default() }.into();
+            assert_eq!(report_lead(1, &status).unwrap().successors, successors, "{lag:?}");
         }
     }
 
@@ -287,7 +312,7 @@ mod tests {
             (Some(1), Some(1), true, true, false),
         ] {
             let partitions = [(0, led_by(system)), (1, led_by(other))];
-            let reasons = not_ready(&partitions, has_caught_up, true, is_stopping);
+            let reasons = not_ready(&partitions, has_caught_up, true, is_stopping, false);
             assert_eq!(reasons.is_empty(), is_ready, "{system:?}, {other:?}: {reasons:?}");
         }
     }

@@ -4,19 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::time::Instant;
 
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_domain::HubError;
+use ironhub_domain::clock_history::ClockHistory;
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::forward::Leader;
 use ironhub_peer::{Members, NodeName};
 use tokio::sync::watch;
 
+use super::balancer::Balancer;
 use super::calls::{self, Announce, GetStatus, Report};
 use super::cluster::Cluster;
 use super::membership::Membership;
-use super::shared_files::SharedFiles;
 use super::{placement, previous_format, status};
 use crate::clock::{self, NodeClock};
 use crate::config::HubOptions;
@@ -25,8 +27,6 @@ use crate::metrics;
 
 /// Interval in which the leader looks after the replicas, and in which the other nodes ask it for the state of the cluster.
 const ROUND: Duration = Duration::from_millis(500);
-/// Interval between checks for changed files.
-const FILES_EVERY: Duration = Duration::from_secs(1);
 /// Interval between attempts to reach the leader. It delays the readiness of the node.
 const ANNOUNCE_AGAIN: Duration = Duration::from_millis(100);
 /// Failed announcements after which the node becomes ready nevertheless. A leader with a full disk cannot store them.
@@ -53,18 +53,17 @@ fn load_members(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> any
     let Some((membership, _)) = cluster.membership()? else { return Ok(()) };
     metrics::backups::set_latest(membership.latest_backup);
     cluster.set_file_nodes(&membership);
+    let was_spread = cluster.is_spread();
     let current = cluster.remember(&membership)?;
     members.send_if_modified(|known| {
-        let changed = **known != current;
+        // `follow_leader` also depends on the mode.
+        let changed = **known != current || was_spread != cluster.is_spread();
         if changed {
             *known = Arc::new(current);
         }
         changed
     });
-    // The leader makes the files.
-    if membership.nodes.len() > 1 && cluster.leader() != Some(cluster.node) {
-        SharedFiles::load(&*cluster.store)?.write(&cluster.data_dir)?;
-    }
+    cluster.copy_shared_files()?;
     cluster.load_secrets()
 }
 
@@ -151,7 +150,10 @@ pub(super) async fn follow_leader(
         let current = {
             let now = leadership.borrow_and_update();
             let members = members.borrow_and_update();
-            now.leader.and_then(|node| {
+            // Each node serves its own clients, so they wait for its hub.
+            let own = Leader { node: cluster.node, address: String::new(), term: 0 };
+            cluster.is_spread().then_some(own).or_else(|| {
+                let node = now.leader?;
                 let address = members.nodes.get(&node)?.address.clone();
                 Some(Leader { node, address, term: now.term })
             })
@@ -191,32 +193,43 @@ pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions)
 
 /// Looks after the replicas of the partitions that this node leads. Always knows the state of the cluster.
 pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
+    let mut balancer = Balancer::default();
     loop {
-        let current = match cluster.leader() {
-            Some(leader) if leader == cluster.node => maintain(&cluster).await,
-            Some(leader) => {
-                let current = fetch_status(&cluster, leader).await;
-                if let Some(current) = &current {
-                    maintain_own_partitions(&cluster, current).await;
-                }
-                current
-            }
+        let leader = cluster.leader();
+        if leader != Some(cluster.node) {
+            balancer = Balancer::default();
+        }
+        let current = match leader {
+            Some(leader) if leader == cluster.node => maintain(&cluster, &mut balancer).await,
+            Some(leader) => follow(&cluster, leader).await,
             None => None,
         };
-        let current = current.or_else(|| local_status(&cluster));
-        if let Some(current) = current {
+        let is_waiting = current.is_none() || cluster.is_spread() && !cluster.link_entry.is_open();
+        if let Some(current) = current.or_else(|| local_status(&cluster)) {
             cluster.status.store(Arc::new(current));
         }
-        tokio::time::sleep(ROUND).await;
+        tokio::time::sleep(if is_waiting { ROUND / 5 } else { ROUND }).await;
     }
 }
 
-async fn maintain(cluster: &Cluster) -> Option<serde_json::Value> {
+/// Asks all nodes for their condition, and passes it on to the parts of this node.
+async fn collect_reports(cluster: &Cluster, membership: &Membership) -> BTreeMap<u64, Report> {
+    let reports = cluster.reports(membership).await;
+    cluster.set_file_reports(&reports);
+    if cluster.is_spread() {
+        cluster
+            .lease_clock
+            .advance(reports.values().filter_map(|it| it.lease_clock).max().map(UnixMs));
+    }
+    reports
+}
+
+async fn maintain(cluster: &Cluster, balancer: &mut Balancer) -> Option<serde_json::Value> {
     // Before the list of members is read: a hub that is ready has applied all changes of former leaders.
     let is_ready = cluster.figures.ready.load(Ordering::Relaxed);
     let (membership, _) = cluster.membership().ok()??;
-    let reports = cluster.reports(&membership).await;
-    cluster.set_file_reports(&reports);
+    let reports = collect_reports(cluster, &membership).await;
+    cluster.tickets.renew(Instant::now());
     cluster.keep_files_for_backup(cluster.backups.ids().pop());
     follow_clocks(cluster, &membership, &reports).await;
     let partitions = cluster.statuses();
@@ -224,6 +237,9 @@ async fn maintain(cluster: &Cluster) -> Option<serde_json::Value> {
     if partitions.first().is_some_and(|(_, system)| system.leadership.leading) {
         previous_format::follow_versions(cluster, &membership, &reports).await;
         reconcile(cluster, &membership, &reports, &partitions).await;
+        if cluster.is_spread() {
+            balancer.step(cluster, &membership, &reports, &partitions).await;
+        }
     }
     Some(status::cluster(is_ready, &membership, &reports, &partitions))
 }
@@ -264,20 +280,25 @@ async fn reconcile(
     }
 }
 
-/// Looks after the partitions that this node leads although another one leads the system partition. In a growing hub, this node may
-/// be the only one with their data. `current` is the state of the cluster as the other node knows it.
-async fn maintain_own_partitions(cluster: &Cluster, current: &serde_json::Value) {
-    let partitions = cluster.statuses();
-    if !partitions.iter().any(|(_, status)| status.leadership.leading) {
-        return;
+/// Returns the state of the cluster as the leader of the system partition knows it, and looks after the partitions that this
+/// node leads.
+async fn follow(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
+    let current = fetch_status(cluster, leader).await;
+    let Ok(Some((membership, _))) = cluster.membership() else { return current };
+    let leads = cluster.partitions().iter().any(|partition| partition.led_term().is_some());
+    if !leads && !cluster.is_spread() {
+        return current;
     }
-    let Ok(Some((membership, _))) = cluster.membership() else { return };
+    let reports = collect_reports(cluster, &membership).await;
     // With an outdated list of members, this node would remove the replicas of new nodes.
-    let members = current["nodes"].as_array().into_iter().flatten();
+    let members = current.as_ref()?["nodes"].as_array().into_iter().flatten();
     if members.filter_map(|node| node["id"].as_u64()).eq(membership.nodes.keys().copied()) {
-        let reports = cluster.reports(&membership).await;
-        reconcile(cluster, &membership, &reports, &partitions).await;
+        reconcile(cluster, &membership, &reports, &cluster.statuses()).await;
+        if cluster.can_spread && !cluster.is_spread() && current.as_ref()?["leaders"] != "spread" {
+            cluster.gather_leaders(leader);
+        }
     }
+    current
 }
 
 async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
@@ -285,6 +306,11 @@ async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::V
     cluster.keep_files_for_backup(status.backup);
     // This node may lead next.
     clock::follow(&[NodeClock { time: UnixMs(status.time), is_synchronized: false }]);
+    if cluster.is_spread() && !status.clock_history.is_null() {
+        clock::adopt(ClockHistory::from_json(&status.clock_history));
+    }
+    let keys = status.ticket_keys.iter().filter_map(|key| hex::decode(key).ok()?.try_into().ok());
+    cluster.tickets.adopt(keys.collect());
     status.cluster.is_object().then_some(status.cluster)
 }
 
@@ -293,17 +319,4 @@ fn local_status(cluster: &Cluster) -> Option<serde_json::Value> {
     let (membership, _) = cluster.membership().ok()??;
     let reports = [(cluster.node.0, cluster.report())].into();
     Some(status::cluster(false, &membership, &reports, &cluster.statuses()))
-}
-
-/// Stores changed files of the data directory in the system partition, until dropped. Runs while the hub runs here.
-pub(super) async fn publish_files(cluster: Arc<Cluster>, system: crate::partition::Partition) {
-    loop {
-        if let Err(error) = cluster.share_files(&system).await {
-            tracing::warn!(
-                error = format!("{error:#}"),
-                "files for the other nodes cannot be stored, will try again"
-            );
-        }
-        tokio::time::sleep(FILES_EVERY).await;
-    }
 }

@@ -94,13 +94,15 @@ pub struct PartitionMachine {
 impl PartitionMachine {
     /// Creates an empty machine. The engine calls `reload` before it applies entries.
     pub fn new(group: GroupId, watermarks: Watermarks) -> Self {
+        // The hub compares the counts with those of the replica that this one replaces.
+        let system_changes = *watermarks.subscribe_system().borrow();
         Self {
             group,
             logs: Logs::default(),
             watermarks,
             changed: false,
             files: Vec::new(),
-            system_changes: SystemChanges::default(),
+            system_changes,
         }
     }
 

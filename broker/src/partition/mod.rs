@@ -6,12 +6,11 @@
 //! and records are encoded by `ironhub_api::commands` and `ironhub_api::records`.
 
 pub(crate) mod backup;
-pub(crate) mod blob_state;
 pub mod commands;
 mod event_batch;
+mod guarded_store;
 pub mod index;
 mod keys;
-mod led_store;
 pub mod machine;
 pub mod propose;
 pub mod reader;
@@ -24,7 +23,7 @@ mod tests;
 mod transaction;
 pub mod watermark;
 
-pub(crate) use led_store::LedStore;
+pub(crate) use guarded_store::GuardedStore;
 pub use machine::PartitionMachine;
 pub use propose::Partition;
 pub use reader::EventReader;

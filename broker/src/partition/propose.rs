@@ -27,7 +27,7 @@ impl Partition {
         Self { handle, term: None }
     }
 
-    /// This partition for a hub that runs while this node leads in `term`. Commands of such a hub are refused after a change of
+    /// This partition for work that lasts while this node leads in `term`. Its commands are refused after a change of
     /// leadership, also if this node leads again, because they are based on older data. Without a term, all are refused.
     pub fn in_term(&self, term: Option<u64>) -> Self {
         // Nobody leads in term 0.
@@ -72,6 +72,30 @@ impl Partition {
     /// The term in which this node leads the partition.
     pub fn led_term(&self) -> Option<u64> {
         self.handle.led_term()
+    }
+
+    /// Waits until [`Partition::has_lead`] is false.
+    pub async fn wait_for_end(&self) {
+        let mut leadership = self.leadership();
+        let is_over =
+            |it: &Leadership| !it.leading || self.term.is_some_and(|term| term != it.term);
+        // Fails when the node stops, which is an end, too.
+        let _ = leadership.wait_for(is_over).await;
+    }
+
+    /// The error for a request that this node cannot answer as the leader.
+    pub fn no_leader(&self) -> HubError {
+        HubError::NoLeader { partition: self.group().0 }
+    }
+
+    /// Whether the replica on this node has all records of some moment.
+    pub fn is_complete(&self) -> bool {
+        self.handle.is_complete()
+    }
+
+    /// The applied index, and every change of it.
+    pub fn applied_index(&self) -> watch::Receiver<u64> {
+        self.handle.applied_index()
     }
 
     /// Whether other nodes have replicas and could lead.
@@ -137,13 +161,13 @@ impl Partition {
         }
     }
 
-    /// Waits until everything that was acknowledged before this call can be read on this node.
+    /// Waits until a quorum has confirmed that this node still leads, in the term of this handle. Everything that was
+    /// acknowledged before this call can then be read here.
     pub async fn read_barrier(&self) -> Result<(), HubError> {
         let answer = self.handle.read_barrier().map_err(|error| hub_error(self.group(), error))?;
-        answer
-            .await
-            .map_err(|_| HubError::ShuttingDown)?
-            .map_err(|error| hub_error(self.group(), error))
+        let answer = answer.await.map_err(|_| HubError::ShuttingDown)?;
+        answer.map_err(|error| hub_error(self.group(), error))?;
+        if self.term.is_none() || self.has_lead() { Ok(()) } else { Err(self.no_leader()) }
     }
 
     /// Deletes events that have exceeded their retention time, if this node leads the partition. Called periodically.

@@ -1,55 +1,78 @@
-//! The interface between frontends and the hub. [`Router::call`] passes a request to the leader of its partition and
-//! returns the reply.
+//! The interface between frontends and the hub. [`Router::call`] passes a request to the leader of its partition, on this
+//! node or on another one. [`Router::connect`] opens a session, which stays open when its leader moves.
 //!
-//! Currently one node leads all partitions, and its frontends call it in memory. The requests are plain values
-//! (`ironhub_api`), so that they can be sent to another node.
+//! | module | purpose |
+//! | --- | --- |
+//! | `session` | [`DeviceSession`], the functions for frontends |
+//! | `route` | the sessions of one partition, and the task that moves them to each new leader |
+//! | `live_session`, `port` | a session between its frontend and its leader: what it sends, and what it receives |
+//! | `attachment` | the connection to one leader |
+//! | `state`, `requests`, `method_calls` | what a session remembers for the next leader |
 
+mod attachment;
+mod live_session;
+mod method_calls;
+mod port;
 #[cfg(test)]
 pub(crate) mod probe;
-mod remote;
 pub mod request;
+mod requests;
+mod route;
 mod session;
+mod state;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use ironhub_api::Request;
-use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, CredentialMark, IdSpace, PolicySet, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use tokio::sync::watch;
 
+use self::request::{ConnectRequest, EdgeDeviceLogin};
+use self::route::Route;
 use crate::config::LiveSettings;
 use crate::device_log::Report;
-use crate::leader::{Answer, Leader};
-use remote::Caller;
-use request::{ConnectRequest, EdgeDeviceLogin};
-
 pub use crate::leader::HubState;
+use crate::leader::{Answer, Leader};
+use crate::net::gradual_close::GradualClose;
 pub use session::DeviceSession;
 
 /// The router. It is cheap to clone, and each frontend has one.
 #[derive(Clone)]
 pub struct Router {
     leader: Leader,
-    /// Set if requests must pass through a connection although this node leads the partitions. Only tests do this.
-    caller: Option<Caller>,
+    /// One for each device partition.
+    routes: Arc<Vec<Arc<Route>>>,
     #[cfg(test)]
     pub(crate) probe: Option<probe::Probe>,
 }
 
 impl Router {
-    /// Creates a router for the partitions that this node leads.
-    pub fn new(state: Arc<HubState>) -> Self {
+    /// Starts the router of a node on its worker threads. Sessions are closed when they have had no leader for `patience`.
+    pub fn start(state: Arc<HubState>, patience: Duration) -> Self {
         let leader = Leader::new(state);
-        let caller = remote::is_requested().then(|| remote::connect_simulated(leader.clone()));
+        let routes = (0..leader.partitions()).map(|partition| {
+            let route = Route::new(leader.clone(), partition + 1, patience);
+            leader.state().worker(partition).spawn(route.clone().run());
+            route
+        });
         Self {
+            routes: Arc::new(routes.collect()),
             leader,
-            caller,
             #[cfg(test)]
             probe: None,
         }
+    }
+
+    /// The router for the tasks of the system partition's leader, in its present term. `None` if another node leads.
+    pub(crate) fn as_system_leader(&self) -> Option<Self> {
+        Some(Self { leader: self.leader.as_system_leader()?, ..self.clone() })
     }
 
     /// Passes a request to the node that answers it. The documentation of the request lists no errors that every request
@@ -58,31 +81,37 @@ impl Router {
     where
         Leader: Answer<R>,
     {
-        match &self.caller {
-            None => self.leader.answer(request).await,
-            Some(caller) => caller.call(request).await,
-        }
+        self.leader.call(request).await
     }
 
-    /// Waits until this node is known to lead at a moment after this call, so that the following reads return everything that
-    /// was acknowledged before.
-    pub async fn confirm_lead(&self) -> Result<(), HubError> {
-        self.leader.confirm_lead().await
+    /// Sends a request to each node, and returns the replies of those that answer.
+    pub(crate) async fn call_nodes<R: Request>(&self, request: impl Fn(u64) -> R) -> Vec<R::Reply>
+    where
+        Leader: Answer<R>,
+    {
+        let network = &self.leader.state().links.network;
+        let nodes = [&[network.node()], &network.others()[..]].concat();
+        let replies = join_all(nodes.into_iter().map(|node| self.call(request(node)))).await;
+        replies.into_iter().flatten().collect()
+    }
+
+    /// Waits until this node has all acknowledged policies, authorities and settings. Returns `NoLeader` if it has no contact
+    /// with the majority.
+    pub async fn wait_for_facts(&self) -> Result<(), HubError> {
+        if self.leader.has_facts() { Ok(()) } else { Box::pin(self.leader.wait_for_facts()).await }
     }
 
     /// Authenticates a session and makes it the live session of its identity. An older session is closed and fenced.
     ///
     /// Errors: `Unauthorized`, also if the identity does not exist; `DeviceDisabled`; `Busy` if memory usage is above
-    /// the limit; `ShuttingDown`.
+    /// the limit; `NoLeader`; `ShuttingDown`.
     pub async fn connect(&self, request: ConnectRequest) -> Result<DeviceSession, HubError> {
+        let route = self.route(&request.identity);
         #[cfg(test)]
         if let Some(probe) = &self.probe {
-            return Box::pin(probe.connect(&self.leader, request)).await;
+            return Box::pin(probe.connect(route, request)).await;
         }
-        match &self.caller {
-            None => self.leader.connect(request).await.map(DeviceSession::from),
-            Some(caller) => caller.connect(request, None).await.map(DeviceSession::from),
-        }
+        Box::pin(DeviceSession::open(route, request, None)).await
     }
 
     /// Like [`Router::connect`], but with the login of an adapter instead of the credentials of the identity, which must
@@ -92,25 +121,29 @@ impl Router {
         request: ConnectRequest,
         adapter: &EdgeDeviceLogin,
     ) -> Result<DeviceSession, HubError> {
-        match &self.caller {
-            None => self.leader.connect_below(request, adapter).await.map(DeviceSession::from),
-            Some(caller) => caller.connect(request, Some(adapter)).await.map(DeviceSession::from),
-        }
+        Box::pin(DeviceSession::open(self.route(&request.identity), request, Some(adapter.clone())))
+            .await
     }
 
-    /// The partitions that this node leads, for the tasks of the hub itself.
+    fn route(&self, identity: &IdentityId) -> &Arc<Route> {
+        &self.routes[self.leader.state().partition_of(&identity.device) as usize]
+    }
+
+    /// The hub on this node, for its own tasks.
     pub(crate) fn leader(&self) -> &Leader {
         &self.leader
     }
 
-    /// Starts the hub on this node. Must be called before clients connect.
-    pub(crate) async fn start(&self) -> Result<(), HubError> {
-        self.leader.start().await
-    }
-
-    /// Closes all device sessions of this node.
-    pub async fn close_sessions(&self, reason: CloseReason) {
-        self.leader.close_sessions(reason).await;
+    /// Asks all sessions of this node to end, because it stops. With `pace`, each MQTT session works until its turn.
+    /// The other frontends end their sessions themselves then, together with their connections.
+    pub async fn close_sessions(&self, pace: Option<&GradualClose>) {
+        let sessions = self.routes.iter().flat_map(|route| route.sessions());
+        let Some(pace) = pace else { return sessions.for_each(|session| session.stop()) };
+        let turns = sessions.filter(|session| session.is_mqtt()).map(|session| async move {
+            pace.turn().await;
+            session.stop();
+        });
+        turns.collect::<FuturesUnordered<_>>().count().await;
     }
 }
 
@@ -192,7 +225,16 @@ impl Router {
     /// Whether a credential is still valid for `identity`: it is registered, and the device is enabled. `credential`
     /// comes from [`Connected`](request::Connected).
     pub fn is_valid(&self, identity: &IdentityId, credential: CredentialMark) -> bool {
-        self.leader.is_valid(identity, credential)
+        // The leader closes the session if the replica on this node cannot tell.
+        self.leader.is_valid(identity, credential).unwrap_or(true)
+    }
+
+    /// Waits until [`Router::is_valid`] knows a credential that the leader has just accepted.
+    pub(crate) async fn wait_until_known(&self, identity: &IdentityId, credential: CredentialMark) {
+        if !self.is_valid(identity, credential) {
+            // After a failure, the client is disconnected later and logs in again.
+            let _ = self.leader.catch_up(self.route(identity).group).await;
+        }
     }
 }
 

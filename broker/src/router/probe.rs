@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::DeviceSession;
 use super::request::{ConnectRequest, D2cReply, SessionSink};
-use crate::leader::{Leader, LocalSession};
+use super::route::Route;
 
 /// How telemetry is handled.
 #[derive(Clone, Default, PartialEq)]
@@ -90,20 +90,20 @@ impl Probe {
 
     pub(super) async fn connect(
         &self,
-        leader: &Leader,
+        route: &Arc<Route>,
         request: ConnectRequest,
     ) -> Result<DeviceSession, HubError> {
         let identity = request.identity.to_string();
         let sink = Some(request.sink.clone());
         let model_id = request.model_id.clone();
-        let mut session = DeviceSession::from(leader.connect(request).await?);
+        let mut session = DeviceSession::open(route, request, None).await?;
         let number = self.sessions() + 1;
         self.0.send_modify(|state| {
             state.sessions = number;
             let requests = Requests { number, sink, model_id, ..Requests::default() };
             state.identities.insert(identity.clone(), requests);
         });
-        session.1 = Some(Box::new(SessionProbe { probe: self.clone(), identity, number }));
+        session.probe = Some(Box::new(SessionProbe { probe: self.clone(), identity, number }));
         Ok(session)
     }
 }
@@ -132,13 +132,12 @@ impl SessionProbe {
             requests.credit += control.credit;
             requests.features = control.features.unwrap_or(requests.features);
             requests.seen = control.seen.or(requests.seen);
-            requests.method_answers += control.answers.len();
         });
     }
 
     pub(super) fn send_d2c(
         &self,
-        session: &LocalSession,
+        session: &DeviceSession,
         messages: Vec<D2cMessage>,
     ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
         let (answer, reply) = oneshot::channel();
@@ -150,7 +149,7 @@ impl SessionProbe {
             }
             Telemetry::Refused(error) => answer.send(Err(error)).unwrap(),
             Telemetry::Stored | Telemetry::Held | Telemetry::Busy(0) => {
-                let stored = session.handle.send_d2c(messages)?;
+                let stored = session.send_batch(messages)?;
                 self.record(|requests| requests.batches += 1);
                 let mut state = self.probe.0.subscribe();
                 actix_rt::spawn(async move {

@@ -4,56 +4,95 @@
 //! that the mailbox of the actor is full. The frontend then retries after a short time, or reports the error in its
 //! protocol.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use ironhub_api::session::{Control, DeviceTwin, Features, SessionRequest};
-use ironhub_api::views::{Connected, Credentials};
+use ironhub_api::requests::device::SendD2c;
+use ironhub_api::session::ResumeSession;
+use ironhub_api::session::{Batch, Control, OpenSession, SessionRequest};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::method::MethodAnswer;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-use super::remote::RemoteSession;
-use super::request::{D2cReply, Pending};
-use crate::leader::LocalSession;
+use super::live_session::LiveSession;
+use super::request::{
+    ConnectRequest, Connected, Credentials, D2cReply, DeviceTwin, EdgeDeviceLogin, Features,
+    Pending,
+};
+use super::requests::Recipient;
+use super::route::Route;
+use crate::metrics::device as meters;
 
 /// A live session of an identity. Dropping it ends the session.
-pub struct DeviceSession(Port, #[cfg(test)] pub(super) Option<Box<super::probe::SessionProbe>>);
-
-/// The connection to the actor of the device.
-enum Port {
-    Local(LocalSession),
-    Remote(RemoteSession),
+pub struct DeviceSession {
+    live: Ending,
+    connected: Connected,
+    #[cfg(test)]
+    pub(super) probe: Option<Box<super::probe::SessionProbe>>,
 }
 
-impl From<LocalSession> for DeviceSession {
-    fn from(session: LocalSession) -> Self {
-        Self(
-            Port::Local(session),
-            #[cfg(test)]
-            None,
-        )
+/// Ends a session when it is dropped, also during the login.
+struct Ending(Arc<LiveSession>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.control(Control { end: true, ..Control::default() });
     }
 }
 
-impl From<RemoteSession> for DeviceSession {
-    fn from(session: RemoteSession) -> Self {
-        Self(
-            Port::Remote(session),
-            #[cfg(test)]
-            None,
-        )
+impl Drop for DeviceSession {
+    fn drop(&mut self) {
+        meters::session_closed();
     }
 }
 
 impl DeviceSession {
+    pub(super) async fn open(
+        route: &Arc<Route>,
+        request: ConnectRequest,
+        adapter: Option<EdgeDeviceLogin>,
+    ) -> Result<Self, HubError> {
+        let ConnectRequest { identity, credentials, start, model_id, protocol, sink } = request;
+        let request = OpenSession { identity, credentials, start, model_id, adapter };
+        let live = Ending(LiveSession::new(route.clone(), sink));
+        let opened = async {
+            if let Err(error) = route.leader.check_admits_sessions() {
+                let OpenSession { identity, credentials, .. } = &request;
+                return Err(route
+                    .leader
+                    .refusal(identity, credentials, error, Instant::now())
+                    .await);
+            }
+            route.open(&live.0, &request).await
+        };
+        let connected =
+            opened.await.inspect_err(|error| meters::login_refused(protocol, error.label()))?;
+        meters::session_opened(protocol);
+        Ok(Self {
+            live,
+            connected,
+            #[cfg(test)]
+            probe: None,
+        })
+    }
+
     /// The result of the login.
     pub fn info(&self) -> &Connected {
-        match &self.0 {
-            Port::Local(session) => &session.connected,
-            Port::Remote(session) => session.login(),
-        }
+        &self.connected
+    }
+
+    fn request<T>(
+        &self,
+        request: SessionRequest,
+        recipient: impl FnOnce(oneshot::Sender<Result<T, HubError>>) -> Recipient,
+    ) -> Result<Pending<T>, HubError> {
+        let (sender, reply) = oneshot::channel();
+        self.live.0.request(request, recipient(sender))?;
+        Ok(reply)
     }
 
     /// Sends a batch without waiting. The caller must have checked the messages with [`D2cMessage::validate`], so that an
@@ -64,25 +103,28 @@ impl DeviceSession {
         messages: Vec<D2cMessage>,
     ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
         #[cfg(test)]
-        if let Self(Port::Local(session), Some(probe)) = self {
-            return probe.send_d2c(session, messages);
+        if let Some(probe) = &self.probe {
+            return probe.send_d2c(self, messages);
         }
-        match &self.0 {
-            Port::Local(session) => session.handle.send_d2c(messages),
-            Port::Remote(session) => session.send_d2c(messages),
-        }
+        self.send_batch(messages)
+    }
+
+    pub(super) fn send_batch(
+        &self,
+        messages: Vec<D2cMessage>,
+    ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
+        let batch = Arc::new(Batch { messages });
+        self.request(SessionRequest::SendD2c(batch.clone()), Recipient::Done)
+            .map_err(|error| (error, Arc::unwrap_or_clone(batch).messages))
     }
 
     /// Sends a control. Cannot fail: if the mailbox is full, the control waits for room, in order.
     pub(super) fn control(&self, control: Control) {
         #[cfg(test)]
-        if let Some(probe) = &self.1 {
+        if let Some(probe) = &self.probe {
             probe.record_control(&control);
         }
-        match &self.0 {
-            Port::Local(session) => session.handle.control(control),
-            Port::Remote(session) => session.control(control),
-        }
+        self.live.0.control(control);
     }
 
     /// Replaces the set of features to which the session has subscribed. Cannot fail: if the mailbox is full, the
@@ -114,29 +156,25 @@ impl DeviceSession {
 
     /// Passes the response to a direct method to its caller. Unknown ids are ignored.
     pub fn answer_method(&self, id: u32, answer: MethodAnswer) {
-        self.control(Control { answers: vec![(id, answer)], ..Control::default() });
+        #[cfg(test)]
+        if let Some(probe) = &self.probe {
+            probe.record(|requests| requests.method_answers += 1);
+        }
+        self.live.0.answer_method(id, answer);
     }
 
     /// Settles a delivery. Returns `LockLost` if its lock has expired.
     pub fn settle_c2d(&self, lock: LockToken, how: Settlement) -> Result<Pending<()>, HubError> {
         #[cfg(test)]
-        if let Some(probe) = &self.1 {
+        if let Some(probe) = &self.probe {
             probe.record(|requests| requests.settled.push((lock, how)));
         }
-        match &self.0 {
-            Port::Local(session) => session.handle.settle_c2d(lock, how),
-            Port::Remote(session) => {
-                session.request(&SessionRequest::SettleC2d { lock, settlement: how })
-            }
-        }
+        self.request(SessionRequest::SettleC2d { lock, settlement: how }, Recipient::Done)
     }
 
     /// Reads the twin. After sending it to the client, the frontend must call [`Self::saw_desired`].
     pub fn twin(&self) -> Result<Pending<DeviceTwin>, HubError> {
-        match &self.0 {
-            Port::Local(session) => session.handle.twin(),
-            Port::Remote(session) => session.request(&SessionRequest::GetTwin),
-        }
+        self.request(SessionRequest::GetTwin, Recipient::Twin)
     }
 
     /// Updates the reported properties. `patch` is a JSON object. Resolves with the new `$version` when the change is
@@ -146,42 +184,42 @@ impl DeviceSession {
         patch: Bytes,
         if_version: Option<u64>,
     ) -> Result<Pending<u64>, HubError> {
-        match &self.0 {
-            Port::Local(session) => session.handle.patch_reported(patch, if_version),
-            Port::Remote(session) => {
-                session.request(&SessionRequest::PatchReported { patch, if_version })
-            }
-        }
+        let request =
+            SessionRequest::PatchReported { patch, if_version, number: None, is_repeated: false };
+        self.request(request, Recipient::Version)
     }
 
     /// Stores the subscriptions of a persistent MQTT session.
     pub fn store(&self, stored: StoredSession) -> Result<Pending<()>, HubError> {
-        match &self.0 {
-            Port::Local(session) => session.handle.store(stored),
-            Port::Remote(session) => session.request(&SessionRequest::Store(stored)),
-        }
+        self.request(SessionRequest::Store(stored), Recipient::Done)
     }
 
     /// Replaces the credentials before they expire. The session continues.
     pub fn renew(&self, credentials: Credentials) -> Result<Pending<Connected>, HubError> {
         #[cfg(test)]
-        if let Some(probe) = &self.1 {
+        if let Some(probe) = &self.probe {
             probe.record(|requests| requests.renewals += 1);
         }
-        match &self.0 {
-            Port::Local(session) => session.renew(credentials),
-            Port::Remote(session) => session.request(&SessionRequest::Renew(credentials)),
-        }
+        self.request(SessionRequest::Renew(Box::new(credentials)), Recipient::Renewed)
     }
 
-    /// Ends the session and stores its will message, even if a newer session has taken over.
+    /// Stores the will message, even if a newer session has taken over, and ends the session.
     pub async fn publish_will(self, message: D2cMessage) -> D2cReply {
-        match self.0 {
-            Port::Local(session) => session.publish_will(message).await,
-            Port::Remote(session) => {
-                let will = SessionRequest::PublishWill(Box::new(message));
-                session.request(&will)?.await.map_err(|_| HubError::ShuttingDown)?
+        let session = &self.live.0;
+        let resume = session.inner.lock().state.as_ref().map(|it| it.resume.clone());
+        let ResumeSession { identity, auth, model_id, .. } =
+            resume.ok_or(HubError::SessionFenced)?;
+        let will =
+            SessionRequest::PublishWill { message: Box::new(message.clone()), auth, model_id };
+        let published = async {
+            self.request(will, Recipient::Done)?.await.map_err(|_| HubError::ShuttingDown)?
+        };
+        match published.await {
+            // The leader has moved, and the next one knows only the newer session.
+            Err(HubError::SessionFenced) => {
+                session.route.leader.call(SendD2c { identity, auth, messages: vec![message] }).await
             }
+            published => published,
         }
     }
 }

@@ -81,7 +81,12 @@ impl Auditor for GroupHistory {
             (Mistake::LockedTwice, Command::LockC2d { identity, now, .. }) => {
                 let identity = identity.clone();
                 let delivery_policy = DeliveryPolicy::default();
-                replica.apply(&Command::ReleaseC2d { identity, delivery_policy, now: *now })?;
+                replica.apply(&Command::ReleaseC2d {
+                    identity,
+                    keep: Vec::new(),
+                    delivery_policy,
+                    now: *now,
+                })?;
                 replica.apply(command)
             }
             (Mistake::VersionSkipped, Command::UpdateTwin(_)) => {

@@ -106,6 +106,7 @@ impl CommandFactory {
                 session: rng.random_bool(0.7).then(|| session(rng)),
             },
             1..4 => Command::PatchReported(Box::new(PatchReported {
+                number: None,
                 identity,
                 patch: patch(rng),
                 if_version: rng
@@ -129,7 +130,12 @@ impl CommandFactory {
     }
 
     pub fn release(&self, identity: IdentityId) -> Command {
-        Command::ReleaseC2d { identity, delivery_policy: self.delivery_policy(), now: self.now }
+        Command::ReleaseC2d {
+            identity,
+            keep: Vec::new(),
+            delivery_policy: self.delivery_policy(),
+            now: self.now,
+        }
     }
 
     pub fn sweep(&self, identity: IdentityId) -> Command {

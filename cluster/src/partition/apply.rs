@@ -228,6 +228,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.views
             .on_applied(self.applied.index, &*self.shared.state)
             .map_err(ReplicaError::from)?;
+        out.progress.push((self.id, self.applied.index));
         out.completions.extend(batch.answers);
         self.barriers.on_applied(self.applied.index, |reply| out.done.push((reply, Ok(()))));
         self.advance_applied();

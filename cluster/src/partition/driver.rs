@@ -278,6 +278,10 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             self.writer.send(request).map_err(|_| thread_ended_error("log writer"))?;
         }
         self.send(out.messages);
+        // Before the answers, so that the published index includes every acknowledged entry.
+        for (group, index) in out.progress {
+            self.views.of(group).applied.send_replace(index);
+        }
         for (reply, result) in out.completions {
             reply.answer(result);
         }
@@ -316,7 +320,12 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         let mut lag = 0;
         for (group, status) in self.engine.statuses() {
             lag = status.lag.iter().filter_map(|(_, lag)| *lag).fold(lag, u64::max);
-            *self.views.of(group).status.lock() = status;
+            let view = self.views.of(group);
+            // It also changes without an entry: at the start, and when the replica is replaced.
+            view.applied.send_if_modified(|known| {
+                std::mem::replace(known, status.applied) != status.applied
+            });
+            *view.status.lock() = status;
         }
         crate::metrics::set_lag(lag);
     }

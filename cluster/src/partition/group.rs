@@ -297,6 +297,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             stalled: self.stalled.is_some(),
             fetching: self.fetching.is_some(),
             damaged: self.is_damaged,
+            reluctant: self.timeout.is_reluctant,
             failure: None,
         }
     }
@@ -318,6 +319,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.members = Arc::new(Membership::of(&plan.applied.members));
         self.members_index = plan.applied.index;
         self.applied = plan.applied;
+        out.progress.push((self.id, self.applied.index));
         self.fetching = None;
         self.is_damaged = false;
         self.installed_at = Some(self.ticks);

@@ -23,6 +23,7 @@ use crate::machine::{GroupId, NodeId, StateMachine};
 #[derive(Default)]
 pub(super) struct GroupView {
     pub(super) leadership: watch::Sender<Leadership>,
+    pub(super) applied: watch::Sender<u64>,
     pub(super) status: Mutex<GroupStatus>,
 }
 
@@ -168,6 +169,16 @@ impl<M: StateMachine> PartitionHandle<M> {
     /// Subscribes to changes of the leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.view.leadership.subscribe()
+    }
+
+    /// Subscribes to the applied index. On the leader, it includes every entry whose proposer has an answer.
+    pub fn applied_index(&self) -> watch::Receiver<u64> {
+        self.view.applied.subscribe()
+    }
+
+    /// See [`Leadership::is_complete`].
+    pub fn is_complete(&self) -> bool {
+        self.view.leadership.borrow().is_complete
     }
 
     /// Whether this node may act as the leader at this moment, for work that no log entry protects, such as a call of a

@@ -131,7 +131,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         let has_applied =
             self.applied.term == term || self.defects().has(Defect::LeadBeforeApplied);
         let leading = led.is_some() && has_applied;
-        let now = Leadership { leader: self.leader(), term, leading, failed: false };
+        let is_complete = self.fetching.is_none() && self.applied.index > 0;
+        let now = Leadership { leader: self.leader(), term, leading, failed: false, is_complete };
         if now != self.published {
             let before = self.published.leading.then_some(self.published.term);
             self.published = now;

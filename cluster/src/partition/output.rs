@@ -34,6 +34,8 @@ pub struct Leadership {
     pub leading: bool,
     /// The replica on this node has failed; see [`GroupStatus::failure`].
     pub failed: bool,
+    /// The state store has all records of some moment: the replica is not new, and does not fetch a snapshot.
+    pub is_complete: bool,
 }
 
 /// The status of one group on one node.
@@ -66,6 +68,8 @@ pub struct GroupStatus {
     pub fetching: bool,
     /// The replica runs, but a part of its state is damaged.
     pub damaged: bool,
+    /// This node hands its leaderships over, because it is draining or its disk is bad.
+    pub reluctant: bool,
     /// Why the replica has stopped.
     pub failure: Option<Arc<ReplicaError>>,
 }
@@ -116,6 +120,8 @@ pub struct Output<O, P, D> {
     pub completions: Vec<(P, Result<O, ProposeError>)>,
     /// Answers to read barriers and membership changes.
     pub done: Vec<(D, Result<(), ProposeError>)>,
+    /// Groups that have applied entries, with the last index.
+    pub progress: Vec<(GroupId, u64)>,
     /// Groups whose leadership changed.
     pub leadership: Vec<(GroupId, Leadership)>,
     /// Replicas that have stopped.
@@ -137,6 +143,7 @@ impl<O, P, D> Default for Output<O, P, D> {
             delete: Vec::new(),
             completions: Vec::new(),
             done: Vec::new(),
+            progress: Vec::new(),
             leadership: Vec::new(),
             failed: Vec::new(),
             applied: 0,

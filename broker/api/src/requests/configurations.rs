@@ -10,23 +10,23 @@ use crate::Place;
 
 request! {
     /// Returns all configurations in the order of their ids.
-    50 ListConfigurations {} -> Vec<Configuration>, at |_| Place::Hub;
+    50 ListConfigurations {} -> Vec<Configuration>, Read at |_| Place::Hub;
 
     /// Reads a configuration.
-    51 GetConfiguration { 1 id: ConfigurationId } -> Configuration, at |_| Place::Hub;
+    51 GetConfiguration { 1 id: ConfigurationId } -> Configuration, Read at |_| Place::Hub;
 
     /// Creates a configuration, or updates it if there is a condition.
     52 PutConfiguration { 1 request: ConfigurationRequest, 2 if_match: Option<IfMatch> } -> Configuration,
-    at |_| Place::Hub;
+    Change at |_| Place::Hub;
 
     /// Deletes a configuration. Its values are removed from the twins in the background.
     53 DeleteConfiguration { 1 id: ConfigurationId, 2 if_match: Option<IfMatch> } -> (),
-    at |_| Place::Hub;
+    Change at |_| Place::Hub;
 
     /// Returns the metrics of a configuration, which are at most a few seconds old.
-    54 CountConfiguration { 1 configuration: Configuration } -> MetricResults, at |_| Place::Hub;
+    54 CountConfiguration { 1 configuration: Configuration } -> MetricResults, Read at |_| Place::Hub;
 
     /// Writes the content of a configuration to the twins of a device and its modules, once.
     55 ApplyContent { 1 device: DeviceId, 2 content: DirectContent } -> (),
-    at |it| Place::Device(&it.device);
+    Change at |_| Place::Here;
 }

@@ -11,11 +11,11 @@ use crate::views::{Connected, Credentials};
 request! {
     /// Verifies the credentials of an identity.
     30 Authenticate { 1 identity: IdentityId, 2 credentials: Credentials } -> Connected,
-    at |it| Place::Device(&it.identity.device);
+    Repeatable at |it| Place::Device(&it.identity.device);
 
     /// Like [`Authenticate`], for protocols in which gateways connect the devices and modules below them.
     31 AuthenticateClient { 1 identity: IdentityId, 2 credentials: Credentials } -> Connected,
-    at |it| Place::Device(&it.identity.device);
+    Repeatable at |it| Place::Device(&it.identity.device);
 
     /// Stores all messages or none, and returns when they are durable.
     32 SendD2c {
@@ -25,23 +25,23 @@ request! {
         2 auth: AuthMethod,
         /// At least one.
         3 messages: Vec<D2cMessage>,
-    } -> (), at |it| Place::Device(&it.identity.device);
+    } -> (), Change at |it| Place::Device(&it.identity.device);
 
     /// Locks the oldest available message.
     33 ReceiveC2d { 1 identity: IdentityId } -> Option<Delivery>,
-    at |it| Place::Device(&it.identity.device);
+    Change at |it| Place::Device(&it.identity.device);
 
     /// Settles a delivery, even if another request or session received it.
     34 SettleC2d { 1 identity: IdentityId, 2 lock: LockToken, 3 settlement: Settlement } -> (),
-    at |it| Place::Device(&it.identity.device);
+    Change at |it| Place::Device(&it.identity.device);
 
     /// Stores the ticket of a new upload.
     35 OpenUpload { 1 device: DeviceId, 2 ticket: UploadTicket } -> (),
-    at |it| Place::Device(&it.device);
+    Change at |it| Place::Device(&it.device);
 
     /// Returns an open upload.
     36 GetUpload { 1 device: DeviceId, 2 correlation_id: String } -> UploadTicket,
-    at |it| Place::Device(&it.device);
+    Read at |it| Place::Device(&it.device);
 
     /// Completes an upload.
     37 CloseUpload {
@@ -53,9 +53,9 @@ request! {
         3 result: UploadResult,
         /// Whether services receive a notification.
         4 notify: bool,
-    } -> (), at |it| Place::Device(&it.device);
+    } -> (), Change at |it| Place::Device(&it.device);
 
     /// Counts a change of the registry that the device itself requests. Returns `Busy` if disk space is scarce and the
     /// device has used up its share.
-    38 CountOwnChange { 1 device: DeviceId } -> (), at |it| Place::Device(&it.device);
+    38 CountOwnChange { 1 device: DeviceId } -> (), Repeatable at |it| Place::Device(&it.device);
 }

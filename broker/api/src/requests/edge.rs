@@ -11,11 +11,11 @@ use crate::views::{Credentials, EdgeDeviceLogin, ScopeIdentities};
 request! {
     /// Returns the edge device whose `$edgeHub` has this credential.
     80 GetGateway { 1 device: DeviceId, 2 credential: CredentialMark } -> DeviceIdentity,
-    at |it| Place::Device(&it.device);
+    Read at |_| Place::Here;
 
     /// Checks that the gateway may manage the modules of a device.
     81 CheckBelow { 1 gateway: DeviceIdentity, 2 device: DeviceId } -> (),
-    at |it| Place::Device(&it.device);
+    Read at |_| Place::Here;
 
     /// Returns a page of the scope of an edge device: the device itself, its children, and their modules.
     82 ReadScope {
@@ -27,7 +27,7 @@ request! {
         3 from: ScopePosition,
         /// At most [`SCOPE_PAGE_MAX`](ironhub_domain::limits::SCOPE_PAGE_MAX).
         4 entries_max: usize,
-    } -> ScopeIdentities, at |_| Place::Hub;
+    } -> ScopeIdentities, Read at |_| Place::Hub;
 
     /// Returns one identity for a gateway: a device, or a module with its device.
     83 ReadScopeIdentity {
@@ -37,10 +37,10 @@ request! {
         2 edge: DeviceId,
         /// The identity.
         3 identity: IdentityId,
-    } -> (DeviceIdentity, Option<ModuleIdentity>), at |_| Place::Hub;
+    } -> (DeviceIdentity, Option<ModuleIdentity>), Read at |_| Place::Here;
 
     /// Verifies that the credentials are those of an edge device. The token of a shared access policy is refused, because
     /// it does not prove an identity.
     84 LogInEdgeDevice { 1 device: DeviceId, 2 credentials: Credentials } -> EdgeDeviceLogin,
-    at |it| Place::Device(&it.device);
+    Repeatable at |it| Place::Device(&it.device);
 }

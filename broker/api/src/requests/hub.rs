@@ -13,40 +13,40 @@ request! {
     40 PutPolicy {
         /// Empty keys keep their value, and are generated for a new policy.
         1 policy: Policy,
-    } -> (Policy, bool), at |_| Place::Hub;
+    } -> (Policy, bool), Change at |_| Place::Hub;
 
     /// Replaces a key of a shared access policy, or swaps its keys.
-    41 RegeneratePolicyKey { 1 name: String, 2 key: PolicyKey } -> Policy, at |_| Place::Hub;
+    41 RegeneratePolicyKey { 1 name: String, 2 key: PolicyKey } -> Policy, Change at |_| Place::Hub;
 
     /// Deletes a shared access policy.
-    42 DeletePolicy { 1 name: String } -> (), at |_| Place::Hub;
+    42 DeletePolicy { 1 name: String } -> (), Change at |_| Place::Hub;
 
     /// Creates or replaces a certificate authority. The hub sets its ETag and times.
     43 PutAuthority { 1 authority: Authority, 2 if_match: Option<IfMatch> } -> Authority,
-    at |_| Place::Hub;
+    Change at |_| Place::Hub;
 
     /// Deletes a certificate authority.
-    44 DeleteAuthority { 1 name: String, 2 if_match: Option<IfMatch> } -> (), at |_| Place::Hub;
+    44 DeleteAuthority { 1 name: String, 2 if_match: Option<IfMatch> } -> (), Change at |_| Place::Hub;
 
     /// Returns all consumer groups, with `$Default` first.
-    45 ListConsumerGroups {} -> Vec<ConsumerGroup>, at |_| Place::Hub;
+    45 ListConsumerGroups {} -> Vec<ConsumerGroup>, Read at |_| Place::Hub;
 
     /// Creates a consumer group, or returns the existing one with this name.
-    46 PutConsumerGroup { 1 name: String } -> ConsumerGroup, at |_| Place::Hub;
+    46 PutConsumerGroup { 1 name: String } -> ConsumerGroup, Change at |_| Place::Hub;
 
     /// Deletes a consumer group.
-    47 DeleteConsumerGroup { 1 name: String } -> (), at |_| Place::Hub;
+    47 DeleteConsumerGroup { 1 name: String } -> (), Change at |_| Place::Hub;
 
     /// Returns the routing document with its secrets, and its ETag, which is empty if it was never changed.
-    48 GetRouting {} -> (Routing, String), at |_| Place::Hub;
+    48 GetRouting {} -> (Routing, String), Read at |_| Place::Hub;
 
     /// Replaces the routing document and returns its ETag. The events of deleted endpoints are deleted.
-    49 PutRouting { 1 routing: Routing, 2 if_match: Option<IfMatch> } -> String, at |_| Place::Hub;
+    49 PutRouting { 1 routing: Routing, 2 if_match: Option<IfMatch> } -> String, Change at |_| Place::Hub;
 
     /// Returns the settings of the hub and their ETag.
-    120 GetSettings {} -> (HubSettings, String), at |_| Place::Hub;
+    120 GetSettings {} -> (HubSettings, String), Read at |_| Place::Hub;
 
     /// Changes some settings, as [`HubSettings::updated`] describes, and returns all of them with their ETag.
     121 ChangeSettings { 1 changes: serde_json::Value, 2 if_match: Option<IfMatch> } -> (HubSettings, String),
-    at |_| Place::Hub;
+    Change at |_| Place::Hub;
 }

@@ -8,12 +8,12 @@ use crate::views::NoticeBatch;
 
 request! {
     /// Locks and returns the next batch, if one is due.
-    70 TakeNotices { 1 kind: NoticeKind } -> Option<NoticeBatch>, at |_| Place::Hub;
+    70 TakeNotices { 1 kind: NoticeKind } -> Option<NoticeBatch>, Change at |_| Place::Hub;
 
     /// Settles a batch. "Complete" and "reject" delete its notifications, "abandon" makes them available again.
     71 SettleNotices { 1 kind: NoticeKind, 2 lock: LockToken, 3 settlement: Settlement } -> (),
-    at |_| Place::Hub;
+    Change at |_| Place::Hub;
 
     /// Makes a batch available again immediately and without counting the delivery.
-    72 ReleaseNotices { 1 kind: NoticeKind, 2 lock: LockToken } -> (), at |_| Place::Hub;
+    72 ReleaseNotices { 1 kind: NoticeKind, 2 lock: LockToken } -> (), Repeatable at |_| Place::Hub;
 }

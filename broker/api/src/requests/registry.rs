@@ -1,6 +1,7 @@
 //! Requests of services about the identity registry (service-protocols.md 2.3 to 2.5).
 
 use ironhub_domain::ids::{DeviceId, ModuleId};
+use ironhub_domain::registry::scope::parent;
 use ironhub_domain::registry::{
     DeviceRequest, IfMatch, ImportItem, ItemFault, ModuleRequest, PutMode, RegenerateRequest,
     RotatedKeys,
@@ -11,15 +12,15 @@ use crate::views::{DeviceView, ModuleView, QueryPage, RegistryCounts};
 
 request! {
     /// Reads a device.
-    1 GetDevice { 1 device: DeviceId } -> DeviceView, at |it| Place::Device(&it.device);
+    1 GetDevice { 1 device: DeviceId } -> DeviceView, Read at |it| Place::Device(&it.device);
 
     /// Creates or updates a device. Keys that the request omits do not change, or are generated if the device has none.
     2 PutDevice { 1 mode: PutMode, 2 request: DeviceRequest } -> DeviceView,
-    at |it| Place::Device(&it.request.id);
+    Change at |it| place_of_put(&it.request);
 
     /// Deletes a device with its modules, and closes its sessions.
     3 DeleteDevice { 1 device: DeviceId, 2 if_match: Option<IfMatch> } -> (),
-    at |it| Place::Device(&it.device);
+    Change at |it| Place::Device(&it.device);
 
     /// Returns the first devices in the order of their ids.
     4 ListDevices {
@@ -27,33 +28,33 @@ request! {
         1 top: usize,
         /// Only devices with a greater id. Leaders of earlier versions ignore it.
         2 after: Option<DeviceId>,
-    } -> Vec<DeviceView>, at |_| Place::Hub;
+    } -> Vec<DeviceView>, Read at |_| Place::Hub;
 
     /// Reads a module.
     5 GetModule { 1 device: DeviceId, 2 module: ModuleId } -> ModuleView,
-    at |it| Place::Device(&it.device);
+    Read at |it| Place::Device(&it.device);
 
     /// Returns the modules of a device, in the order of their ids.
-    6 ListModules { 1 device: DeviceId } -> Vec<ModuleView>, at |it| Place::Device(&it.device);
+    6 ListModules { 1 device: DeviceId } -> Vec<ModuleView>, Read at |it| Place::Device(&it.device);
 
     /// Creates or updates a module.
     7 PutModule { 1 mode: PutMode, 2 request: ModuleRequest } -> ModuleView,
-    at |it| Place::Device(&it.request.device);
+    Change at |it| Place::Device(&it.request.device);
 
     /// Deletes a module and closes its session.
     8 DeleteModule { 1 device: DeviceId, 2 module: ModuleId, 3 if_match: Option<IfMatch> } -> (),
-    at |it| Place::Device(&it.device);
+    Change at |it| Place::Device(&it.device);
 
     /// Executes operations on many identities and returns the errors, in the order of the items. All items without an
     /// error are durable.
     9 ChangeRegistry {
         /// At most [`BULK_ITEMS_MAX`](ironhub_domain::limits::BULK_ITEMS_MAX). Invalid items are errors of the result.
         1 items: Vec<Result<ImportItem, ItemFault>>,
-    } -> Vec<ItemFault>, at |_| Place::Hub;
+    } -> Vec<ItemFault>, Change at |_| Place::Here;
 
     /// Generates new keys for many identities. Returns the new keys, and the errors in the order of the request.
     10 RegenerateKeys { 1 request: RegenerateRequest } -> (Vec<RotatedKeys>, Vec<ItemFault>),
-    at |_| Place::Hub;
+    Change at |_| Place::Here;
 
     /// Returns one page of a query result.
     11 RunQuery {
@@ -65,8 +66,13 @@ request! {
         3 rows_max: usize,
         /// The token of the previous page.
         4 continuation: Option<String>,
-    } -> QueryPage, at |_| Place::Hub;
+    } -> QueryPage, Read at |_| Place::Hub;
 
     /// Counts the devices of the hub.
-    12 CountRegistry {} -> RegistryCounts, at |_| Place::Hub;
+    12 CountRegistry {} -> RegistryCounts, Read at |_| Place::Hub;
+}
+
+/// Gateways get their parents one after the other on the leader of the system partition, so that no cycle can form.
+pub(super) fn place_of_put(request: &DeviceRequest) -> Place<'_> {
+    if request.iot_edge && parent(request).is_some() { Place::Hub } else { Place::Here }
 }

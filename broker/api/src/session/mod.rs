@@ -7,7 +7,10 @@ use bytes::Bytes;
 use ironhub_domain::c2d::Delivery;
 use ironhub_domain::twin::DesiredNotice;
 
-pub use messages::{Control, OpenSession, SessionEvent, SessionRequest};
+pub use messages::{
+    Batch, Control, HeldDelivery, OpenSession, ResumeSession, SessionEvent, SessionReply,
+    SessionRequest,
+};
 
 /// The reason why the hub closes a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,15 +29,24 @@ pub enum CloseReason {
     ShuttingDown,
     /// An operator asked for it. The client may connect again.
     Operator,
+    /// The node of the session and the leader of its device have lost contact. Frontends get `ShuttingDown` instead.
+    NodeLost,
 }
-names!(CloseReason { 1 TakenOver, 2 Disabled, 3 Deleted, 4 Rekeyed, 5 Slow, 6 ShuttingDown, 7 Operator });
+names!(CloseReason { 1 TakenOver, 2 Disabled, 3 Deleted, 4 Rekeyed, 5 Slow, 6 ShuttingDown, 7 Operator, 8 NodeLost });
 
 impl CloseReason {
+    /// The reason that the frontend gets.
+    pub fn for_client(self) -> Self {
+        if self == Self::NodeLost { Self::ShuttingDown } else { self }
+    }
+
     /// Whether the client lost its permission. The hub then discards everything that it has not processed yet.
     pub fn revokes(self) -> bool {
         match self {
             Self::Disabled | Self::Deleted | Self::Rekeyed => true,
-            Self::TakenOver | Self::Slow | Self::ShuttingDown | Self::Operator => false,
+            Self::TakenOver | Self::Slow | Self::ShuttingDown | Self::Operator | Self::NodeLost => {
+                false
+            }
         }
     }
 }
@@ -50,8 +62,6 @@ pub enum Push {
     /// A direct method call. The response must have the same id.
     Method(MethodRequest),
 }
-choice!(Push { 1 C2d(deliveries), 2 Desired(notice), 3 Method(request) });
-
 /// A direct method call for a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MethodRequest {

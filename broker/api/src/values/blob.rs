@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ironhub_domain::blob::lease::LeaseError;
 use ironhub_domain::blob::lease::{Action, Lease};
 use ironhub_domain::blob::{
     Blob, BlobAction, BlobChange, BlobCommand, Block, BlockOrigin, Claim, Conditions, Container,
     ContainerId, ContentSource, FileId, FileRecord, HeaderChange, NewContent, Segment, StagedBlock,
     Staging, Stamp, Usage,
 };
+use ironhub_domain::blob::{BlobOutcome, BlobRefusal};
 use ironhub_domain::time::UnixMs;
 
 use crate::wire::{Fields, Fixed32, Format, Inline, Malformed, Member, Required, Schema, Zigzag};
@@ -28,6 +30,16 @@ message!(Segment { 1 file, 2 bytes, 3 block, 4 is_superseded });
 message!(StagedBlock { 1 segment as Required, 2 expires });
 message!(Staging { 1 blocks, 2 bytes, 3 id_bytes, 4 expires });
 names!(BlockOrigin { 0 Latest, 1 Uncommitted, 2 Committed });
+
+choice!(BlobOutcome { 1 Container(container), 2 Blob(blob), 3 Staged, 4 Deleted, 5 Remaining });
+choice!(BlobRefusal {
+    1 ContainerNotFound, 2 ContainerExists, 3 NotFound, 4 AlreadyExists, 5 ConditionNotMet,
+    6 NotModified, 7 Lease(error), 8 NoRoom, 9 UnknownBlock, 10 BlockIdLength, 11 TooManyBlocks,
+    12 DeadlinePassed
+});
+names!(LeaseError {
+    1 Present, 2 Mismatch, 3 Absent, 4 Broken, 5 IdMissing, 6 IdMismatch, 7 NotLeased, 8 Lost
+});
 
 message!(Stamp { 1 now, 2 lease_clock });
 message!(BlobCommand { 1 container as Inline, 3 stamp as Inline, 5 action as Inline });

@@ -8,6 +8,7 @@ use ironhub_domain::event::{
     AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, MessageSource, Origin,
     SystemProperties,
 };
+use ironhub_domain::event::{Event, StartPosition};
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::upload::{UploadResult, UploadTicket};
@@ -83,3 +84,9 @@ through!(
         None => UploadResult::Failed,
     })
 );
+
+message!(Event { 1 sequence, 2 offset, 3 enqueued, 4 origin, 5 message });
+choice!(StartPosition {
+    1 Earliest, 2 Latest, 3 Sequence { 1 value, 2 inclusive }, 4 Offset { 1 value, 2 inclusive },
+    5 EnqueuedTime { 1 time, 2 inclusive }
+});

@@ -5,6 +5,7 @@ use ironhub_domain::limits::TwinLimits;
 use ironhub_domain::twin::{
     DesiredNotice, Metadata, Object, Section, SectionChange, Stamp, Twin, TwinUpdate,
 };
+use ironhub_domain::twin::{PatchNumber, RecentPatches};
 
 use super::identity::parse_path;
 use crate::wire::{
@@ -39,8 +40,10 @@ message!(Metadata { 2 stamp as Inline, 4 members as Keyed });
 message!(Section { 1 version, 2 values, 3 metadata });
 message!(Twin {
     1 version, 2 etag_counter, 3 tags, 4 desired as Required, 5 reported as Required,
-    6 desired_seen, 7 assigned as Inline
+    6 desired_seen, 7 assigned as Inline, 9 recent_patches
 });
+message!(RecentPatches { 1 session, 2 applied });
+message!(PatchNumber { 1 session, 2 request, 3 unanswered });
 choice!(SectionChange { 1 Patch(..patch), 2 Replace(..values) });
 message!(TwinUpdate { 1 tags, 2 desired });
 message!(TwinLimits { 1 desired_bytes_max, 2 reported_bytes_max, 3 tags_bytes_max });

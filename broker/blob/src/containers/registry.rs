@@ -28,7 +28,7 @@ pub const CONTAINERS_MAX: usize = 1000;
 pub struct Containers {
     pub(super) state: Arc<dyn ReplicatedState>,
     uploads: (ContainerName, Container),
-    /// Held while a container is created, leased or deleted, so that their number stays within the limit, and so that no
+    /// Held while this node creates, leases or deletes a container, so that their number stays within the limit, and so that no
     /// leased container is deleted.
     pub(super) changing: Mutex<()>,
     deleted: Notify,
@@ -45,10 +45,13 @@ impl Containers {
         let id = ContainerId { name: uploads.as_str().to_owned(), number: 0 };
         let lists = Arc::new(Semaphore::new(LISTS_MAX));
         let container = Container { id: id.clone(), state: state.clone(), files, lists };
-        match state.container(&id.name) {
-            Ok(None) => drop(create(&*state, id, BTreeMap::new(), container.stamp(now)).await?),
+        let found = match state.container(&id.name) {
+            Ok(None) => create(&*state, id, BTreeMap::new(), container.stamp(now)).await.map(drop),
+            found => found.map(drop),
+        };
+        match found {
             // `Busy` means that its partition has no leader. The others work without it.
-            Ok(Some(_)) | Err(BlobError::Busy) => {}
+            Ok(()) | Err(BlobError::ContainerExists | BlobError::Busy) => {}
             Err(error) => return Err(error),
         }
         Ok(Self {
@@ -74,6 +77,22 @@ impl Containers {
         self.state.catch_up(name.as_str()).await
     }
 
+    /// Like [`Containers::catch_up`], for the list of containers.
+    pub async fn catch_up_all(&self) -> Result<(), BlobError> {
+        self.state.catch_up_all().await
+    }
+
+    /// Like [`Containers::catch_up`], for the credentials of the device that has uploaded a blob.
+    pub async fn catch_up_device(&self, name: &BlobName) -> Result<(), BlobError> {
+        self.state.catch_up(name.device()).await
+    }
+
+    /// Finds a container by its name, with all acknowledged changes.
+    pub async fn get_current(&self, name: &ContainerName) -> Result<Container, BlobError> {
+        self.catch_up(name).await?;
+        self.get(name)
+    }
+
     /// The properties of a container.
     pub fn properties(&self, name: &ContainerName) -> Result<Record, BlobError> {
         self.state.container(name.as_str())?.ok_or(BlobError::ContainerNotFound)
@@ -95,6 +114,7 @@ impl Containers {
         now: UnixMs,
     ) -> Result<Record, BlobError> {
         let _changing = self.changing.lock().await;
+        self.catch_up_all().await?;
         let existing = self.state.containers()?;
         if existing.iter().any(|existing| existing.id.name == name.as_str()) {
             return Err(BlobError::ContainerExists);
@@ -133,7 +153,7 @@ impl Containers {
             return Err(BlobError::ContainerOfHub);
         }
         let _changing = self.changing.lock().await;
-        let container = self.get(name)?;
+        let container = self.get_current(name).await?;
         let stamp = container.stamp(now);
         if let Some(Claim(lease_id)) = conditions.claim.take() {
             let lease = self.lease_of(&self.properties(name)?)?;
@@ -142,6 +162,8 @@ impl Containers {
         }
         let action = BlobAction::Delete(conditions);
         self.state.apply(BlobCommand { container: container.id, stamp, action }).await??;
+        // If this fails, a later sweep deletes the blobs.
+        let _ = self.catch_up(name).await;
         self.deleted.notify_one();
         Ok(())
     }

@@ -54,7 +54,7 @@ impl LocalContainer {
 
     pub(super) async fn read(&self, name: &BlobName, now: UnixMs) -> Result<Reader, BlobError> {
         self.grant(Permission::Read, now)?;
-        let container = self.service.containers.get(&self.name)?;
+        let container = self.service.containers.get_current(&self.name).await?;
         let slot = self.service.own_transfer().await?;
         let (blob, content) = container.read(name).await?;
         let reading = Download::new(&container, &content, 0..blob.bytes, slot);
@@ -63,7 +63,7 @@ impl LocalContainer {
 
     pub(super) async fn write(&self, name: &BlobName, now: UnixMs) -> Result<Writer, BlobError> {
         let grant = self.grant(Permission::Write, now)?;
-        let container = match self.service.containers.get(&self.name) {
+        let container = match self.service.containers.get_current(&self.name).await {
             Err(BlobError::ContainerNotFound) => self.create(now).await?,
             found => found?,
         };
@@ -78,14 +78,16 @@ impl LocalContainer {
         }
         match self.service.containers.create(&self.name, Default::default(), now).await {
             // Another request may have created the container in the meantime.
-            Ok(_) | Err(BlobError::ContainerExists) => self.service.containers.get(&self.name),
+            Ok(_) | Err(BlobError::ContainerExists) => {
+                self.service.containers.get_current(&self.name).await
+            }
             Err(error) => Err(error),
         }
     }
 
     pub(super) async fn delete(&self, name: &BlobName, now: UnixMs) -> Result<(), BlobError> {
         self.grant(Permission::Delete, now)?;
-        let container = self.service.containers.get(&self.name)?;
+        let container = self.service.containers.get_current(&self.name).await?;
         container.delete(name, Conditions::default(), container.stamp(now)).await
     }
 }

@@ -175,6 +175,10 @@ impl Files {
         self.upkeep.lock().keep_for_backup(backup, time);
     }
 
+    pub(crate) fn has_other_nodes(&self) -> bool {
+        self.nodes.load().ids.len() > 1
+    }
+
     /// Checks whether a quorum of nodes can store this many more bytes. Nodes that have not reported count as empty.
     pub(crate) fn check_room(&self, bytes: u64) -> Result<(), BlobError> {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);

@@ -74,7 +74,7 @@ async fn run_part(
     if !matches!(operation, Operation::DeleteBlob | Operation::SetTier) {
         return Err(BlobError::Batch);
     }
-    let (operation, target, call, _) = admit(head, query, Ok(operation), service, now)?;
+    let (operation, target, call, _) = admit(head, query, Ok(operation), service, now).await?;
     dispatch(operation, target, call, pin!(Empty::<Bytes>::new()), service).await
 }
 

@@ -29,7 +29,7 @@ const STATUS: HeaderName = HeaderName::from_static("x-ms-copy-status");
 pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
     let source = source_url(request)?;
-    let (from, from_name) = source_blob(call, &source, service)?;
+    let (from, from_name) = source_blob(call, &source, service).await?;
     let upload_type = headers::text(request, "x-ms-blob-type")?;
     if upload_type.is_some_and(|kind| !kind.eq_ignore_ascii_case("BlockBlob")) {
         return Err(BlobError::HeaderValue("x-ms-blob-type".into()));
@@ -96,7 +96,7 @@ pub(super) async fn to_sink(
     max: u64,
 ) -> Result<Sink, BlobError> {
     let request = &call.head.headers;
-    let (from, name) = source_blob(call, &source_url(request)?, service)?;
+    let (from, name) = source_blob(call, &source_url(request)?, service).await?;
     let (blob, content) = from.read(&name).await?;
     verify::check_source(call, &blob)?;
     let range = range::from_source_headers(request, blob.bytes)?.unwrap_or(0..blob.bytes);
@@ -126,7 +126,7 @@ fn invalid_source() -> BlobError {
 
 /// Finds the source of a copy, if the request may read it. It must be in this storage: the hub downloads nothing for
 /// clients.
-fn source_blob(
+async fn source_blob(
     call: &BlobCall,
     source: &Uri,
     service: &BlobService,
@@ -153,7 +153,7 @@ fn source_blob(
         Some(query) => {
             let (_, key) =
                 service.key.check(now, |key| key.check_query(&query, resource, needed, now))?;
-            service.bearer(&key, &name, &query)?;
+            service.bearer(&key, &name, &query).await?;
         }
         None => {
             service
@@ -161,7 +161,7 @@ fn source_blob(
                 .check(now, |key| key.check_request(head, &call.query, resource, needed, now))?;
         }
     }
-    Ok((service.containers.get(&container)?, name))
+    Ok((service.containers.get_current(&container).await?, name))
 }
 
 fn strip_default_port(host: &str) -> &str {

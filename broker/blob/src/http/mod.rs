@@ -155,7 +155,7 @@ where
     let mut revoked = false;
     // Created before the token is checked, so that a renewal of the key in between is noticed.
     let mut authorization = service.key.watch();
-    let outcome = match admit(head, query, operation, service, now) {
+    let outcome = match admit(head, query, operation, service, now).await {
         Ok((operation, target, call, bearer)) => {
             authorization.bearer = bearer;
             tokio::select! {
@@ -184,7 +184,7 @@ where
 }
 
 /// Checks the token for this target and operation, before any part of the body is read.
-fn admit(
+async fn admit(
     head: Parts,
     query: Query,
     operation: Result<Operation, BlobError>,
@@ -202,7 +202,7 @@ fn admit(
     let (grant, key) =
         service.key.check(now, |key| key.check_request(&head, &query, resource, needed, now))?;
     let bearer = match &target {
-        Target::Blob(_, name) => service.bearer(&key, name, &query)?,
+        Target::Blob(_, name) => service.bearer(&key, name, &query).await?,
         Target::Account | Target::Container(_) => None,
     };
     if let Some(login) = head.extensions.get::<Login>() {
@@ -237,10 +237,12 @@ async fn dispatch<B>(
 where
     B: Body<Data = Bytes>,
 {
-    if let Target::Container(name) | Target::Blob(name, _) = &target
-        && operation.is_read()
-    {
-        service.containers.catch_up(name).await?;
+    // Also before a change, which may depend on a container or on blocks that another node has written.
+    match &target {
+        Target::Account => service.containers.catch_up_all().await?,
+        Target::Container(name) | Target::Blob(name, _) => {
+            service.containers.catch_up(name).await?
+        }
     }
     match target {
         Target::Account => match operation {

@@ -101,11 +101,6 @@ impl Operation {
         }
     }
 
-    /// Returns whether the operation changes nothing.
-    pub(super) fn is_read(self) -> bool {
-        matches!(self.permission(), Permission::Read | Permission::ReadContainer | Permission::List)
-    }
-
     /// Returns whether the path must name a blob.
     pub(super) fn is_for_blob(self) -> bool {
         match self {

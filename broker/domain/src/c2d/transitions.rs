@@ -73,17 +73,19 @@ impl Queue {
         delivery_policy: &DeliveryPolicy,
         now: UnixMs,
     ) -> (u32, Vec<RemovedMessage>) {
-        self.release_locks(delivery_policy, now, |lock| lock.until <= now)
+        self.release_locks(delivery_policy, now, |_, lock| lock.until <= now)
     }
 
-    /// Releases the locks of the session, and also does the work of [`sweep`](Self::sweep).
+    /// Releases the locks of the session, except those of the messages with the sequence numbers in `keep`. Also does the work
+    /// of [`sweep`](Self::sweep).
     pub fn release(
         &mut self,
+        keep: &[u64],
         delivery_policy: &DeliveryPolicy,
         now: UnixMs,
     ) -> (u32, Vec<RemovedMessage>) {
-        self.release_locks(delivery_policy, now, |lock| {
-            lock.until <= now || lock.holder.is_session()
+        self.release_locks(delivery_policy, now, |sequence, lock| {
+            lock.until <= now || lock.holder.is_session() && !keep.contains(&sequence)
         })
     }
 
@@ -91,12 +93,12 @@ impl Queue {
         &mut self,
         delivery_policy: &DeliveryPolicy,
         now: UnixMs,
-        must_release: impl Fn(&Lock) -> bool,
+        must_release: impl Fn(u64, &Lock) -> bool,
     ) -> (u32, Vec<RemovedMessage>) {
         let mut released = 0;
         let mut removed = Vec::new();
         for mut entry in std::mem::take(&mut self.entries) {
-            let lock = entry.lock.take_if(|lock| must_release(lock));
+            let lock = entry.lock.take_if(|lock| must_release(entry.sequence, lock));
             let counts = lock.is_some_and(|lock| delivery_policy.counts(&lock));
             entry.delivery_count = entry.delivery_count.saturating_add(counts.into());
             if counts && entry.delivery_count >= delivery_policy.deliveries_max {

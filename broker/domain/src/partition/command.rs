@@ -139,10 +139,12 @@ pub enum Command {
         deliveries_max: u32,
         now: UnixMs,
     },
-    /// Releases the locks of a session that has ended.
+    /// Releases the locks of sessions.
     ReleaseC2d {
         /// The owner of the queue.
         identity: IdentityId,
+        /// Sequence numbers of messages that stay locked, because the live session has them.
+        keep: Vec<u64>,
         /// Determines which deliveries are counted.
         delivery_policy: DeliveryPolicy,
         now: UnixMs,
@@ -244,8 +246,10 @@ pub fn apply<R: Records + ?Sized>(command: Command, records: &mut R) -> Result<O
         Command::SettleC2d { identity, lock, settlement, deliveries_max, now } => {
             c2d::settle(&identity, lock, settlement, deliveries_max, now, records)
         }
-        Command::ReleaseC2d { identity, delivery_policy, now } => {
-            c2d::update_queue(&identity, now, records, |queue| queue.release(&delivery_policy, now))
+        Command::ReleaseC2d { identity, keep, delivery_policy, now } => {
+            c2d::update_queue(&identity, now, records, |queue| {
+                queue.release(&keep, &delivery_policy, now)
+            })
         }
         Command::SweepC2d { identity, delivery_policy, now } => {
             c2d::update_queue(&identity, now, records, |queue| queue.sweep(&delivery_policy, now))

@@ -6,6 +6,7 @@ use crate::ids::IdentityId;
 use crate::limits::TwinLimits;
 use crate::registry::{IfMatch, PutDevice, PutModule, TwinImport};
 use crate::time::UnixMs;
+use crate::twin::PatchNumber;
 use crate::twin::{Object, TwinUpdate};
 
 /// Creates or updates an identity and its twin.
@@ -43,6 +44,8 @@ pub struct PatchReported {
     pub patch: Object,
     /// The required `$version` of the reported properties.
     pub if_version: Option<u64>,
+    /// Set if the session may send the patch again, to another leader.
+    pub number: Option<PatchNumber>,
     pub limits: TwinLimits,
     pub now: UnixMs,
 }

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 
+use super::RecentPatches;
 use crate::auth::symmetric_keys::BASE64;
 use crate::configuration::Assignments;
 use crate::time::UnixMs;
@@ -42,6 +43,8 @@ pub struct Twin {
     pub desired_seen: u64,
     /// The configurations that target this twin.
     pub assigned: Assignments,
+    /// The latest reported patches of a session that may repeat them.
+    pub recent_patches: Option<RecentPatches>,
 }
 
 impl Twin {
@@ -55,6 +58,7 @@ impl Twin {
             desired: Section::new(created),
             reported: Section::new(created),
             desired_seen: 1,
+            recent_patches: None,
             assigned: Assignments::default(),
         }
     }

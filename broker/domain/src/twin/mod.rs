@@ -9,6 +9,7 @@ pub mod document;
 pub mod merge;
 pub mod metadata;
 pub mod parse;
+mod repeats;
 pub mod size;
 #[cfg(test)]
 mod tests;
@@ -18,4 +19,5 @@ pub mod view;
 
 pub use document::{Object, Section, Twin};
 pub use metadata::{Metadata, Stamp};
+pub use repeats::{PatchNumber, RecentPatches};
 pub use update::{DesiredNotice, SectionChange, TwinChange, TwinUpdate};

@@ -43,30 +43,19 @@ impl Gate {
         devices.lock().clear();
         refusals.lock().clear();
     }
-}
-
-impl Login {
-    /// See [`Gate::observe_certificate`].
-    pub fn observe_certificate(&self, begin: bool) {
-        if let Some(entry) = &self.0 {
-            entry.gate.observe_certificate(begin);
-        }
-    }
 
     /// Whether this device has logged in since the observation began.
     pub fn has_accepted_certificate(&self, device: &str) -> bool {
-        self.0.as_ref().is_some_and(|entry| {
-            let hash = entry.gate.hash(Identity::Device(device));
-            entry.gate.acceptance.devices.lock().contains(&hash)
-        })
+        self.acceptance.devices.lock().contains(&self.hash(Identity::Device(device)))
     }
 
     /// Addresses whose clients refused the certificate since the observation began, with the number of attempts.
     pub fn certificate_refusals(&self) -> BTreeMap<IpAddr, u64> {
-        let gate = self.0.as_ref().map(|entry| &entry.gate);
-        gate.map(|gate| gate.acceptance.refusals.lock().clone()).unwrap_or_default()
+        self.acceptance.refusals.lock().clone()
     }
+}
 
+impl Login {
     fn observed_entry(&self) -> Option<&Entry> {
         self.0.as_deref().filter(|entry| is_observed(entry.observation))
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ironhub_domain::time::UnixMs;
 use rustls::client::{ClientConfig, ResolvesClientCert};
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
     CipherSuite, ClientConnection, HandshakeKind, RootCertStore, SignatureScheme,
@@ -36,7 +36,7 @@ impl Server {
         let created = dir.clone();
         let source = Box::new(move || certificates::ensure(&created, "localhost", now));
         let certificates = Certificates::open(source, "localhost").unwrap();
-        let config = server_config(certificates.clone(), &[]).unwrap();
+        let config = server_config(certificates.clone(), Arc::default(), &[]).unwrap();
         Self { dir, certificates, config }
     }
 
@@ -271,18 +271,37 @@ async fn clients_verify_a_changed_certificate_instead_of_resuming() {
     }
 }
 
+#[tokio::test]
+async fn a_ticket_works_on_another_node_until_its_key_was_renewed_twice() {
+    let mut server = Server::new("tickets");
+    for (version, renewals) in VERSIONS.into_iter().flat_map(|it| [0, 1, 2].map(|n| (it, n))) {
+        let [first, second] = [(); 2].map(|()| Arc::new(TicketKeys::default()));
+        let client = Arc::new(server.client(version, None));
+        server.config = server_config(server.certificates.clone(), first.clone(), &[]).unwrap();
+        server.meet(&client).await.unwrap();
+        for day in 1..=renewals {
+            first.renew(std::time::Instant::now() + day * Duration::from_secs(86_400));
+        }
+        second.adopt(first.current());
+        server.config = server_config(server.certificates.clone(), second, &[]).unwrap();
+        let expected = if renewals < 2 { HandshakeKind::Resumed } else { HandshakeKind::Full };
+        assert_eq!(server.meet(&client).await.unwrap().0, expected, "{version:?} {renewals}");
+    }
+}
+
 #[test]
 fn a_change_is_noticed_although_the_files_keep_their_times() {
     let server = Server::new("times");
     let files = ["server.pem", "server.key"].map(|name| server.dir.join(name));
     let times = files.clone().map(|file| fs::metadata(file).unwrap().modified().unwrap());
+    let before = server.certificates.fingerprint();
     fs::remove_file(server.dir.join("server.names")).unwrap();
     (server.certificates.source)().unwrap();
     for (file, time) in files.iter().zip(times) {
         fs::File::open(file).unwrap().set_modified(time).unwrap();
     }
     server.certificates.check(false);
-    assert_eq!(server.certificates.changes(), 1);
+    assert_ne!(server.certificates.fingerprint(), before);
 }
 
 #[test]

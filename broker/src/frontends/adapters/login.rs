@@ -33,8 +33,7 @@ impl AdapterLogin {
             (Some(device), token) => {
                 let credentials = Credentials { token: token.map(str::to_owned), certificate: peer.certificate.clone(), client: Some(peer.client()) };
                 let device = DeviceId::new(device)?;
-                let login = router.call(LogInEdgeDevice { device, credentials }).await?;
-                Ok(Self::EdgeDevice(login))
+                log_in(device, credentials, router).await
             }
             (None, Some(token)) => Ok(Self::Policy(policy(token, router)?)),
             (None, None) => Err(HubError::Unauthorized(
@@ -57,7 +56,7 @@ impl AdapterLogin {
             Self::EdgeDevice(current) => {
                 let device = current.device.clone();
                 let credentials = Credentials::token(token);
-                Self::EdgeDevice(router.call(LogInEdgeDevice { device, credentials }).await?)
+                log_in(device, credentials, router).await?
             }
         })
     }
@@ -103,4 +102,14 @@ fn policy(token: &str, router: &Router) -> Result<Principal, HubError> {
 fn ascii<'a>(metadata: &'a MetadataMap, name: &str) -> Result<Option<&'a str>, HubError> {
     let value = metadata.get(name).map(|value| value.to_str()).transpose();
     value.map_err(|_| HubError::Unauthorized(format!("{name} must be ASCII")))
+}
+
+async fn log_in(
+    device: DeviceId,
+    credentials: Credentials,
+    router: &Router,
+) -> Result<AdapterLogin, HubError> {
+    let login = router.call(LogInEdgeDevice { device, credentials }).await?;
+    router.wait_until_known(&IdentityId::device(login.device.clone()), login.credential).await;
+    Ok(AdapterLogin::EdgeDevice(login))
 }

@@ -227,7 +227,7 @@ pub(super) fn detach_reason(reason: CloseReason) -> v1::detached::Reason {
         CloseReason::Deleted => Reason::Deleted,
         CloseReason::Rekeyed => Reason::Rekeyed,
         CloseReason::Slow => Reason::Slow,
-        CloseReason::ShuttingDown => Reason::ShuttingDown,
+        CloseReason::ShuttingDown | CloseReason::NodeLost => Reason::ShuttingDown,
         CloseReason::Operator => Reason::Operator,
     }
 }

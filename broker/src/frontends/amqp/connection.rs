@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::amqp::limits::OUTPUT_BYTES_HIGH;
@@ -19,7 +20,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::device::Devices;
 use super::grants::Grants;
 use super::link_map::LinkMap;
-use super::links::{Link, Replies};
+use super::links::Link;
+use super::replies::Replies;
 use super::service::Services;
 use super::socket::{Socket, SocketEnd};
 use super::token_validator::TokenValidator;
@@ -138,6 +140,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let mut timer = pin!(sleep_until(self.deadline()));
         let mut is_closing = false;
         let mut must_leave = false;
+        let mut leaving: Option<LocalBoxFuture<'static, ()>> = None;
         loop {
             self.work();
             if self.is_dropped {
@@ -151,7 +154,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
             let turn = poll_fn(|cx| {
                 if !is_closing && draining.as_mut().poll(cx).is_ready() {
-                    (is_closing, must_leave) = (true, true);
+                    is_closing = true;
+                    leaving = Some(self.wait_for_turn());
+                }
+                if leaving.take_if(|turn| turn.as_mut().poll(cx).is_ready()).is_some() {
+                    must_leave = true;
                     return Poll::Ready(Ok(()));
                 }
                 self.poll_turn(cx, timer.as_mut())
@@ -179,10 +186,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let _ = poll_fn(|cx| Poll::Ready(socket.poll_write(cx, connection, now))).await;
     }
 
+    fn is_for_devices(&self) -> bool {
+        self.services.is_none()
+            && !self.links.values().any(|link| matches!(link, Link::Receiver(_)))
+    }
+
+    fn wait_for_turn(&self) -> LocalBoxFuture<'static, ()> {
+        let pace = self.context.options.pace.get().filter(|_| self.is_for_devices()).cloned();
+        Box::pin(async move {
+            if let Some(pace) = pace {
+                pace.turn().await;
+            }
+        })
+    }
+
     /// Closes the connection because the hub ends. A connection that only devices use may stay open for a while.
     async fn leave(&mut self) {
-        let has_receivers = self.links.values().any(|link| matches!(link, Link::Receiver(_)));
-        let is_for_devices = self.services.is_none() && !has_receivers;
+        let is_for_devices = self.is_for_devices();
         self.devices.clear(&Report::new(Event::Disconnected, Cause::HubStopping, ""));
         if let Some(gradual) = self.context.options.handover.get().filter(|_| is_for_devices) {
             gradual.wait(self.socket.stream(), self.raw_socket).await;
@@ -305,7 +325,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             self.devices.reading |= turns::is_over();
         }
         moved |= self.devices.wake_queue().poll(cx);
-        moved |= self.poll_receivers(cx) | self.poll_revocations(cx);
+        moved |= self.poll_receivers(cx) | self.poll_revocations(cx) | self.replies.poll(cx);
         moved |= self.login.must_close() && self.connection.is_open();
         if let Some(services) = &mut self.services {
             moved |= services.poll(cx, &mut self.connection, &self.context.options.router);

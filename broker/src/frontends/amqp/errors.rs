@@ -1,10 +1,9 @@
 //! Maps the errors of the hub to AMQP errors: a condition and a description (service-protocols.md 3.4, 3.7).
 
+use ironhub_api::requests::receivers::ReceiverError;
 use ironhub_domain::HubError;
 use ironhub_domain::error::ErrorClass;
 use ironhub_wire::amqp::{Error, condition};
-
-use crate::leader::event_source::ReceiverError;
 
 /// The AMQP error condition.
 pub(super) fn condition(error: &HubError) -> &'static str {
@@ -37,12 +36,10 @@ pub(super) fn error(error: &HubError) -> Error {
     Error::new(condition(error), text)
 }
 
-impl From<ReceiverError> for Error {
-    fn from(error: ReceiverError) -> Self {
-        match error {
-            ReceiverError::TooMany(text) => Self::new(condition::RESOURCE_LIMIT_EXCEEDED, text),
-            ReceiverError::Replaced(text) => Self::new(condition::STOLEN, text),
-            ReceiverError::Deleted(text) => Self::new(condition::NOT_FOUND, text),
-        }
+/// The AMQP error for a receiver that is refused or evicted.
+pub(super) fn of_receiver(error: ReceiverError) -> Error {
+    match error {
+        ReceiverError::TooMany(text) => Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text),
+        ReceiverError::Replaced(text) => Error::new(condition::STOLEN, text),
     }
 }

@@ -1,5 +1,7 @@
 //! Access of clients to event logs: receivers and `$management` requests.
 
+use futures_util::FutureExt;
+use futures_util::future::{LocalBoxFuture, ready};
 use ironhub_wire::amqp::{Attach, Error, LinkId, condition};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -47,36 +49,44 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 format!("too many event receivers, the maximum is {RECEIVERS_MAX} per connection");
             return Err(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
         }
-        let receivers = &self.context.receivers;
-        let receiver = eventhub::attach(&events, built_in, receivers, attach, group, partition)?;
+        let router = &self.context.options.router;
+        let receiver = eventhub::attach(&events, built_in, router, attach, group, partition)?;
         self.links.insert(link, Link::Receiver(Box::new(receiver)));
         Ok(())
     }
 
     /// Handles a `$management` request. If the tokens of the connection do not permit it, the request may contain its
     /// own token, because the Java SDK sends none to `$cbs` (service-protocols.md 4.3).
-    pub(super) fn answer_management(&mut self, request: &Request) -> Response {
+    pub(super) fn answer_management(
+        &mut self,
+        request: &Request,
+    ) -> LocalBoxFuture<'static, Response> {
         let answer = match (self.try_management(request), request.text("security_token")) {
             (Err(_), Some(token)) => match self.on_token_in_request(token) {
                 Ok(()) => self.try_management(request),
-                Err(refused) => return refused,
+                Err(refused) => return ready(refused).boxed_local(),
             },
             (answer, _) => answer,
         };
         let unauthorized = Some(condition::UNAUTHORIZED_ACCESS);
-        answer.unwrap_or_else(|error| Response::error(401, unauthorized, &error.to_string()))
+        answer.unwrap_or_else(|error| {
+            ready(Response::error(401, unauthorized, &error.to_string())).boxed_local()
+        })
     }
 
     /// Handles the request with the tokens of the connection. Clients without access to any event hub do not learn
     /// which ones exist.
-    fn try_management(&self, request: &Request) -> Result<Response, Error> {
+    fn try_management(
+        &self,
+        request: &Request,
+    ) -> Result<LocalBoxFuture<'static, Response>, Error> {
         match eventhub::requested_log(request, &self.context.options.events) {
             Err(refusal) => {
                 // The token for a misspelled name is valid only for that name.
                 let name = address::relative(request.text("name").unwrap_or_default());
                 self.authorize(&[format!("{name}/$management")])
                     .or_else(|_| self.authorize_management())?;
-                Ok(refusal)
+                Ok(ready(refusal).boxed_local())
             }
             Ok(source) => {
                 self.authorize(&eventhub::management_paths(&*source))?;

@@ -74,7 +74,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             CloseReason::Disabled | CloseReason::Deleted | CloseReason::Rekeyed => {
                 (condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked")
             }
-            CloseReason::Slow | CloseReason::ShuttingDown => return,
+            CloseReason::Slow | CloseReason::ShuttingDown | CloseReason::NodeLost => return,
         };
         self.close_with(Error::new(condition, text));
     }

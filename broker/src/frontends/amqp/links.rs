@@ -1,6 +1,6 @@
 //! Attaches links, and handles their events and permissions.
 
-use std::collections::VecDeque;
+use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use ironhub_domain::auth::Permissions;
@@ -15,6 +15,7 @@ use super::connection::ClientConnection;
 use super::event_sdk;
 use super::eventhub::Receiver;
 use super::metrics;
+use super::replies::Reply;
 use super::reports::report_close;
 use super::requests::{Request, Response};
 use super::token_validator::PutToken;
@@ -24,8 +25,6 @@ use crate::clock;
 const REQUEST_CREDIT: u32 = 50;
 /// Maximum size of a request.
 pub(super) const REQUEST_BYTES_MAX: u64 = 64 * 1024;
-/// Maximum number of responses that wait for link credit, over the whole connection.
-const REPLIES_MAX: usize = 100;
 
 /// Purpose of a link. The request and response links of a pair belong to the same AMQP session.
 pub(super) enum Link {
@@ -44,16 +43,6 @@ pub(super) enum Link {
 impl Link {
     pub(super) fn is_cbs(&self) -> bool {
         matches!(self, Self::CbsRequests | Self::CbsReplies)
-    }
-}
-
-/// Responses that wait for link credit, oldest first.
-#[derive(Default)]
-pub(super) struct Replies(VecDeque<(LinkId, Bytes)>);
-
-impl Replies {
-    pub(super) fn bytes(&self) -> usize {
-        self.0.iter().map(|(_, answer)| answer.len()).sum()
     }
 }
 
@@ -241,33 +230,28 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
         }
         let Ok(request) = request else { return };
-        let answer = match self.links.get(link) {
-            Some(Link::ManagementRequests) => self.answer_management(&request),
-            Some(
-                Link::CbsRequests
-                | Link::CbsReplies
-                | Link::ManagementReplies { .. }
-                | Link::Receiver(_)
-                | Link::Redirected(_),
-            )
-            | None => {
-                return;
-            }
-        };
-        self.reply(link, &request, &answer);
+        if let Some(Link::ManagementRequests) = self.links.get(link) {
+            let response = self.answer_management(&request);
+            let to = self.reply_link(link, &request);
+            self.queue_reply(to, Reply::Pending(Box::new(request), response));
+        }
     }
 
     /// Sends the response to a request that arrived on `link`, or queues it until there is credit.
     pub(super) fn reply(&mut self, link: LinkId, request: &Request, answer: &Response) {
-        let Some(to) = self.reply_link(link, request) else {
-            tracing::debug!("request without a link for the response");
-            return;
+        self.queue_reply(self.reply_link(link, request), Reply::Encoded(request.answer(answer)));
+    }
+
+    fn queue_reply(&mut self, to: Option<LinkId>, reply: Reply) {
+        let Some(to) = to else {
+            return tracing::debug!("request without a link for the response");
         };
-        if self.replies.0.len() >= REPLIES_MAX {
+        if !self.replies.push(to, reply) {
             let text = "too many responses are waiting for link credit";
             return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
         }
-        self.replies.0.push_back((to, request.answer(answer)));
+        // Most responses are known at once. The loop of the connection polls the others again.
+        self.replies.poll(&mut Context::from_waker(Waker::noop()));
         self.send_replies();
     }
 
@@ -295,24 +279,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         fallback
     }
 
-    /// Sends responses as far as the links have credit, in the order of their requests.
+    /// Sends responses as far as the links have credit.
     pub(super) fn send_replies(&mut self) {
-        if self.replies.0.is_empty() {
-            return;
-        }
-        let connection = &mut self.connection;
-        let links = &self.links;
-        self.replies.0.retain(|(link, answer)| {
-            if !links.contains(*link) {
-                return false;
-            }
-            // Keep responses that cannot be sent yet.
-            !connection.can_send(*link)
-                || connection.send(*link, Bytes::from_static(b"\0"), true, answer.clone()).is_err()
-        });
-        if self.replies.0.is_empty() {
-            self.replies = Replies::default();
-        }
+        self.replies.send(&mut self.connection, |link| self.links.contains(link));
     }
 
     /// Detaches a link, or refuses it if the hub has not replied to its attach yet.

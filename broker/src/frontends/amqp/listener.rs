@@ -27,6 +27,8 @@ where
     let peer = peer.into();
     let mut connection = Box::new(ClientConnection::new(stream, peer.clone(), context));
     async move {
+        // Without contact to the majority, requests fail later with their own errors.
+        let _ = connection.context.options.router.wait_for_facts().await;
         let ended = connection.run().await;
         tracing::debug!(%peer, reason = %ended, "AMQP connection closed");
         connection.record_end(&ended);

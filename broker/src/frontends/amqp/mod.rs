@@ -21,6 +21,7 @@ mod links;
 mod listener;
 pub(super) mod metrics;
 mod redirect;
+mod replies;
 mod reports;
 mod requests;
 mod service;
@@ -38,7 +39,7 @@ use ironhub_domain::limits::SAS_CLOCK_SKEW_MS;
 use ironhub_wire::amqp::ConnectionConfig;
 use tokio::sync::watch;
 
-use crate::leader::event_source::{EventSource, Receivers};
+use crate::leader::event_source::EventSource;
 use crate::net::gradual_close::Handover;
 use crate::router::Router;
 
@@ -66,6 +67,8 @@ pub struct AmqpOptions {
     pub draining: watch::Receiver<bool>,
     /// How connections of devices close then.
     pub handover: Handover,
+    /// If set then, connections of devices work until their turn.
+    pub pace: Handover,
 }
 
 impl AmqpOptions {
@@ -82,6 +85,7 @@ impl AmqpOptions {
             token_grace: Duration::from_millis(SAS_CLOCK_SKEW_MS),
             draining,
             handover: Handover::default(),
+            pace: Handover::default(),
         }
     }
 }
@@ -90,7 +94,6 @@ impl AmqpOptions {
 pub struct AmqpContext {
     options: AmqpOptions,
     connection: Arc<ConnectionConfig>,
-    receivers: Receivers,
 }
 
 impl AmqpContext {
@@ -98,14 +101,7 @@ impl AmqpContext {
         let open_timeout = options.handshake_timeout * OPEN_TIME_FACTOR;
         let handshake_ms = millis(open_timeout);
         let connection = Arc::new(ConnectionConfig { handshake_ms, ..ConnectionConfig::default() });
-        Arc::new(Self { options, connection, receivers: Receivers::default() })
-    }
-
-    /// Detaches the receivers of deleted event logs and consumer groups.
-    pub fn detach_deleted(&self) {
-        let events = &self.options.events;
-        self.receivers
-            .detach_deleted(|log| events.has_log(log), |group| events.has_consumer_group(group));
+        Arc::new(Self { options, connection })
     }
 }
 

@@ -149,6 +149,8 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
         let credentials = Credentials { client, ..Credentials::token(token.clone()) };
         match router.call(AuthenticateClient { identity: identity.clone(), credentials }).await {
             Ok(connected) => {
+                let owner = connected.gateway.as_deref().unwrap_or(identity);
+                router.wait_until_known(owner, connected.credential).await;
                 let expires = connected.token_expires.unwrap_or_default();
                 let bearer = policy.map_or(Bearer::Identity(identity.clone()), Bearer::Policy);
                 let credential = Some(connected.credential);

@@ -146,11 +146,11 @@ pub(super) async fn admit(
         Access::Public => Ok(Sender::Anyone),
         Access::Policy(permissions, resource) => {
             let path = resource.path(matched)?;
-            Ok(Sender::Service(authorize(&head.headers, context, permissions, &path)?))
+            Ok(Sender::Service(authorize(&head.headers, context, permissions, &path).await?))
         }
         Access::PolicyOrDevice(permissions, resource) => {
             let path = resource.path(matched)?;
-            match authorize(&head.headers, context, permissions, &path) {
+            match authorize(&head.headers, context, permissions, &path).await {
                 Ok(principal) => Ok(Sender::Service(principal)),
                 Err(refused @ HubError::Unauthorized(_)) => {
                     admit_device(refused, matched, head, context).await

@@ -28,7 +28,7 @@ pub const REVIEW_EVERY: Duration = Duration::from_secs(1);
 
 /// Checks that the request may access `path` with `permission`: its token must be signed with the key of a shared
 /// access policy, be valid for the hub, and have a scope that includes the path. Tokens of devices are refused.
-pub fn authorize(
+pub async fn authorize(
     headers: &HeaderMap,
     context: &HttpContext,
     permission: Permissions,
@@ -36,7 +36,7 @@ pub fn authorize(
 ) -> Result<Principal, HubError> {
     let router = &context.router;
     let principal = principal(headers, router.hub_host(), &router.policies(), clock::now())?;
-    principal.check(permission, path, router)?;
+    router.leader().check_with_ids(|ids| principal.check(permission, path, ids)).await?;
     context.login.complete(Identity::Policy(&principal.policy))?;
     Ok(principal)
 }

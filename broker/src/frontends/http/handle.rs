@@ -130,10 +130,11 @@ async fn act(
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
     let operation = matched.operation;
-    if head.method == Method::GET || operation.confirms_lead {
-        context.router.confirm_lead().await?;
-    }
+    context.router.wait_for_facts().await?;
     let sender = admit(matched, head, context).await?;
+    if operation.at_leader && context.cluster.is_some() {
+        return super::at_leader::forward(head, context).await;
+    }
     let is_of_device = matches!(sender, Sender::Identity(_));
     let outcome = (operation.handler)(Call { matched, sender, head, body, context }).await;
     if is_of_device && let Err(error) = &outcome {
@@ -143,7 +144,7 @@ async fn act(
 }
 
 /// Creates an error response with a tracking id, which is also in the log.
-fn refuse(error: &HttpError) -> Reply {
+pub(super) fn refuse(error: &HttpError) -> Reply {
     let tracking_id: u128 = rand::random();
     let hex = format_args!("{tracking_id:032x}");
     if let HttpError::Hub(HubError::Internal(_)) | HttpError::Method(HubError::Internal(_)) = error

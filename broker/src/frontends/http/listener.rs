@@ -235,6 +235,8 @@ async fn respond(
     let mut reply = match endpoint.filter(|_| blob::http::handles(&request)) {
         Some(endpoint) => {
             request.extensions_mut().insert(context.login.clone());
+            // The storage key is a fact. Without contact to the majority, the request fails with the storage's own error.
+            let _ = context.router.wait_for_facts().await;
             blob::http::handle(request, endpoint, clock::now()).await.map(Either::Right)
         }
         None => answer(request, context, pending_upgrade).await.map(Either::Left),

@@ -5,6 +5,7 @@
 //! next: `handle.rs`, `service/devices.rs`.
 
 mod access;
+mod at_leader;
 mod audit;
 pub mod authorize;
 pub mod body;
@@ -37,11 +38,10 @@ use tokio::sync::watch;
 
 use crate::blob::Storage;
 use crate::config::LiveSettings;
-use crate::leader::delivery::Health;
-use crate::net::tls::Certificates;
 use crate::net::{Login, Peer};
 use crate::router::Router;
 
+pub(crate) use at_leader::administer;
 pub use errors::Reply;
 pub use handle::{handle, wants_websocket};
 pub use health::{AdminContext, serve_admin};
@@ -59,12 +59,10 @@ pub struct HttpContext {
     /// Storage for uploaded files. The hub's own storage is also served by this listener.
     pub blob: Option<Arc<Storage>>,
     pub settings: LiveSettings,
-    /// Health of the deliveries to endpoints.
-    pub deliveries: Health,
     /// The nodes of the hub. Without it, operations on them are refused.
     pub cluster: Option<Arc<dyn ClusterControl>>,
-    /// The server certificates, if the hub creates them itself.
-    pub certificates: Option<Arc<Certificates>>,
+    /// Whether the hub creates its server certificates itself.
+    pub makes_certificates: bool,
     /// Becomes true when the node drains. Connections then complete their current request and close.
     pub draining: watch::Receiver<bool>,
     /// Reports the login of the connection. Each connection has its own copy of this context.

@@ -110,9 +110,8 @@ pub struct Operation {
     pub(super) handler: Handler,
     /// `None` if the operation only returns data or sends messages.
     pub(super) changes: Option<Subject>,
-    /// Whether the node must confirm that it leads, because the result depends on data that was written before. All `GET`
-    /// operations do so.
-    pub(super) confirms_lead: bool,
+    /// Whether it needs the files or the memory of the system partition's leader. Such an operation has no body.
+    pub(super) at_leader: bool,
     /// Whether the operation ends if its client disconnects.
     pub(super) ends_with_client: bool,
     pub(super) summary: &'static str,
@@ -156,7 +155,7 @@ impl Operation {
             access,
             handler,
             changes: None,
-            confirms_lead: false,
+            at_leader: false,
             ends_with_client: false,
             summary: "",
             body: None,
@@ -197,8 +196,8 @@ impl Operation {
         Self { changes: Some(subject), ..self }
     }
 
-    pub(super) const fn confirms_lead(self) -> Self {
-        Self { confirms_lead: true, ..self }
+    pub(super) const fn at_leader(self) -> Self {
+        Self { at_leader: true, ..self }
     }
 
     pub(super) const fn ends_with_client(self) -> Self {

@@ -28,9 +28,8 @@ fn context(router: Router) -> HttpContext {
         upgrade: None,
         blob: None,
         settings: Default::default(),
-        deliveries: Default::default(),
         cluster: None,
-        certificates: None,
+        makes_certificates: false,
         draining,
         login: Default::default(),
     }

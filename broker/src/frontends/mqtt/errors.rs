@@ -110,7 +110,7 @@ impl Cause {
                 CloseReason::Disabled => "disabled",
                 CloseReason::Deleted => "deleted",
                 CloseReason::Rekeyed => "rekeyed",
-                CloseReason::ShuttingDown => "shutting_down",
+                CloseReason::ShuttingDown | CloseReason::NodeLost => "shutting_down",
                 CloseReason::Slow => "slow",
                 CloseReason::Operator => "operator",
             },

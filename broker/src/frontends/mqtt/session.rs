@@ -138,7 +138,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     fn turn(&mut self, cx: &mut Context<'_>, timer: Pin<&mut Sleep>) -> Result<(), Cause> {
         if let Some(reason) = self.inbox.poll_close_reason(cx) {
             match reason {
-                CloseReason::ShuttingDown | CloseReason::TakenOver => {
+                CloseReason::ShuttingDown | CloseReason::NodeLost | CloseReason::TakenOver => {
                     self.start_closing(Cause::Owner(reason), true);
                 }
                 CloseReason::Disabled

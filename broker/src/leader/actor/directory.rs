@@ -1,11 +1,10 @@
-//! The active devices of a partition.
+//! The active devices of a partition, in one term of its leader.
 
 use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Actor, ArbiterHandle};
-use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::DeviceId;
@@ -15,6 +14,7 @@ use super::device_actor::DeviceActor;
 use super::handle::{DeviceHandle, Slot};
 use super::identities::Identities;
 use crate::leader::context::PartitionContext;
+use crate::leader::event_source::Receivers;
 
 /// Maximum number of active devices of a partition; the next one gets "busy". Connections and requests of a node need
 /// far fewer, because idle actors leave memory.
@@ -25,6 +25,8 @@ pub(crate) struct Directory {
     context: Arc<PartitionContext>,
     arbiter: ArbiterHandle,
     active: Mutex<ActiveDevices>,
+    /// They end with the term, like the actors.
+    pub(crate) receivers: Receivers,
 }
 
 #[derive(Default)]
@@ -36,7 +38,7 @@ struct ActiveDevices {
 
 impl Directory {
     pub(crate) fn new(context: Arc<PartitionContext>, arbiter: ArbiterHandle) -> Self {
-        Self { context, arbiter, active: Mutex::default() }
+        Self { context, arbiter, active: Mutex::default(), receivers: Receivers::default() }
     }
 
     /// Returns the actor of a device, and activates it if necessary. The device need not exist.
@@ -54,6 +56,7 @@ impl Directory {
             }
             active.removals
         };
+        self.check_lead()?;
         let Some(identity) = self.context.load_identity(device)? else {
             return Err(HubError::DeviceNotFound(device.to_string()));
         };
@@ -78,6 +81,7 @@ impl Directory {
         if let Some(slot) = active.slots.get(device) {
             return Ok(self.new_handle(slot));
         }
+        self.check_lead()?;
         if active.slots.len() >= ACTIVE_MAX {
             return Err(HubError::Busy);
         }
@@ -141,11 +145,15 @@ impl Directory {
         &self.context
     }
 
-    /// Closes all sessions of the partition.
-    pub(crate) async fn close_sessions(&self, reason: CloseReason) {
-        for handle in self.all() {
-            handle.close_sessions(reason).await;
-        }
+    /// The devices for which gateways may have opened sessions.
+    pub(crate) fn ids_with_gateway(&self) -> Vec<DeviceId> {
+        let active = self.active.lock();
+        active
+            .slots
+            .iter()
+            .filter(|(_, slot)| slot.has_gateway())
+            .map(|(id, _)| id.clone())
+            .collect()
     }
 
     /// Closes the sessions that depend on a removed policy key or certificate authority. This includes devices that are
@@ -154,6 +162,12 @@ impl Directory {
         for handle in self.all() {
             handle.review_sessions().await;
         }
+    }
+
+    /// Only the leader may have an actor of a device.
+    fn check_lead(&self) -> Result<(), HubError> {
+        let partition = self.context.partition();
+        if partition.has_lead() { Ok(()) } else { Err(partition.no_leader()) }
     }
 
     fn all(&self) -> Vec<DeviceHandle> {

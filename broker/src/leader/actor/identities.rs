@@ -6,6 +6,7 @@ use ironhub_api::views::Credentials;
 use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::edge::is_edge_hub;
+use ironhub_domain::event::{AuthMethod, MessageSource, Origin};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::twin::Twin;
 
@@ -89,6 +90,18 @@ impl Identities {
             Some(module) => Ok(self.load_module(module)?.generation),
             None => Ok(self.device()?.generation.clone()),
         }
+    }
+
+    /// The sender of the telemetry of an identity.
+    pub(super) fn to_origin(
+        &self,
+        module: Option<ModuleId>,
+        generation: String,
+        auth: AuthMethod,
+        model_id: Option<String>,
+    ) -> Origin {
+        let device = self.device_id.clone();
+        Origin { device, module, generation, auth, model_id, source: MessageSource::Telemetry }
     }
 
     pub(super) fn check_registered(&self, module: Option<&ModuleId>) -> Result<(), HubError> {

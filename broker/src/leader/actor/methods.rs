@@ -3,14 +3,14 @@
 //! Calls are not replicated, and the actor has no timers for them: a caller that gives up drops its end of the channel.
 
 use std::collections::VecDeque;
+use std::time::{Duration, Instant};
 
-use ironhub_api::session::{MethodRequest, Push};
+use ironhub_api::session::{MethodRequest, SessionEvent};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::json;
 use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
-use tokio::sync::oneshot;
 
 use super::identities::Identities;
 use super::per_identity::PerIdentity;
@@ -21,43 +21,77 @@ use crate::metrics::device as meters;
 /// The response to a call that was sent to the device. The channel closes if the session ends first.
 pub(super) type PendingResponse = Pending<MethodAnswer>;
 
+/// Time for which a call waits for a session that may still attach to this leader.
+const RESUME_TIME: Duration = Duration::from_secs(2);
+
+/// Time for which a call waits for a subscription that may be on its way from another node.
+const SUBSCRIPTION_TIME: Duration = Duration::from_millis(500);
+
+/// One attempt of a call.
+pub(crate) struct Invocation {
+    pub(crate) call: MethodCall,
+    /// The same in each attempt.
+    pub(crate) id: u64,
+    /// The time of the first attempt, if that may have reached the session.
+    pub(crate) first_attempt: Option<Instant>,
+}
+
 /// The open calls of a device and its modules. Allocated at the first call.
 #[derive(Default)]
 pub(super) struct Methods(Option<Box<PerIdentity<Calls>>>);
 
 #[derive(Default)]
 struct Calls {
-    /// The id of the last call that was sent to the live session.
-    last_id: u32,
     /// Calls that the live session has not answered yet.
-    sent: Vec<(u32, Reply<MethodAnswer>)>,
+    sent: Vec<(u64, Reply<MethodAnswer>)>,
     /// Calls that wait for the identity to come online.
-    waiting: VecDeque<(MethodCall, Reply<PendingResponse>)>,
+    waiting: VecDeque<(Invocation, Reply<PendingResponse>)>,
+}
+
+/// How long the caller must wait for a session that accepts methods. `is_awaited` is true if a session may still attach.
+pub(super) fn patience(call: &MethodCall, session: Option<&Session>, is_awaited: bool) -> Duration {
+    match session {
+        _ if !call.connect_timeout.is_zero() => call.connect_timeout,
+        Some(session) if session.is_finishing() => Duration::ZERO,
+        Some(session) if session.awaits_features() => RESUME_TIME,
+        Some(session) if session.is_remote() => SUBSCRIPTION_TIME,
+        None if is_awaited => RESUME_TIME,
+        Some(_) | None => Duration::ZERO,
+    }
 }
 
 impl Methods {
     /// Sends a call to the session if it accepts methods. Otherwise the call waits for such a session until its caller
-    /// gives up.
+    /// gives up, if it `may_wait`.
     pub(super) fn invoke(
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
         session: Option<&Session>,
-        call: MethodCall,
+        invocation: Invocation,
+        may_wait: bool,
         reply: Reply<PendingResponse>,
     ) -> Result<(), SlowSession> {
-        if let Err(error) = self.check_call(identities, module, &call) {
+        if let Err(error) = self.check_call(identities, module, &invocation.call) {
             let _ = reply.send(Err(error));
             return Ok(());
         }
         match session.filter(|session| session.features().methods) {
-            Some(session) => return self.calls_or_default(module).send(session, call, reply),
-            None if call.connect_timeout.is_zero() => {
-                let _ = reply.send(Err(HubError::NotOnline { waited_seconds: 0 }));
+            Some(session) => return self.calls_or_default(module).send(session, invocation, reply),
+            None if may_wait => {
+                self.calls_or_default(module).waiting.push_back((invocation, reply))
             }
-            None => self.calls_or_default(module).waiting.push_back((call, reply)),
+            None => drop(reply.send(Err(HubError::NotOnline { waited_seconds: 0 }))),
         }
         Ok(())
+    }
+
+    /// Makes the callers of unanswered calls repeat them, because a broken link may have lost the call or its response.
+    pub(super) fn on_resumed(&mut self, module: Option<&ModuleId>) {
+        let sent = self.calls(module).map(|calls| std::mem::take(&mut calls.sent));
+        for (_, reply) in sent.unwrap_or_default() {
+            let _ = reply.send(Err(HubError::OutcomeUnknown));
+        }
     }
 
     /// Sends the waiting calls. A call that the session cannot accept fails, and those after it wait for the next session.
@@ -83,12 +117,16 @@ impl Methods {
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
-        id: u32,
-        answer: MethodAnswer,
+        id: u64,
+        answer: Option<MethodAnswer>,
     ) {
         let Some(calls) = self.calls(module) else { return };
         let Some(index) = calls.sent.iter().position(|(sent, _)| *sent == id) else { return };
         let (_, reply) = calls.sent.swap_remove(index);
+        let Some(answer) = answer else {
+            // This is not the session that the first attempt may have reached.
+            return drop(reply.send(Err(HubError::NotOnline { waited_seconds: 0 })));
+        };
         let size = answer.payload.len();
         let max = payload_bytes_max(identities);
         let answer = if size > max {
@@ -103,7 +141,6 @@ impl Methods {
     /// Fails the calls that the session has not answered.
     pub(super) fn on_session_end(&mut self, module: Option<&ModuleId>) {
         if let Some(calls) = self.calls(module) {
-            calls.last_id = 0;
             calls.sent = Vec::new();
         }
     }
@@ -155,20 +192,22 @@ impl Calls {
     fn send(
         &mut self,
         session: &Session,
-        call: MethodCall,
+        Invocation { call, id, first_attempt }: Invocation,
         reply: Reply<PendingResponse>,
     ) -> Result<(), SlowSession> {
-        let (respond, response) = oneshot::channel();
+        let (respond, response) = Reply::channel();
         // Checked before the call is sent, because a call whose caller has given up must not run.
         if reply.send(Ok(response)).is_err() {
             return Ok(());
         }
-        self.last_id = self.last_id.wrapping_add(1);
-        self.sent.push((self.last_id, respond));
+        self.sent.retain(|(sent, _)| *sent != id);
+        self.sent.push((id, respond));
         meters::method_dispatched();
         let MethodCall { name, payload, response_timeout, .. } = call;
         let timeout_ms = u32::try_from(response_timeout.as_millis()).unwrap_or(u32::MAX);
-        session.push(Push::Method(MethodRequest { id: self.last_id, name, payload, timeout_ms }))
+        let request = MethodRequest { id: 0, name, payload, timeout_ms };
+        let repeated_after = first_attempt.map(|at| at.elapsed());
+        session.push(SessionEvent::Method { call: id, repeated_after, request })
     }
 
     fn refuse_waiting(&mut self, error: &HubError) {
@@ -182,7 +221,7 @@ impl Calls {
 fn check_lead(identities: &Identities) -> Result<(), HubError> {
     let partition = identities.context().partition();
     if !partition.is_led() {
-        return Err(HubError::NoLeader { partition: partition.group().0 });
+        return Err(partition.no_leader());
     }
     Ok(())
 }

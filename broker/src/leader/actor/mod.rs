@@ -35,7 +35,7 @@ mod tests;
 mod twin;
 
 pub(crate) use directory::Directory;
-pub(crate) use handle::{DeviceHandle, SessionHandle};
+pub(crate) use handle::{DeviceHandle, OpenedSession, SessionHandle};
 pub(crate) use login::{GatewayKey, GatewayLogin, is_valid};
+pub(crate) use methods::Invocation;
 pub use reply::{D2cReply, Pending};
-pub use sessions::{ConnectRequest, SessionSink};

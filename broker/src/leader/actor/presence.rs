@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use super::events::connection_event;
 use super::identities::Identities;
 use super::per_identity::PerIdentity;
+use super::reply::Reply;
 use crate::clock::now;
 use crate::leader::context::{EventContext, UnsavedActivity};
 
@@ -24,6 +25,9 @@ use crate::leader::context::{EventContext, UnsavedActivity};
 const FLUSH_CONNECTED: Duration = Duration::from_secs(60);
 /// The same without a session. The actor stays in memory longer than this.
 const FLUSH_ALONE: Duration = Duration::from_secs(1);
+
+/// The reason for the disconnect of a session whose node is gone.
+const NODE_STOPPED: &str = "nodeStopped";
 
 /// Resolves when a presence is stored, and fails if it cannot be stored.
 pub(super) type StoredSignal = oneshot::Receiver<()>;
@@ -40,6 +44,8 @@ struct IdentityPresence {
     connection_updated: UnixMs,
     /// Number of the last connect or disconnect.
     sequence: u64,
+    /// The record says "connected", and the session may still attach to this leader.
+    is_awaited: bool,
     /// Set while the record does not contain the last activity. A timer will update the record.
     unsaved: Option<UnsavedActivity>,
 }
@@ -75,13 +81,55 @@ impl Presence {
         }
     }
 
+    /// Whether the identity was connected when this node began to lead, and its session may still attach.
+    pub(super) fn is_awaited(&self, identities: &Identities, module: Option<&ModuleId>) -> bool {
+        match self.0.get(module) {
+            Some(presence) => presence.is_awaited,
+            None => {
+                identities.context().awaits_sessions()
+                    && load_record(identities, module).is_ok_and(|record| record.connected)
+            }
+        }
+    }
+
+    /// Whether nothing has connected or disconnected since the connect with this sequence number.
+    pub(super) fn is_latest(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        epoch: u64,
+    ) -> bool {
+        self.get_or_restore(identities, module).sequence == epoch
+    }
+
+    pub(super) fn on_resumed(&mut self, module: Option<&ModuleId>) {
+        self.0.get_or_default(module).is_awaited = false;
+    }
+
+    /// Stores the disconnect of an awaited session, if there is one.
+    pub(super) fn stop_waiting(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        reason: CloseReason,
+    ) -> Option<StoredSignal> {
+        if !self.get_or_restore(identities, module).is_awaited {
+            return None;
+        }
+        let model_id = load_record(identities, module).ok().and_then(|record| record.model_id);
+        Some(self.store_disconnect(identities, module, Some(reason), model_id))
+    }
+
+    /// Also returns the sequence number of the connect. `reply` gets the outcome of the write.
     pub(super) fn store_connect(
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
         model_id: Option<String>,
-    ) -> StoredSignal {
-        self.store_connection(identities, module, true, "connected", model_id)
+        reply: Reply<()>,
+    ) -> (StoredSignal, u64) {
+        let stored = self.store_connection(identities, module, "connected", model_id, Some(reply));
+        (stored, self.get_or_restore(identities, module).sequence)
     }
 
     /// `reason` is `None` if the client closed the connection.
@@ -92,7 +140,7 @@ impl Presence {
         reason: Option<CloseReason>,
         model_id: Option<String>,
     ) -> StoredSignal {
-        self.store_connection(identities, module, false, reason_text(reason), model_id)
+        self.store_connection(identities, module, reason_text(reason), model_id, None)
     }
 
     /// Stores only the event of a disconnect, because a deleted identity has no presence record.
@@ -105,8 +153,7 @@ impl Presence {
         let sequence = self.get_or_restore(identities, module).next_sequence(now);
         let reason = reason_text(Some(CloseReason::Deleted));
         if let Some(event) = connection_event(identities, module, false, sequence, reason, now) {
-            let (ignored, _) = oneshot::channel();
-            identities.context().append_event(event, ignored);
+            identities.context().append_event(event, drop);
         }
     }
 
@@ -144,11 +191,15 @@ impl Presence {
             .ok()
             .filter(|record| record.last_activity < last_activity)?;
         let record = PresenceRecord { last_activity, ..record };
-        Some(store(identities, module, record, None, Some(unsaved)))
+        Some(store(identities, module, record, None, Some(unsaved), None))
     }
 
     /// The sequence number of the device continues if it is created again.
-    pub(super) fn on_device_deleted(&mut self) {
+    pub(super) fn on_device_deleted(&mut self, identities: &Identities) {
+        // Its session must not continue as that of a new device with the same id.
+        if self.is_awaited(identities, None) {
+            self.store_disconnect_event(identities, None);
+        }
         let sequence = std::mem::take(&mut self.0).take(None).sequence;
         self.0.get_or_default(None).sequence = sequence;
     }
@@ -165,16 +216,19 @@ impl Presence {
         self.0.get_or_insert_with(module, || IdentityPresence::restore(identities, module).0)
     }
 
+    /// Only a connect has a `reply`.
     fn store_connection(
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
-        connected: bool,
         reason: &str,
         model_id: Option<String>,
+        reply: Option<Reply<()>>,
     ) -> StoredSignal {
         let now = now();
+        let connected = reply.is_some();
         let presence = self.get_or_restore(identities, module);
+        presence.is_awaited = false;
         if connected {
             presence.last_activity = now;
         }
@@ -189,13 +243,13 @@ impl Presence {
         // This update contains the last activity, too.
         let unsaved = presence.unsaved.take();
         let event = connection_event(identities, module, connected, record.sequence, reason, now);
-        store(identities, module, record, event, unsaved)
+        store(identities, module, record, event, unsaved, reply)
     }
 }
 
 impl IdentityPresence {
-    /// Loads the presence of an identity from its record. If the record says "connected", the node stopped before it
-    /// could store the disconnect, so this function stores it.
+    /// Loads the presence of an identity from its record. If the record says "connected" although all nodes have attached
+    /// their sessions, a node stopped before it could report the disconnect, so this function stores it.
     fn restore(identities: &Identities, module: Option<&ModuleId>) -> (Self, Option<StoredSignal>) {
         let record = match load_record(identities, module) {
             Ok(record) => record,
@@ -211,7 +265,8 @@ impl IdentityPresence {
             ..Self::default()
         };
         let mut stored = None;
-        if record.connected {
+        presence.is_awaited = record.connected && identities.context().awaits_sessions();
+        if record.connected && !presence.is_awaited {
             let at = now();
             presence.sequence = record.next_sequence(at);
             presence.connection_updated = at;
@@ -222,8 +277,8 @@ impl IdentityPresence {
                 ..record
             };
             let event =
-                connection_event(identities, module, false, presence.sequence, "nodeStopped", at);
-            stored = Some(store(identities, module, record, event, None));
+                connection_event(identities, module, false, presence.sequence, NODE_STOPPED, at);
+            stored = Some(store(identities, module, record, event, None, None));
         }
         (presence, stored)
     }
@@ -250,6 +305,7 @@ fn store(
     presence: PresenceRecord,
     event: Option<EventContext>,
     unsaved: Option<UnsavedActivity>,
+    reply: Option<Reply<()>>,
 ) -> StoredSignal {
     let context = identities.context();
     let identity = identities.id(module);
@@ -258,6 +314,9 @@ fn store(
     let (applied, stored) = oneshot::channel();
     context.propose_encoded(update, move |outcome| {
         drop(unsaved);
+        if let Some(reply) = reply {
+            let _ = reply.send(outcome.as_ref().map(drop).map_err(Clone::clone));
+        }
         match outcome {
             Ok(_) => drop(applied.send(())),
             // Each connected device causes one of these when another node takes over.
@@ -281,5 +340,6 @@ fn reason_text(close: Option<CloseReason>) -> &'static str {
         Some(CloseReason::Slow) => "slow",
         Some(CloseReason::ShuttingDown) => "nodeStopping",
         Some(CloseReason::Operator) => "operator",
+        Some(CloseReason::NodeLost) => NODE_STOPPED,
     }
 }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::{Leader, has_modules};
 use crate::leader::context::configuration_target;
+use crate::leader::query::Queries;
 
 /// Results are reused for this time.
 const REUSE_TIME: Duration = Duration::from_secs(1);
@@ -79,7 +80,8 @@ impl Counts {
         let configuration = configuration.clone();
         tokio::spawn(async move {
             let counted = router.count(&configuration).await;
-            let mut entries = router.state.counts().entries.lock();
+            let Ok(system) = router.system() else { return };
+            let mut entries = system.counts.entries.lock();
             let _ = sender.send(Some((Instant::now(), counted)));
             match router.configuration(&configuration.id) {
                 Ok(now) if now.etag() == etag => {
@@ -101,14 +103,15 @@ impl Leader {
     /// Calculates the metrics. Those that fail are omitted.
     async fn count(&self, configuration: &Configuration) -> MetricResults {
         let id = &configuration.id;
+        let queries = self.current_queries().await;
         let targeted = match configuration_target(configuration) {
-            Ok(target) => self.queries().count_targets(&target).await.ok(),
+            Ok(target) => queries.count_targets(&target).await.ok(),
             Err(_) => None,
         };
-        let applied = self.count_query(&configuration.applied_query()).await;
+        let applied = count_query(&queries, &configuration.applied_query()).await;
         let mut custom = BTreeMap::new();
         for (name, query) in &configuration.metrics {
-            custom.extend(self.count_query(query).await.map(|count| (name.clone(), count)));
+            custom.extend(count_query(&queries, query).await.map(|count| (name.clone(), count)));
         }
         tracing::debug!(
             %id,
@@ -119,9 +122,8 @@ impl Leader {
         );
         MetricResults { targeted, applied, custom }
     }
+}
 
-    async fn count_query(&self, text: &str) -> Option<u64> {
-        let query = Query::parse(text).ok()?;
-        self.queries().count_rows(&query).await.ok()
-    }
+async fn count_query(queries: &Queries, text: &str) -> Option<u64> {
+    queries.count_rows(&Query::parse(text).ok()?).await.ok()
 }

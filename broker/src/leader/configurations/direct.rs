@@ -1,6 +1,8 @@
 //! Applies the content of a configuration to one device and its modules, once and without keeping it applied
 //! (service-protocols.md 2.11).
 
+use ironhub_api::requests::registry::{GetDevice, ListModules, PutModule};
+use ironhub_api::requests::twins::{GetTwin, UpdateTwin};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::configuration::DirectContent;
@@ -21,9 +23,9 @@ impl Leader {
         device: &DeviceId,
         content: DirectContent,
     ) -> Result<(), HubError> {
-        let view = self.identity(device).await?;
-        let known: Vec<_> =
-            self.modules(device).await?.into_iter().map(|module| module.identity.id).collect();
+        let view = self.call(GetDevice { device: device.clone() }).await?;
+        let known = self.call(ListModules { device: device.clone() }).await?;
+        let known: Vec<_> = known.into_iter().map(|module| module.identity.id).collect();
         let missing: Vec<ModuleId> =
             content.modules.keys().filter(|id| !known.contains(id)).cloned().collect();
         for id in missing {
@@ -49,7 +51,7 @@ impl Leader {
             authentication: AuthenticationRequest::Sas(SymmetricKeys::default()),
             managed_by: Some(MANAGED_BY.into()),
         };
-        match self.put_module(PutMode::Create, request).await {
+        match self.call(PutModule { mode: PutMode::Create, request }).await {
             Ok(_) | Err(HubError::ModuleAlreadyExists(_)) => Ok(()),
             Err(error) => Err(error),
         }
@@ -63,13 +65,14 @@ impl Leader {
         change: SectionChange,
     ) -> Result<(), HubError> {
         for _ in 0..ATTEMPTS_MAX {
-            let twin = self.twin(&identity).await?.twin;
+            let twin = self.call(GetTwin { identity: identity.clone() }).await?.twin;
             let patch = match change.clone() {
                 SectionChange::Patch(patch) => patch,
                 SectionChange::Replace(values) => difference(&twin.desired.values, values),
             };
             let update = TwinUpdate { tags: None, desired: Some(SectionChange::Patch(patch)) };
-            match self.update_twin(&identity, update, IfMatch::Tags(vec![twin.etag()])).await {
+            let if_match = IfMatch::Tags(vec![twin.etag()]);
+            match self.call(UpdateTwin { identity: identity.clone(), update, if_match }).await {
                 Err(HubError::PreconditionFailed { .. }) => {}
                 other => return other.map(drop),
             }

@@ -39,7 +39,6 @@ struct ConfigurationDocument {
 impl HubState {
     /// Loads the configurations from the applied records.
     pub(super) fn refresh_configurations(&self) -> Result<(), HubError> {
-        let _one_at_a_time = self.refreshing();
         let all = self.configuration_documents()?;
         let all = all.iter().filter_map(|document| document.stored.configuration.as_ref());
         self.facts().configurations.store(Arc::new(Configurations::new(all)));
@@ -172,7 +171,10 @@ impl Leader {
     /// The metrics of a configuration, which are at most a few seconds old. Metrics that take longer to calculate are
     /// missing at first.
     pub async fn configuration_results(&self, configuration: &Configuration) -> MetricResults {
-        self.state.counts().results(self, configuration).await
+        match self.system() {
+            Ok(system) => system.counts.results(self, configuration).await,
+            Err(_) => MetricResults::default(),
+        }
     }
 }
 

@@ -3,12 +3,13 @@
 //! A twin that changes is updated by its actor. The rollout handles all other twins. It reads only twins that a
 //! configuration targets or was applied to, and activates only the actors of twins that need an update. The document of
 //! the configuration shows whether the rollout is complete. If the node stops before that, the rollout starts again,
-//! and skips twins that are already up to date. At every start, all configurations are rolled out, because some twins
-//! may have changed just before the node stopped.
+//! and skips twins that are already up to date. After leaders have moved, all configurations are rolled out, because some
+//! twins may have changed just before.
 
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use ironhub_api::requests::steps::ConfigureTwin;
 use ironhub_api::views::Cursor;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
@@ -29,26 +30,21 @@ const UPDATES_AT_ONCE: usize = 16;
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 impl Leader {
-    /// Loads the configurations and starts the rollout task. Called at the start, before clients connect.
-    pub(crate) fn start_configurations(&self) -> Result<(), HubError> {
-        self.state.refresh_configurations()?;
-        actix_rt::spawn(self.clone().keep_rolled_out());
-        Ok(())
-    }
-
-    async fn keep_rolled_out(self) {
+    /// Rolls out changed configurations, until dropped.
+    pub(crate) async fn keep_rolled_out(&self) {
         let mut changes = self.watch_documents(DocumentKind::Configuration);
-        let mut is_first = true;
+        let mut moved = Box::pin(self.wait_for_moves());
+        let mut everything = true;
         loop {
             changes.mark_unchanged();
-            let done = self.roll_out_all(is_first).await;
-            match done {
-                Ok(()) => {
-                    is_first = false;
-                    if changes.changed().await.is_err() {
-                        return;
+            match self.roll_out_all(everything).await {
+                Ok(()) => tokio::select! {
+                    _ = changes.changed() => everything = false,
+                    () = &mut moved => {
+                        moved.set(self.wait_for_moves());
+                        everything = true;
                     }
-                }
+                },
                 Err(HubError::ShuttingDown) => return,
                 Err(error) => {
                     tracing::warn!(%error, "failed to roll out a configuration; it will be retried");
@@ -65,11 +61,12 @@ impl Leader {
                 continue;
             }
             let id = document.stored.id.clone();
+            // A leader that does not know the configuration yet would find nothing to do.
+            self.spread_facts().await?;
             meters::set_rolling_out(true);
             let done = self.roll_out(&document).await;
             meters::set_rolling_out(false);
-            done?;
-            if !document.stored.rolled_out {
+            if done? && !document.stored.rolled_out {
                 tracing::info!(%id, "configuration rolled out");
                 self.mark_rolled_out(document).await?;
             }
@@ -98,43 +95,51 @@ impl Leader {
         }
     }
 
-    async fn roll_out(&self, document: &ConfigurationDocument) -> Result<(), HubError> {
+    /// Returns whether it has reached all partitions.
+    async fn roll_out(&self, document: &ConfigurationDocument) -> Result<bool, HubError> {
+        let mut is_complete = true;
         if let Some(configuration) = &document.stored.configuration {
             let target = configuration_target(configuration).map_err(internal_error)?;
-            self.visit(&target).await?;
+            is_complete &= self.visit(&target).await?;
         }
         // Twins to which the configuration was applied but which may no longer be targets.
         let text = format!("IS_DEFINED(configurations.[[{}]].status)", document.stored.id);
         for source in [Source::Devices, Source::Modules] {
             let condition = Condition::parse(&text, Dialect::Rows(source));
             let condition = condition.map_err(internal_error)?;
-            self.visit(&Target::Where(source, condition)).await?;
+            is_complete &= self.visit(&Target::Where(source, condition)).await?;
         }
-        Ok(())
+        Ok(is_complete)
     }
 
     /// Updates all twins of the target. If some fail, the others are still updated, and the first error is returned.
-    async fn visit(&self, target: &Target) -> Result<(), HubError> {
+    /// Returns whether it has reached all partitions.
+    async fn visit(&self, target: &Target) -> Result<bool, HubError> {
+        let mut is_complete = true;
+        let queries = self.current_queries().await;
         let mut after = None;
         let mut outcome = Ok(());
         loop {
-            let (found, next) = match self.queries().targets(target, after, PAGE).await {
-                // The rollout continues with the next partition. This one gets everything at the start of the hub that
-                // follows when it has a leader again. Its id is the index of the next one.
-                Err(HubError::NoLeader { partition }) => {
+            let (found, next) = match queries.targets(target, after, PAGE).await {
+                // The rollout continues with the next partition. This one gets everything when it has a leader
+                // again. Its id is the index of the next one.
+                Err(HubError::NoLeader { partition })
+                    if partition > 0 && self.state.links.leaders.get(partition).is_none() =>
+                {
+                    is_complete = false;
                     (Vec::new(), Some(Cursor { partition, after: None }))
                 }
                 targets => targets?,
             };
             let results: Vec<_> = stream::iter(self.outdated_twins(found).await?)
-                .map(|identity| self.configure(identity))
+                .map(|identity| self.call(ConfigureTwin { identity }))
                 .buffer_unordered(UPDATES_AT_ONCE)
                 .collect()
                 .await;
             outcome = results.into_iter().fold(outcome, Result::and);
             after = next;
             if after.is_none() {
-                return outcome;
+                return outcome.map(|()| is_complete);
             }
         }
     }
@@ -146,7 +151,7 @@ impl Leader {
         let state = self.state.clone();
         run_blocking(move || {
             identities.retain(|identity| {
-                let context = state.directory(&identity.device).context();
+                let context = state.context(&identity.device);
                 // If the twin cannot be read, the update will return the error.
                 !context.is_configured(identity).unwrap_or(false)
             });
@@ -155,7 +160,7 @@ impl Leader {
         .await
     }
 
-    async fn configure(&self, identity: IdentityId) -> Result<(), HubError> {
+    pub(in crate::leader) async fn configure(&self, identity: IdentityId) -> Result<(), HubError> {
         let configured = match self.existing_actor(&identity.device) {
             Ok(handle) => {
                 let module = identity.module;

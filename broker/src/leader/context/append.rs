@@ -55,14 +55,14 @@ impl EventContext {
 }
 
 impl PartitionContext {
-    /// Proposes a batch of messages from one sender. `reply` resolves when the messages are durable and applied in all
+    /// Proposes a batch of messages from one sender. `done` is called when the messages are durable and applied in all
     /// logs to which they are routed. `admission` is released then.
     pub(crate) fn append(
         &self,
         origin: &Origin,
         messages: &[D2cMessage],
         admission: Option<Admission>,
-        reply: oneshot::Sender<Result<(), HubError>>,
+        done: impl FnOnce(Result<(), HubError>) + Send + 'static,
     ) {
         let count = messages.len() as u64;
         let (mut spans, traced) = ironhub_traces::store(self.number(), origin, messages);
@@ -78,8 +78,7 @@ impl PartitionContext {
             }
             drop(spans);
             drop(admission);
-            // A session that has ended does not wait for its acknowledgements.
-            let _ = reply.send(result);
+            done(result);
         });
     }
 
@@ -120,14 +119,9 @@ impl PartitionContext {
     pub(crate) fn append_event(
         &self,
         event: EventContext,
-        reply: oneshot::Sender<Result<(), HubError>>,
+        done: impl FnOnce(Result<(), HubError>) + Send + 'static,
     ) {
-        self.append(&event.origin, &[event.message], None, reply);
-    }
-
-    /// Whether a route selects job events.
-    pub(crate) fn routes_job_events(&self) -> bool {
-        self.facts().routes.load().table().is_routed(MessageSource::JobLifecycle)
+        self.append(&event.origin, &[event.message], None, done);
     }
 
     /// Stores the event about the status of a job in all logs to which it is routed. Returns when the event is durable.
@@ -142,7 +136,8 @@ impl PartitionContext {
         let message = HubEvent { hub, identity, now, correlation_id }.job(job);
         let event = EventContext::new(identity, MessageSource::JobLifecycle, message, now, None);
         let (reply, stored) = oneshot::channel();
-        self.append_event(event, reply);
+        // Sending fails if the caller no longer waits.
+        self.append_event(event, |result| drop(reply.send(result)));
         stored.await.map_err(|_| HubError::ShuttingDown)?
     }
 

@@ -11,6 +11,7 @@ use ironhub_domain::time::UnixMs;
 use super::configurations::Configurations;
 use super::disk_share::DiskShares;
 use super::gateway_changes::GatewayChanges;
+use super::lease::FactsLease;
 use super::routes::Routes;
 use crate::config::LiveSettings;
 use crate::net::ClientMemory;
@@ -27,6 +28,7 @@ pub(crate) struct NodeCondition {
     pub(crate) disk: Arc<DiskShares>,
     /// Other nodes of the hub may know only the [previous format](crate::leader::previous_format).
     pub(crate) old_nodes: Arc<AtomicBool>,
+    pub(crate) lease: Arc<FactsLease>,
 }
 
 impl NodeCondition {

@@ -13,32 +13,55 @@ use tokio::sync::oneshot;
 
 use super::facts::NodeFacts;
 use super::in_flight::Budget;
+use super::recent_activity::FetchActivity;
 use super::recent_activity::RecentActivity;
+use super::resumes::Resumes;
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, commands, records};
 
-/// A partition, from the view of its device actors.
+/// A partition in one term of this node as its leader, from the view of its device actors. If another node leads, it can only
+/// be read.
 pub(crate) struct PartitionContext {
     partition: Partition,
     store: Arc<dyn StateStore>,
     facts: Arc<NodeFacts>,
     budget: Arc<Budget>,
     recent_activity: Arc<RecentActivity>,
+    resumes: Resumes,
 }
 
 impl PartitionContext {
+    /// With `awaits_sessions`, sessions of a former leader may still attach.
     pub(crate) fn new(
         partition: Partition,
         store: Arc<dyn StateStore>,
         facts: Arc<NodeFacts>,
+        awaits_sessions: bool,
     ) -> Arc<Self> {
+        let resumes = Resumes::new(awaits_sessions);
+        let recent_activity = Arc::default();
+        Arc::new(Self { partition, store, facts, budget: Arc::default(), recent_activity, resumes })
+    }
+
+    /// The context for one query, which reads `store`, and gets the recent activity from the leader.
+    pub(crate) fn for_query(&self, store: Arc<dyn StateStore>, fetch: FetchActivity) -> Arc<Self> {
         Arc::new(Self {
-            partition,
+            partition: self.partition.clone(),
             store,
-            facts,
-            budget: Arc::default(),
-            recent_activity: Arc::default(),
+            facts: self.facts.clone(),
+            budget: self.budget.clone(),
+            recent_activity: Arc::new(RecentActivity::of_leader(fetch)),
+            resumes: Resumes::new(true),
         })
+    }
+
+    pub(crate) fn resumes(&self) -> &Resumes {
+        &self.resumes
+    }
+
+    /// Whether an identity whose record says "connected" may have a session that has not attached yet.
+    pub(crate) fn awaits_sessions(&self) -> bool {
+        self.resumes.are_awaited()
     }
 
     pub(crate) fn facts(&self) -> &NodeFacts {
@@ -50,7 +73,7 @@ impl PartitionContext {
     }
 
     /// The partition number that clients see, starting at 0.
-    pub(super) fn number(&self) -> u32 {
+    pub(crate) fn number(&self) -> u32 {
         // Group 0 is the system partition.
         self.partition.group().0.saturating_sub(1)
     }

@@ -9,25 +9,51 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 
 /// The recent activity of a partition. Each entry belongs to an active identity, so their number is bounded.
 #[derive(Default)]
-pub(crate) struct RecentActivity(Mutex<HashMap<IdentityId, Arc<AtomicU64>>>);
+pub(crate) struct RecentActivity {
+    times: Mutex<HashMap<IdentityId, Arc<AtomicU64>>>,
+    /// Set if another node leads.
+    fetch: Option<FetchActivity>,
+}
+
+/// Asks the leader for the recent activity of some identities. Blocks.
+pub(crate) type FetchActivity =
+    Box<dyn Fn(Vec<IdentityId>) -> Result<Vec<(IdentityId, UnixMs)>, HubError> + Send + Sync>;
 
 impl RecentActivity {
+    pub(super) fn of_leader(fetch: FetchActivity) -> Self {
+        Self { times: Mutex::default(), fetch: Some(fetch) }
+    }
+
+    /// Makes [`Self::last_activity`] current for these identities. Blocks if another node leads.
+    pub(crate) fn load(
+        &self,
+        identities: impl Iterator<Item = IdentityId>,
+    ) -> Result<(), HubError> {
+        let Some(fetch) = &self.fetch else { return Ok(()) };
+        let identities: Vec<_> = identities.collect();
+        let times = if identities.is_empty() { Vec::new() } else { fetch(identities)? };
+        *self.times.lock() =
+            times.into_iter().map(|(id, at)| (id, Arc::new(at.0.into()))).collect();
+        Ok(())
+    }
+
     /// Adds an identity. Queries use its time until the returned guard is dropped.
     pub(crate) fn insert(self: &Arc<Self>, identity: IdentityId, at: UnixMs) -> UnsavedActivity {
         let last = Arc::new(AtomicU64::new(at.0));
-        self.0.lock().insert(identity.clone(), last.clone());
+        self.times.lock().insert(identity.clone(), last.clone());
         UnsavedActivity { recent_activity: self.clone(), identity, last }
     }
 
     /// The last activity of the identity, or `None` if its record is up to date.
     pub(crate) fn last_activity(&self, identity: &IdentityId) -> Option<UnixMs> {
-        let activity = self.0.lock();
+        let activity = self.times.lock();
         activity.get(identity).map(|last| UnixMs(last.load(Ordering::Relaxed)))
     }
 }
@@ -47,7 +73,7 @@ impl UnsavedActivity {
 
 impl Drop for UnsavedActivity {
     fn drop(&mut self) {
-        let mut activity = self.recent_activity.0.lock();
+        let mut activity = self.recent_activity.times.lock();
         // A newer message may have replaced the entry while the record was written.
         if activity.get(&self.identity).is_some_and(|last| Arc::ptr_eq(last, &self.last)) {
             activity.remove(&self.identity);

@@ -13,6 +13,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Health;
+use crate::leader::calls::RETRY_PAUSE;
+use crate::leader::context::FactsLease;
 use crate::leader::run_blocking;
 use crate::partition::reader::hub_error;
 use crate::partition::{EventReader, Partition, commands, records, retention};
@@ -31,6 +33,7 @@ pub(super) struct EndpointLog {
     pub(super) reader: EventReader,
     pub(super) store: Arc<dyn StateStore>,
     pub(super) health: Health,
+    lease: Arc<FactsLease>,
     /// The first event that was not delivered yet. Also read by the task that updates the backlog.
     pub(super) next: Arc<AtomicU64>,
     watch: watch::Receiver<EventLog>,
@@ -46,6 +49,7 @@ impl EndpointLog {
         reader: EventReader,
         store: Arc<dyn StateStore>,
         health: Health,
+        lease: Arc<FactsLease>,
     ) -> Self {
         Self {
             endpoint: endpoint.to_owned(),
@@ -54,6 +58,7 @@ impl EndpointLog {
             reader,
             store,
             health,
+            lease,
             next: Arc::default(),
             saved: 0,
             saved_at: Instant::now(),
@@ -61,10 +66,8 @@ impl EndpointLog {
         }
     }
 
-    /// Waits until this node leads the partition, and loads the stored cursor.
-    pub(super) async fn open(&mut self) -> Result<(), HubError> {
-        self.partition.led().await?;
-        self.partition.read_barrier().await?;
+    /// Loads the stored cursor.
+    pub(super) fn open(&mut self) -> Result<(), HubError> {
         self.saved = self.cursor()?;
         self.next.store(self.saved, Ordering::Relaxed);
         Ok(())
@@ -136,6 +139,14 @@ impl EndpointLog {
         self.reader.bounds()
     }
 
+    /// Waits while this node has no contact with the majority. The next leader may be delivering these events, or the endpoint
+    /// may have been deleted. The task is then ended.
+    pub(super) async fn wait_for_permission(&self) {
+        while !self.partition.is_led() || !self.lease.is_valid() {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
     /// Returns events from `from` on; see [`EventReader::read`].
     pub(super) async fn read(
         &self,
@@ -143,10 +154,7 @@ impl EndpointLog {
         bytes_max: usize,
         events_max: usize,
     ) -> Result<Vec<Event>, HubError> {
-        // A node that was paused must not deliver what the next leader delivers.
-        if !self.partition.is_led() {
-            return Err(HubError::NoLeader { partition: self.partition.group().0 });
-        }
+        self.wait_for_permission().await;
         let reader = self.reader.clone();
         run_blocking(move || reader.read(from, bytes_max, events_max)).await?
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ironhub_api::requests::nodes::EndpointHealth;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ use crate::metrics::delivery as meters;
 /// Delivery counters of all endpoints since the start of this node. They are not stored. Cheap to clone.
 #[derive(Clone)]
 pub struct Health {
-    records: Arc<Mutex<BTreeMap<String, Record>>>,
+    records: Arc<Mutex<BTreeMap<String, EndpointHealth>>>,
     since: UnixMs,
 }
 
@@ -24,23 +25,8 @@ impl Default for Health {
     }
 }
 
-/// The counters of one endpoint. There are at most as many as endpoints in the routing document.
-#[derive(Default)]
-struct Record {
-    delivered: u64,
-    retried: u64,
-    dead_lettered: u64,
-    dropped: u64,
-    succeeded: Option<UnixMs>,
-    failed: Option<(UnixMs, String)>,
-    /// Number of waiting messages, by partition.
-    backlog: BTreeMap<u32, u64>,
-    /// Partitions whose last attempt failed.
-    failing: std::collections::BTreeSet<u32>,
-}
-
 impl Health {
-    fn of<T>(&self, endpoint: &str, change: impl FnOnce(&mut Record) -> T) -> T {
+    fn of<T>(&self, endpoint: &str, change: impl FnOnce(&mut EndpointHealth) -> T) -> T {
         change(self.records.lock().entry(endpoint.to_ascii_lowercase()).or_default())
     }
 
@@ -50,7 +36,7 @@ impl Health {
         self.of(endpoint, |record| {
             record.delivered += count;
             record.succeeded = Some(now);
-            record.failing.remove(&partition);
+            record.failing.retain(|it| *it != partition);
         });
     }
 
@@ -60,7 +46,9 @@ impl Health {
         self.of(endpoint, |record| {
             record.retried += 1;
             record.failed = Some((now, why.to_owned()));
-            record.failing.insert(partition);
+            if !record.failing.contains(&partition) {
+                record.failing.push(partition);
+            }
         });
     }
 
@@ -76,13 +64,19 @@ impl Health {
         self.of(endpoint, |record| record.dropped += count);
     }
 
-    /// Sets the number of waiting messages of a partition.
-    pub(super) fn waiting(&self, endpoint: &str, partition: u32, count: u64) {
+    /// Sets the number of waiting messages of a partition, or `None` when this node no longer delivers them.
+    pub(super) fn waiting(&self, endpoint: &str, partition: u32, count: Option<u64>) {
         let all = self.of(endpoint, |record| {
             if record.backlog.is_empty() {
                 meters::init_counters(endpoint);
             }
-            record.backlog.insert(partition, count);
+            match count {
+                Some(count) => drop(record.backlog.insert(partition, count)),
+                None => {
+                    record.backlog.remove(&partition);
+                    record.failing.retain(|it| *it != partition);
+                }
+            }
             record.backlog.values().sum()
         });
         meters::backlog(endpoint, all);
@@ -104,31 +98,37 @@ impl Health {
         self.keep(|_| false);
     }
 
-    /// The health of an endpoint, with the member names of Azure Resource Manager and some additional ones.
-    /// `healthStatus` is `healthy`, `unhealthy` (the last attempt of a partition failed) or `unknown` (there was no
-    /// attempt yet, or the endpoint is an event log).
-    pub fn report(&self, endpoint: &str) -> Value {
-        self.of(endpoint, |record| {
-            let last_attempt = record.succeeded.max(record.failed.as_ref().map(|(at, _)| *at));
-            let status = match last_attempt {
-                None => "unknown",
-                Some(_) if record.failing.is_empty() => "healthy",
-                Some(_) => "unhealthy",
-            };
-            json!({
-                "endpointId": endpoint,
-                "healthStatus": status,
-                "lastKnownError": record.failed.as_ref().map(|(_, why)| why),
-                "lastKnownErrorTime": record.failed.as_ref().map(|(at, _)| at.iso8601()),
-                "lastSuccessfulSendAttemptTime": record.succeeded.map(UnixMs::iso8601),
-                "lastSendAttemptTime": last_attempt.map(UnixMs::iso8601),
-                "backlog": record.backlog.values().sum::<u64>(),
-                "delivered": record.delivered,
-                "failedAttempts": record.retried,
-                "deadLettered": record.dead_lettered,
-                "dropped": record.dropped,
-                "countingSince": self.since.iso8601(),
-            })
+    /// The counters of an endpoint.
+    pub(crate) fn get(&self, endpoint: &str) -> EndpointHealth {
+        let record = self.records.lock().get(&endpoint.to_ascii_lowercase()).cloned();
+        EndpointHealth { since: self.since, ..record.unwrap_or_default() }
+    }
+
+    /// The health of an endpoint from the counters of all nodes, with the member names of Azure Resource Manager and some
+    /// additional ones. `healthStatus` is `healthy`, `unhealthy` (the last attempt of a partition failed) or `unknown` (there was
+    /// no attempt yet, or the endpoint is an event log).
+    pub fn report(endpoint: &str, nodes: &[EndpointHealth]) -> Value {
+        let succeeded = nodes.iter().filter_map(|node| node.succeeded).max();
+        let failed = nodes.iter().filter_map(|node| node.failed.as_ref()).max();
+        let last_attempt = succeeded.max(failed.map(|(at, _)| *at));
+        let status = match last_attempt {
+            None => "unknown",
+            Some(_) if nodes.iter().all(|node| node.failing.is_empty()) => "healthy",
+            Some(_) => "unhealthy",
+        };
+        json!({
+            "endpointId": endpoint,
+            "healthStatus": status,
+            "lastKnownError": failed.map(|(_, why)| why),
+            "lastKnownErrorTime": failed.map(|(at, _)| at.iso8601()),
+            "lastSuccessfulSendAttemptTime": succeeded.map(UnixMs::iso8601),
+            "lastSendAttemptTime": last_attempt.map(UnixMs::iso8601),
+            "backlog": nodes.iter().flat_map(|node| node.backlog.values()).sum::<u64>(),
+            "delivered": nodes.iter().map(|node| node.delivered).sum::<u64>(),
+            "failedAttempts": nodes.iter().map(|node| node.retried).sum::<u64>(),
+            "deadLettered": nodes.iter().map(|node| node.dead_lettered).sum::<u64>(),
+            "dropped": nodes.iter().map(|node| node.dropped).sum::<u64>(),
+            "countingSince": nodes.iter().map(|node| node.since).max().map(UnixMs::iso8601),
         })
     }
 }
@@ -141,7 +141,7 @@ mod tests {
     fn an_endpoint_is_unhealthy_while_the_last_attempt_of_a_partition_failed() {
         let health = Health::default();
         let check = |status: &str| {
-            assert_eq!(health.report("Hook")["healthStatus"], status);
+            assert_eq!(Health::report("Hook", &[health.get("Hook")])["healthStatus"], status);
         };
         check("unknown");
         health.count_failure("hook", 0, "503", UnixMs(1));
@@ -150,10 +150,10 @@ mod tests {
         check("unhealthy");
         health.count_delivered("hook", 0, 2, UnixMs(3));
         check("healthy");
-        health.waiting("hook", 0, 7);
-        health.waiting("hook", 1, 1);
-        health.waiting("hook", 0, 4);
-        let report = health.report("hook");
+        health.waiting("hook", 0, Some(7));
+        health.waiting("hook", 1, Some(1));
+        health.waiting("hook", 0, Some(4));
+        let report = Health::report("hook", &[health.get("hook")]);
         assert_eq!(report["delivered"], 5);
         assert_eq!(report["failedAttempts"], 1);
         assert_eq!(report["backlog"], 5);

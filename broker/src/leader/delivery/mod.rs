@@ -3,7 +3,7 @@
 //! Each endpoint has one task for each partition that this node leads. A slow endpoint or partition therefore does not
 //! delay others. It does not delay acknowledgements either, because messages are acknowledged when they are stored in
 //! the log. A task reads the log from its cursor on, delivers the events, advances the cursor and deletes delivered
-//! events. If a node stops, events after the stored cursor are delivered again, so each event is delivered at least
+//! events. If the leader moves, events after the stored cursor are delivered again, so each event is delivered at least
 //! once. See also `endpoint_log.rs`, `webhook.rs` and `storage.rs`; docs/ROUTING.md describes the behavior for users.
 
 mod attempts;
@@ -21,15 +21,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ironhub_cluster::storage::StateStore;
 use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::{Endpoint, EndpointKind};
 use tokio::task::JoinHandle;
 
 use crate::blob::Storage;
-use crate::leader::context::{NodeFacts, Routes};
+use crate::leader::HubState;
+use crate::leader::context::Routes;
 use crate::outbound::Outbound;
-use crate::partition::{EventReader, Partition, Watermarks};
+use crate::partition::{EventReader, Partition};
 use endpoint_log::EndpointLog;
 pub use health::Health;
 use storage::BlobTarget;
@@ -39,13 +39,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Everything that the delivery tasks need.
 pub(crate) struct Deliveries {
-    pub(crate) facts: Arc<NodeFacts>,
-    /// The device partitions.
-    pub(crate) partitions: Vec<Partition>,
-    pub(crate) store: Arc<dyn StateStore>,
-    pub(crate) watermarks: Watermarks,
+    pub(crate) state: Arc<HubState>,
     pub(crate) blobs: Arc<Storage>,
-    pub(crate) health: Health,
     /// The rules for outgoing requests.
     pub(crate) outbound: Outbound,
 }
@@ -66,6 +61,8 @@ struct RunningTasks {
 
 struct Task {
     partition: u32,
+    /// The partition in the term for which the task was started.
+    scope: Partition,
     reader: EventReader,
     next: Arc<AtomicU64>,
     handle: JoinHandle<()>,
@@ -78,55 +75,69 @@ impl Drop for Task {
 }
 
 impl Deliveries {
-    /// Runs the delivery tasks and follows changes of the routes, until dropped.
+    /// Runs the delivery tasks and follows changes of the routes and leaders, until dropped.
     pub(crate) async fn run(self) {
         let mut running: HashMap<Stream, RunningTasks> = HashMap::new();
         let mut followed: Option<Arc<Routes>> = None;
+        let mut leaders = self.state.links.leaders.watch();
         loop {
-            let routes = self.facts.routes.load_full();
+            let routes = self.state.facts().routes.load_full();
             if !followed.as_ref().is_some_and(|known| Arc::ptr_eq(known, &routes)) {
                 self.follow(&routes, &mut running);
                 followed = Some(routes);
             }
-            for RunningTasks { config, tasks } in running.values() {
+            for RunningTasks { config, tasks } in running.values_mut() {
+                self.follow_leaders(config, tasks);
                 for task in tasks {
                     let log = task.reader.bounds();
                     let next = task.next.load(Ordering::Relaxed).max(log.first_sequence);
                     let waiting = log.next_sequence.saturating_sub(next);
-                    self.health.waiting(&config.endpoint.name, task.partition, waiting);
+                    self.state.health.waiting(&config.endpoint.name, task.partition, Some(waiting));
                 }
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            let _ = tokio::time::timeout(CHECK_INTERVAL, leaders.changed()).await;
         }
     }
 
     fn follow(&self, routes: &Routes, running: &mut HashMap<Stream, RunningTasks>) {
         let configs = configs(routes);
-        running.retain(|stream, running| configs.get(stream) == Some(&running.config));
+        for (_, ended) in running.extract_if(|stream, it| configs.get(stream) != Some(&it.config)) {
+            for task in &ended.tasks {
+                self.state.health.waiting(&ended.config.endpoint.name, task.partition, None);
+            }
+        }
         for (stream, config) in configs {
-            running
-                .entry(stream)
-                .or_insert_with(|| RunningTasks { tasks: self.begin(&config), config });
+            running.entry(stream).or_insert(RunningTasks { tasks: Vec::new(), config });
         }
         let endpoints = routes.table().endpoints();
-        self.health.keep(|name| endpoints.iter().any(|e| e.name.eq_ignore_ascii_case(name)));
+        self.state.health.keep(|name| endpoints.iter().any(|e| e.name.eq_ignore_ascii_case(name)));
     }
 
-    fn begin(&self, config: &DeliveryConfig) -> Vec<Task> {
-        let led = self.partitions.iter().filter(|partition| partition.has_lead());
-        led.filter_map(|partition| self.start_task(config, partition)).collect()
+    /// Ends the tasks of terms that have ended, and starts those of new ones.
+    fn follow_leaders(&self, config: &DeliveryConfig, tasks: &mut Vec<Task>) {
+        for ended in tasks.extract_if(.., |task| !task.scope.has_lead()) {
+            self.state.health.waiting(&config.endpoint.name, ended.partition, None);
+        }
+        for directory in self.state.directories() {
+            let context = directory.context();
+            let has_task = tasks.iter().any(|task| task.partition == context.number());
+            if context.partition().has_lead() && !has_task {
+                tasks.extend(self.start_task(config, context.partition()));
+            }
+        }
     }
 
     fn start_task(&self, config: &DeliveryConfig, partition: &Partition) -> Option<Task> {
-        let watermark = self.watermarks.subscribe(partition.group(), config.stream)?;
-        let store = self.store.clone();
+        let watermark = self.state.watermarks.subscribe(partition.group(), config.stream)?;
+        let store = self.state.shared_store();
         let reader = EventReader::new(store.clone(), partition.group(), config.stream, watermark);
         let endpoint_log = EndpointLog::new(
             &config.endpoint.name,
             partition.clone(),
             reader.clone(),
             store,
-            self.health.clone(),
+            self.state.health.clone(),
+            self.state.facts().condition.lease.clone(),
         );
         let number = endpoint_log.number();
         let next = endpoint_log.next.clone();
@@ -141,13 +152,13 @@ impl Deliveries {
                 ))
             }
             EndpointKind::Storage(settings) => {
-                let hub = self.facts.hub_name().to_owned();
+                let hub = self.state.facts().hub_name().to_owned();
                 let target = BlobTarget { blobs: self.blobs.clone(), hub };
                 tokio::spawn(storage::run(endpoint_log, settings.clone(), target))
             }
             EndpointKind::EventLog => return None,
         };
-        Some(Task { partition: number, reader, next, handle })
+        Some(Task { partition: number, scope: partition.clone(), reader, next, handle })
     }
 }
 

@@ -46,7 +46,7 @@ enum WriteError {
 
 /// Writes blobs until dropped.
 pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, target: BlobTarget) {
-    while let Err(error) = endpoint_log.open().await {
+    while let Err(error) = endpoint_log.open() {
         tracing::warn!(endpoint = endpoint_log.endpoint, %error, "failed to start deliveries; they will be retried");
         tokio::time::sleep(HUB_PAUSE).await;
     }

@@ -23,7 +23,7 @@ pub(super) async fn run(
     dead_letters: Option<Stream>,
     outbound: Outbound,
 ) {
-    while let Err(error) = endpoint_log.open().await {
+    while let Err(error) = endpoint_log.open() {
         tracing::warn!(endpoint = endpoint_log.endpoint, %error, "failed to start deliveries; they will be retried");
         tokio::time::sleep(HUB_PAUSE).await;
     }
@@ -64,6 +64,7 @@ async fn deliver(
     mut events: Vec<Event>,
 ) {
     loop {
+        endpoint_log.wait_for_permission().await;
         // Expired events are not sent again.
         endpoint_log.skip_old();
         events.retain(|event| event.sequence >= endpoint_log.next());

@@ -7,9 +7,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use super::Leader;
 use crate::device_log::{self, Cause, Event, Report};
-use crate::leader::LocalSession;
-use crate::leader::actor::{ConnectRequest, GatewayKey, GatewayLogin};
-use crate::metrics::device as meters;
+use crate::leader::actor::{GatewayKey, GatewayLogin};
 
 impl Leader {
     /// Verifies that the credentials are those of an edge device.
@@ -30,42 +28,38 @@ impl Leader {
         Ok(login)
     }
 
-    /// Like [`Leader::connect`], but with the login of an adapter instead of the credentials of the identity, which must
-    /// be below the adapter's edge device.
-    pub async fn connect_below(
+    /// Returns the login with which an adapter connects an identity, which must be below the adapter's edge device.
+    pub(in crate::leader) async fn check_adapter(
         &self,
-        request: ConnectRequest,
+        identity: &IdentityId,
         adapter: &EdgeDeviceLogin,
-    ) -> Result<LocalSession, HubError> {
-        let protocol = request.protocol;
-        let model_id = request.model_id.clone();
-        let identity = request.identity.clone();
-        let client = request.credentials.client;
-        let opened = async {
-            self.check_admits_sessions()?;
-            let login = gateway_login(adapter)?;
-            if !self.may_connect(&request.identity, login.key).await? {
-                let why = format!("{} is not below {}", request.identity, adapter.device);
-                return Err(HubError::Unauthorized(why));
-            }
-            self.open_with(request, Some(login)).await
-        };
-        match opened.await {
-            Ok((handle, connected, _)) => {
-                Ok(LocalSession { handle, connected, model_id, gateway: None })
-            }
-            Err(error) => {
-                meters::login_refused(protocol, error.label());
-                let report = match &error {
-                    HubError::Unauthorized(why) => {
-                        Report::new(Event::ConnectionRefused, Cause::GatewayNotPermitted, why)
-                    }
-                    error => device_log::report_error(Event::ConnectionRefused, error),
-                };
-                self.record_claim(report.with_identity(identity).with_client(client));
-                Err(error)
-            }
+    ) -> Result<GatewayLogin, HubError> {
+        let login = gateway_login(adapter)?;
+        if !self.may_connect(identity, login.key).await? {
+            return Err(HubError::Unauthorized(format!(
+                "{identity} is not below {}",
+                adapter.device
+            )));
         }
+        Ok(login)
+    }
+
+    /// Writes the refused connect of an adapter to the device log.
+    pub(in crate::leader) fn record_adapter(
+        &self,
+        identity: IdentityId,
+        credentials: &Credentials,
+        error: &HubError,
+    ) {
+        let report = match error {
+            HubError::Unauthorized(why) => {
+                Report::new(Event::ConnectionRefused, Cause::GatewayNotPermitted, why)
+            }
+            // The node of the adapter tries again.
+            HubError::NoLeader { .. } => return,
+            error => device_log::report_error(Event::ConnectionRefused, error),
+        };
+        self.record_claim(report.with_identity(identity).with_client(credentials.client));
     }
 }
 

@@ -9,6 +9,9 @@ mod parents;
 mod review;
 mod scope;
 
+use ironhub_api::requests::registry::{GetDevice, GetModule};
+use ironhub_api::requests::steps::{CheckCredential, VerifyCredentials};
+use ironhub_api::views::ModuleView;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{CredentialMark, SasToken};
 use ironhub_domain::device::DeviceIdentity;
@@ -56,7 +59,7 @@ impl Leader {
     ) -> Result<Option<GatewayAccess>, HubError> {
         let access = self.gateway_access(identity, credentials).await?;
         if let (Some(_), Some(module)) = (&access, &identity.module) {
-            self.module(&identity.device, module).await?;
+            self.get_module(&identity.device, module).await?;
         }
         Ok(access)
     }
@@ -112,8 +115,9 @@ impl Leader {
         credentials: &Credentials,
     ) -> Result<GatewayAccess, HubError> {
         let gateway = IdentityId::module(device, ModuleId::new(EDGE_HUB)?);
-        let edge_hub = self.existing_actor(&gateway.device)?;
-        let connected = edge_hub.authenticate(gateway.module.clone(), credentials.clone()).await?;
+        let verify =
+            VerifyCredentials { identity: gateway.clone(), credentials: credentials.clone() };
+        let connected = self.call(verify).await?;
         let key = gateway_key(&gateway.device, connected.credential)?;
         let login = GatewayLogin { key, expires: connected.token_expires };
         Ok(GatewayAccess { gateway, connected, login })
@@ -132,9 +136,10 @@ impl Leader {
             return Ok(false);
         };
         if let Some(credential) = key.device_credential() {
-            return Ok(self.is_valid(&IdentityId::device(gateway.clone()), credential));
+            let identity = IdentityId::device(gateway.clone());
+            return self.call(CheckCredential { identity, credential }).await;
         }
-        match self.module(gateway, &ModuleId::new(EDGE_HUB)?).await {
+        match self.get_module(gateway, &ModuleId::new(EDGE_HUB)?).await {
             Ok(edge_hub) => Ok(key.is_one_of(&edge_hub.identity.keys())),
             Err(HubError::DeviceNotFound(_) | HubError::ModuleNotFound(_)) => Ok(false),
             Err(error) => Err(error),
@@ -178,8 +183,17 @@ impl Leader {
         Ok(ancestors)
     }
 
+    /// Asks the leader of a device for one of its modules.
+    pub(super) async fn get_module(
+        &self,
+        device: &DeviceId,
+        module: &ModuleId,
+    ) -> Result<ModuleView, HubError> {
+        self.call(GetModule { device: device.clone(), module: module.clone() }).await
+    }
+
     async fn record(&self, device: &DeviceId) -> Result<Option<DeviceIdentity>, HubError> {
-        match self.identity(device).await {
+        match self.call(GetDevice { device: device.clone() }).await {
             Ok(view) => Ok(Some(view.identity)),
             Err(HubError::DeviceNotFound(_)) => Ok(None),
             Err(error) => Err(error),

@@ -15,11 +15,11 @@ impl Leader {
     pub(in crate::leader) async fn lock_hierarchy(
         &self,
         request: &DeviceRequest,
-    ) -> Option<MutexGuard<'_, ()>> {
+    ) -> Result<Option<MutexGuard<'_, ()>>, HubError> {
         if !request.iot_edge || parent(request).is_none() {
-            return None;
+            return Ok(None);
         }
-        Some(self.state.hierarchy().lock().await)
+        Ok(Some(self.system()?.hierarchy.lock().await))
     }
 
     /// Returns an error if the new parent is not an existing edge device, or is below the device. An unchanged parent

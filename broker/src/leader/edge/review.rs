@@ -1,17 +1,24 @@
 //! Closes sessions that a gateway opened for other identities as soon as it is no longer permitted.
 //!
-//! The actor of a changed device reports the change after it is applied. The router then checks the sessions of all
-//! devices below it, which it finds through the parent index of each partition.
+//! The actor of a changed device reports the change after it is applied. Its leader then lets all leaders check the sessions
+//! of the devices below it, which they find through their parent index. A leader that fails in between leaves this undone,
+//! so every node checks all sessions of gateways after leaders have moved.
 
 use std::collections::HashSet;
+use std::time::Instant;
 
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::future::try_join_all;
+use futures_util::stream;
 use futures_util::stream::FuturesUnordered;
+use ironhub_api::requests::steps::ReviewChildren;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use super::Leader;
+use crate::leader::actor::GatewayKey;
+use crate::leader::calls::{LEADER_TIME, RETRY_PAUSE};
 use crate::leader::context::GatewayChange;
 
 /// Number of children that are read at a time.
@@ -24,6 +31,21 @@ impl Leader {
     ///
     /// A busy device can delay its own check, but not those of others.
     pub(in crate::leader) async fn follow_gateways(&self) {
+        tokio::join!(self.follow_changes(), self.follow_moves());
+    }
+
+    async fn follow_moves(&self) {
+        let mut moved = self.wait_for_moves();
+        loop {
+            moved.await;
+            moved = self.wait_for_moves();
+            let devices = self.state.directories().into_iter().flat_map(|it| it.ids_with_gateway());
+            let changes = stream::iter(devices.map(|device| GatewayChange { device, scope: None }));
+            changes.for_each_concurrent(REVIEWS_AT_ONCE, |it| self.review_change(it)).await;
+        }
+    }
+
+    async fn follow_changes(&self) {
         let mut reviews = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -36,35 +58,59 @@ impl Leader {
     }
 
     async fn review_change(&self, change: GatewayChange) {
-        let device = change.device.clone();
-        if let Err(error) = self.review_below(change).await {
-            tracing::error!(%device, %error, "failed to check the sessions behind a gateway");
+        let began = Instant::now();
+        while let Err(error) = self.review_below(change.clone()).await {
+            let is_temporary = matches!(error, HubError::Busy | HubError::NoLeader { .. });
+            // A partition that returns later checks all its sessions.
+            if !is_temporary || began.elapsed() >= 2 * LEADER_TIME {
+                let device = &change.device;
+                return tracing::error!(%device, %error, "failed to check the sessions behind a gateway");
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
+    /// A partition that fails does not keep the others from their checks.
     async fn review_below(&self, change: GatewayChange) -> Result<(), HubError> {
-        self.review_gateway_sessions(&change.device).await?;
+        let mut outcome = self.review_gateway_sessions(&change.device).await;
         let mut scopes: Vec<String> = change.scope.into_iter().collect();
         let mut seen: HashSet<String> = scopes.iter().cloned().collect();
         while let Some(scope) = scopes.pop() {
-            for part in 1..=self.parts() {
-                let mut after = None;
-                loop {
-                    let found = self.children(part, &scope, after, CHILDREN_AT_ONCE, false).await?;
-                    let children = found.devices.iter().map(|(child, _)| &child.id);
-                    try_join_all(children.map(|id| self.review_gateway_sessions(id))).await?;
-                    for (child, _) in &found.devices {
-                        let below = child.own_scope().filter(|own| seen.insert((*own).clone()));
-                        scopes.extend(below.cloned());
+            let reviews = (0..self.parts())
+                .map(|partition| self.call(ReviewChildren { partition, scope: scope.clone() }));
+            for review in join_all(reviews).await {
+                match review {
+                    Ok(below) => {
+                        scopes.extend(below.into_iter().filter(|it| seen.insert(it.clone())))
                     }
-                    match found.last {
-                        Some(last) => after = Some(last),
-                        None => break,
-                    }
+                    Err(error) => outcome = Err(error),
                 }
             }
         }
-        Ok(())
+        outcome
+    }
+
+    /// Checks the sessions of the children of an edge device in one partition. Returns their own scopes.
+    pub(in crate::leader) async fn review_children(
+        &self,
+        partition: u32,
+        scope: &str,
+    ) -> Result<Vec<String>, HubError> {
+        let mut scopes = Vec::new();
+        let mut after = None;
+        loop {
+            let found = self.children(partition + 1, scope, after, CHILDREN_AT_ONCE, false).await?;
+            let mut reviews = Vec::new();
+            for (child, _) in &found.devices {
+                reviews.push(self.review_gateway_sessions(&child.id));
+                scopes.extend(child.own_scope().cloned());
+            }
+            try_join_all(reviews).await?;
+            after = found.last;
+            if after.is_none() {
+                return Ok(scopes);
+            }
+        }
     }
 
     /// Closes the sessions of a device and its modules whose gateway may no longer connect them.
@@ -74,8 +120,7 @@ impl Leader {
             active.ask(|actor, reply, _| drop(reply.send(Ok(actor.gateway_sessions())))).await?
         {
             let identity = IdentityId { device: device.clone(), module };
-            // If the gateway cannot be checked, the session must not continue either.
-            if !self.may_connect(&identity, key).await.unwrap_or(false) {
+            if !self.may_continue(&identity, key).await {
                 let module = identity.module;
                 active
                     .tell(move |actor, ctx| {
@@ -85,5 +130,20 @@ impl Leader {
             }
         }
         Ok(())
+    }
+
+    /// If the gateway cannot be checked for longer than a move of its leader takes, the session must not continue either.
+    async fn may_continue(&self, identity: &IdentityId, key: GatewayKey) -> bool {
+        let began = Instant::now();
+        loop {
+            match self.may_connect(identity, key).await {
+                Err(HubError::Busy | HubError::NoLeader { .. })
+                    if began.elapsed() < 2 * LEADER_TIME =>
+                {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                outcome => return outcome.unwrap_or(false),
+            }
+        }
     }
 }

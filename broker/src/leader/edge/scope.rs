@@ -1,5 +1,6 @@
 //! The scope of an edge device, which its gateway reads: all identities with their keys.
 
+use ironhub_api::requests::registry::ListModules;
 use ironhub_api::views::ScopeIdentities;
 use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
@@ -54,7 +55,7 @@ impl Leader {
         while page.room() > 0 && !self.is_scope_end(page.position()) {
             if page.position().part == 0 {
                 let edge = page.edge().clone();
-                let modules = self.modules(&edge.id).await?;
+                let modules = self.call(ListModules { device: edge.id.clone() }).await?;
                 page.take(edge, modules.into_iter().map(|module| module.identity).collect());
             } else {
                 self.take_children(&mut page).await?;
@@ -88,7 +89,7 @@ impl Leader {
             return Err(not_below(&identity.device, gateway));
         }
         let Some(module) = &identity.module else { return Ok((device, None)) };
-        match self.module(&device.id, module).await {
+        match self.get_module(&device.id, module).await {
             Ok(module) => Ok((device, Some(module.identity))),
             Err(HubError::DeviceNotFound(_) | HubError::ModuleNotFound(_)) => {
                 Err(not_below(&identity.device, gateway))
@@ -101,6 +102,7 @@ impl Leader {
     async fn take_children(&self, page: &mut ScopePage) -> Result<(), HubError> {
         let Some(scope) = page.edge().own_scope().cloned() else { return Ok(()) };
         let part = page.position().part;
+        self.catch_up(part).await?;
         let mut after = page.position().after.as_ref().map(|after| after.device.clone());
         while page.room() > 0 {
             let found = self.children(part, &scope, after, page.room(), true).await?;
@@ -126,14 +128,14 @@ impl Leader {
         max: usize,
         with_modules: bool,
     ) -> Result<Children, HubError> {
-        let directory =
-            (part as usize).checked_sub(1).and_then(|at| self.state.directories().get(at));
+        let directory = self.state.directory_at(part.wrapping_sub(1)).ok();
         let value = index::index_value(&Value::from(scope));
         let (Some(directory), Some(value)) = (directory, value) else {
             return Ok(Children::default());
         };
         let context = directory.context().clone();
-        let children = self.queries().read(move || {
+        let queries = self.queries();
+        let children = queries.read(move || {
             let store = context.store();
             let group = context.partition().group();
             let place = (index::PARENT, value.as_slice());

@@ -1,10 +1,12 @@
 //! The event logs of the hub.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::Context;
+use futures_util::future::BoxFuture;
+use ironhub_api::Request;
+use ironhub_api::requests::receivers::{FindPosition, GetEventLog, ReadEvents};
 use ironhub_cluster::GroupId;
-use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{Event, StartPosition};
 use ironhub_domain::partition::hub::DEFAULT_CONSUMER_GROUP;
@@ -12,72 +14,97 @@ use ironhub_domain::partition::{EventLog, HubInfo, Stream};
 use ironhub_domain::routing::EndpointKind;
 use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::EventSource;
-use crate::leader::context::NodeFacts;
-use crate::partition::reader::hub_error;
-use crate::partition::{EventReader, Watermarks, records};
+use crate::leader::{Answer, Leader, run_blocking};
+use crate::partition::{EventReader, records};
 
 /// Maximum number of events of one read. Together with the size limit, it bounds the memory for each consumer.
 const READ_EVENTS_MAX: usize = 1024;
 
-/// The readers of one event log, one for each device partition.
+/// Time for which the leader waits for events that another node asks for.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// One event log in all device partitions.
 pub(crate) struct HubEvents {
     info: HubInfo,
-    readers: Vec<EventReader>,
-    store: Arc<dyn StateStore>,
-    /// The event log.
+    leader: Leader,
     stream: Stream,
-    /// Finds the event logs of endpoints. `None` if this is one of them.
-    endpoint_logs: Option<EndpointLogs>,
-}
-
-/// Finds the event logs of endpoints.
-pub(crate) struct EndpointLogs {
-    pub(crate) facts: Arc<NodeFacts>,
-    pub(crate) watermarks: Watermarks,
+    /// One for each device partition.
+    readers: Vec<EventReader>,
 }
 
 impl HubEvents {
     /// Creates the event source for the built-in event log.
-    pub(crate) fn new(
-        info: HubInfo,
-        store: Arc<dyn StateStore>,
-        endpoint_logs: EndpointLogs,
-    ) -> anyhow::Result<Self> {
-        let readers = readers(&info, &store, &endpoint_logs.watermarks, Stream::BUILT_IN)
-            .context("a partition without watermark")?;
-        Ok(Self {
-            info,
-            readers,
-            store,
-            stream: Stream::BUILT_IN,
-            endpoint_logs: Some(endpoint_logs),
-        })
+    pub(crate) fn new(info: HubInfo, leader: Leader) -> Result<Self, HubError> {
+        Self::of(info, leader, Stream::BUILT_IN)
     }
 
-    fn reader(&self, partition: u32) -> Result<&EventReader, HubError> {
-        self.readers
-            .get(partition as usize)
-            .ok_or_else(|| HubError::InvalidArgument(format!("partition {partition} not found")))
+    fn of(info: HubInfo, leader: Leader, stream: Stream) -> Result<Self, HubError> {
+        let readers = (0..info.partitions).map(|partition| leader.open_reader(partition, stream));
+        Ok(Self { readers: readers.collect::<Result<_, _>>()?, info, leader, stream })
+    }
+
+    /// The names and numbers of the event logs of endpoints. Only the built-in log knows them.
+    fn list_others(&self) -> Vec<(String, Stream)> {
+        let routes = self.leader.facts().routes.load();
+        let endpoints = routes.table().endpoints().iter().enumerate();
+        // If the kind of an endpoint was changed, its event log still exists but can no longer be read.
+        let logs =
+            endpoints.filter(|(_, it)| self.is_built_in() && it.kind == EndpointKind::EventLog);
+        logs.filter_map(|(place, it)| Some((it.name.clone(), routes.stream(place)?))).collect()
+    }
+
+    fn call<R: Request>(&self, request: R) -> BoxFuture<'static, Result<R::Reply, HubError>>
+    where
+        Leader: Answer<R>,
+    {
+        let leader = self.leader.clone();
+        Box::pin(async move { leader.call(request).await })
     }
 }
 
-/// Creates a reader for each device partition.
-fn readers(
-    info: &HubInfo,
-    store: &Arc<dyn StateStore>,
-    watermarks: &Watermarks,
-    stream: Stream,
-) -> Option<Vec<EventReader>> {
-    // Group 0 is the system partition.
-    (1..=info.partitions)
-        .map(GroupId)
-        .map(|group| {
-            let watermark = watermarks.subscribe(group, stream)?;
-            Some(EventReader::new(store.clone(), group, stream, watermark))
-        })
-        .collect()
+impl Leader {
+    /// A reader of the replica on this node.
+    pub(in crate::leader) fn open_reader(
+        &self,
+        partition: u32,
+        stream: Stream,
+    ) -> Result<EventReader, HubError> {
+        // Group 0 is the system partition.
+        let group = GroupId(partition.saturating_add(1));
+        let watermark = self.state.watermarks.subscribe(group, stream);
+        let watermark = watermark
+            .ok_or_else(|| HubError::InvalidArgument(format!("partition {partition} not found")))?;
+        Ok(EventReader::new(self.state.shared_store(), group, stream, watermark))
+    }
+
+    pub(in crate::leader) async fn find_position(
+        &self,
+        partition: u32,
+        stream: Stream,
+        position: StartPosition,
+    ) -> Result<u64, HubError> {
+        let reader = self.open_reader(partition, stream)?;
+        run_blocking(move || reader.resolve(position)).await?
+    }
+
+    pub(in crate::leader) async fn read_events(
+        &self,
+        partition: u32,
+        stream: Stream,
+        sequence: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Event>, HubError> {
+        let reader = self.open_reader(partition, stream)?;
+        let mut log = reader.watermark();
+        let has_more = log.wait_for(|log| log.next_sequence > sequence.max(log.first_sequence));
+        if timeout(WAIT_MAX, has_more).await.is_err() {
+            return Ok(Vec::new());
+        }
+        run_blocking(move || reader.read(sequence, bytes_max, READ_EVENTS_MAX)).await?
+    }
 }
 
 impl EventSource for HubEvents {
@@ -90,22 +117,10 @@ impl EventSource for HubEvents {
     }
 
     fn other(&self, name: &str) -> Option<Arc<dyn EventSource>> {
-        let EndpointLogs { facts, watermarks } = self.endpoint_logs.as_ref()?;
-        let routes = facts.routes.load();
-        let place = routes.table().endpoints().iter().position(|endpoint| {
-            endpoint.kind == EndpointKind::EventLog && endpoint.name.eq_ignore_ascii_case(name)
-        })?;
-        let entity = routes.table().endpoints().get(place)?.name.clone();
-        let stream = routes.stream(place)?;
-        let readers = readers(&self.info, &self.store, watermarks, stream)?;
+        let mut others = self.list_others().into_iter();
+        let (entity, stream) = others.find(|(other, _)| other.eq_ignore_ascii_case(name))?;
         let info = HubInfo { entity, ..self.info.clone() };
-        Some(Arc::new(Self {
-            info,
-            readers,
-            store: self.store.clone(),
-            stream,
-            endpoint_logs: None,
-        }))
+        Some(Arc::new(Self::of(info, self.leader.clone(), stream).ok()?))
     }
 
     fn log(&self) -> u32 {
@@ -113,28 +128,15 @@ impl EventSource for HubEvents {
     }
 
     fn has_log(&self, log: u32) -> bool {
-        let Some(EndpointLogs { facts, .. }) = &self.endpoint_logs else {
-            return log == self.log();
-        };
-        let routes = facts.routes.load();
-        let mut endpoints = routes.table().endpoints().iter().enumerate();
-        // If the kind of an endpoint was changed, its event log still exists but can no longer be read.
-        log == self.log()
-            || endpoints.any(|(place, endpoint)| {
-                endpoint.kind == EndpointKind::EventLog && routes.stream(place) == Some(Stream(log))
-            })
+        log == self.log() || self.list_others().iter().any(|(_, stream)| stream.0 == log)
     }
 
     fn others(&self) -> Vec<String> {
-        let Some(EndpointLogs { facts, .. }) = &self.endpoint_logs else { return Vec::new() };
-        let routes = facts.routes.load();
-        let endpoints = routes.table().endpoints().iter();
-        let logs = endpoints.filter(|endpoint| endpoint.kind == EndpointKind::EventLog);
-        logs.map(|endpoint| endpoint.name.clone()).collect()
+        self.list_others().into_iter().map(|(name, _)| name).collect()
     }
 
     fn is_built_in(&self) -> bool {
-        self.endpoint_logs.is_some()
+        self.stream == Stream::BUILT_IN
     }
 
     fn created_at(&self) -> UnixMs {
@@ -145,27 +147,40 @@ impl EventSource for HubEvents {
         if name.eq_ignore_ascii_case(DEFAULT_CONSUMER_GROUP) {
             return true;
         }
-        match records::consumer_groups(&*self.store) {
+        match records::consumer_groups(self.leader.state.store()) {
             Ok(groups) => groups.iter().any(|group| group.is_named(name)),
             Err(error) => {
                 tracing::error!(%error, "failed to read the consumer groups");
-                false
+                // Clients give up after "not found". Receivers check again when the replica is back.
+                true
             }
         }
-    }
-
-    fn check_readable(&self, partition: u32) -> Result<(), HubError> {
-        // Group 0 is the system partition.
-        let cursor = records::cursor(&*self.store, GroupId(partition + 1), self.stream);
-        cursor.map(drop).map_err(hub_error)
     }
 
     fn watch(&self, partition: u32) -> Option<watch::Receiver<EventLog>> {
         self.readers.get(partition as usize).map(EventReader::watermark)
     }
 
-    fn resolve(&self, partition: u32, position: StartPosition) -> Result<u64, HubError> {
-        self.reader(partition)?.resolve(position)
+    fn bounds(&self, partition: u32) -> BoxFuture<'static, Result<EventLog, HubError>> {
+        self.call(GetEventLog { partition, stream: self.stream })
+    }
+
+    fn resolve(
+        &self,
+        partition: u32,
+        position: StartPosition,
+    ) -> BoxFuture<'static, Result<u64, HubError>> {
+        self.call(FindPosition { partition, stream: self.stream, position })
+    }
+
+    fn read_from_leader(
+        &self,
+        partition: u32,
+        sequence: u64,
+        bytes_max: usize,
+    ) -> Option<BoxFuture<'static, Result<Vec<Event>, HubError>>> {
+        let request = ReadEvents { partition, stream: self.stream, sequence, bytes_max };
+        self.leader.state.links.has_others().then(|| self.call(request))
     }
 
     fn read(
@@ -174,6 +189,6 @@ impl EventSource for HubEvents {
         sequence: u64,
         bytes_max: usize,
     ) -> Result<Vec<Event>, HubError> {
-        self.reader(partition)?.read(sequence, bytes_max, READ_EVENTS_MAX)
+        self.readers[partition as usize].read(sequence, bytes_max, READ_EVENTS_MAX)
     }
 }

@@ -1,22 +1,23 @@
 //! The event logs, as consumers see them. [`EventSource`] reads them, and [`Receivers`] decides which receivers can read a
 //! partition at the same time. Both are independent of the consumer protocol.
 //!
-//! Events are read from the records of this node. They need no request to the leader, because applied events never
-//! change.
+//! Events are read from the replica on this node, because applied events never change. The leader finds start positions, and
+//! has the events if this replica lags.
 
 mod hub_events;
 mod receivers;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{Event, StartPosition};
 use ironhub_domain::partition::EventLog;
 use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 
-pub(crate) use hub_events::{EndpointLogs, HubEvents};
-pub use receivers::{Claim, ReceiverError, ReceiverKey, Receivers, Registration};
+pub(crate) use hub_events::HubEvents;
+pub(crate) use receivers::Receivers;
 
 /// An event log, as consumers see it: the built-in one, or the log of an endpoint. Partitions are numbered from 0.
 pub trait EventSource: Send + Sync + 'static {
@@ -57,18 +58,31 @@ pub trait EventSource: Send + Sync + 'static {
     /// Whether this consumer group exists. Names are case-insensitive.
     fn has_consumer_group(&self, name: &str) -> bool;
 
-    /// Returns `NoLeader` if nobody can read the partition at the moment.
-    fn check_readable(&self, _partition: u32) -> Result<(), HubError> {
-        Ok(())
-    }
-
     /// Subscribes to the counters of a partition, which change when events are added or deleted. Returns `None` if
     /// there is no such partition.
     fn watch(&self, partition: u32) -> Option<watch::Receiver<EventLog>>;
 
+    /// The counters of a partition, with all acknowledged events.
+    fn bounds(&self, partition: u32) -> BoxFuture<'static, Result<EventLog, HubError>>;
+
     /// Returns the sequence number of the first event at or after this position, or `InvalidArgument` if the position
-    /// is beyond the end. May read from disk for offsets and times, but not for other positions.
-    fn resolve(&self, partition: u32, position: StartPosition) -> Result<u64, HubError>;
+    /// is beyond the end.
+    fn resolve(
+        &self,
+        partition: u32,
+        position: StartPosition,
+    ) -> BoxFuture<'static, Result<u64, HubError>>;
+
+    /// Like [`EventSource::read`], from the leader, which waits a moment if it has no such events. `None` if no other node can
+    /// have more events than this one.
+    fn read_from_leader(
+        &self,
+        _partition: u32,
+        _sequence: u64,
+        _bytes_max: usize,
+    ) -> Option<BoxFuture<'static, Result<Vec<Event>, HubError>>> {
+        None
+    }
 
     /// Reads events from `sequence` or the oldest one on: at least one if there is any, and about `bytes_max` in total.
     /// Reads from disk, which takes long only for old events.

@@ -1,153 +1,175 @@
 //! Decides which receivers can read a partition in the same consumer group at the same time (service-protocols.md 4.6).
+//!
+//! The table is in the memory of the partition's leader. A new leader starts with an empty one, and the nodes register their
+//! receivers again. The order of their first admission decides, so a late registration never evicts a newer receiver.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use ironhub_api::requests::receivers::{Admission, Claim, ReceiverError, ReceiverKey};
+use ironhub_domain::HubError;
 use ironhub_domain::limits::RECEIVERS_PER_GROUP_AND_PARTITION_MAX;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// The reason for which a receiver is refused or detached, with a text for the client.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReceiverError {
-    /// The partition has the maximum number of receivers in this consumer group.
-    #[error("{0}")]
-    TooMany(String),
-    /// A receiver with an equal or higher epoch has exclusive access.
-    #[error("{0}")]
-    Replaced(String),
-    /// The event log or the consumer group was deleted.
-    #[error("{0}")]
-    Deleted(String),
-}
+use crate::defects::Defect;
+use crate::leader::Leader;
+use crate::leader::calls::HANDOVER_TIME;
 
-/// All event receivers of this node. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub struct Receivers(Arc<Mutex<Table>>);
+/// Time for which the place of a new receiver is kept until its node holds it.
+const RESERVATION_TIME: Duration = Duration::from_secs(2);
 
-#[derive(Debug, Default)]
+/// Time in which the leader learns that a receiver on another node has just closed.
+const RELEASE_TIME: Duration = Duration::from_millis(100);
+
+/// The receivers of one partition.
+#[derive(Default)]
+pub(crate) struct Receivers(Mutex<Table>);
+
+#[derive(Default)]
 struct Table {
-    last_id: u64,
-    receivers: HashMap<ReceiverKey, Vec<ActiveReceiver>>,
+    last_number: u64,
+    /// In the order of their admission.
+    receivers: HashMap<ReceiverKey, Vec<Seat>>,
 }
 
-/// A partition of an event log and a consumer group, whose name is in lower case.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct ReceiverKey {
-    /// [`super::EventSource::log`].
-    log: u32,
-    group: String,
-    partition: u32,
-}
-
-impl ReceiverKey {
-    /// The key of a partition of this event log.
-    pub fn new(log: u32, group: &str, partition: u32) -> Self {
-        Self { log, group: group.to_ascii_lowercase(), partition }
-    }
-}
-
-/// Name and epoch of a receiver. A receiver with an epoch has exclusive access.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Claim {
-    /// For error texts.
-    pub name: Option<String>,
-    /// `None` for a receiver that shares the partition.
-    pub epoch: Option<i64>,
-}
-
-impl Claim {
-    fn name(&self) -> &str {
-        self.name.as_deref().unwrap_or("nil")
-    }
-
-    /// Receivers without an epoch have the lowest one.
-    fn epoch_text(&self) -> i64 {
-        self.epoch.unwrap_or(-1)
-    }
-}
-
-#[derive(Debug)]
-struct ActiveReceiver {
-    id: u64,
+struct Seat {
+    admission: Admission,
     claim: Claim,
-    evict: oneshot::Sender<ReceiverError>,
+    holder: Holder,
 }
 
-/// Removes the receiver from the table when it is dropped.
-#[derive(Debug)]
-pub struct Registration {
-    receivers: Receivers,
-    key: ReceiverKey,
-    id: u64,
+enum Holder {
+    ReservedAt(Instant),
+    /// A request waits for the eviction. The seat is free when it no longer waits.
+    Waiting(oneshot::Sender<ReceiverError>),
 }
 
-impl Drop for Registration {
-    fn drop(&mut self) {
-        let mut table = self.receivers.0.lock();
-        if let Some(held) = table.receivers.get_mut(&self.key) {
-            held.retain(|held| held.id != self.id);
-            if held.is_empty() {
-                table.receivers.remove(&self.key);
-            }
+impl Seat {
+    fn is_taken(&self) -> bool {
+        match &self.holder {
+            Holder::ReservedAt(at) => at.elapsed() < RESERVATION_TIME,
+            Holder::Waiting(evict) => !evict.is_closed(),
+        }
+    }
+
+    fn evict(self, error: ReceiverError) {
+        if let Holder::Waiting(evict) = self.holder {
+            // The receiver may already be closed.
+            let _ = evict.send(error);
         }
     }
 }
 
 impl Receivers {
-    /// Registers a receiver. Receivers that it replaces get an error through their channel. `Err` refuses the new
-    /// receiver.
-    pub fn admit(
+    /// Reserves a seat for a new receiver, and evicts those that it replaces.
+    fn admit(&self, key: ReceiverKey, claim: Claim, term: u64) -> Result<Admission, ReceiverError> {
+        let mut table = self.0.lock();
+        table.remove_closed();
+        table.last_number += 1;
+        let admission = (term, table.last_number);
+        let seats = table.receivers.entry(key).or_default();
+        let seat = Seat { admission, claim, holder: Holder::ReservedAt(Instant::now()) };
+        add(seats, seat).map(|()| admission).map_err(|refused| refused.1)
+    }
+
+    /// Keeps the seat of an admitted receiver until the result is dropped. It resolves when the receiver is evicted.
+    fn hold(
         &self,
         key: ReceiverKey,
         claim: Claim,
-    ) -> Result<(Registration, oneshot::Receiver<ReceiverError>), ReceiverError> {
-        let mut table = self.0.lock();
-        table.last_id += 1;
-        let id = table.last_id;
-        let held = table.receivers.entry(key.clone()).or_default();
-        match decide(held.iter().map(|held| &held.claim), &claim) {
-            Decision::Join => {}
-            Decision::Replace => {
-                for old in held.drain(..) {
-                    let error = ReceiverError::Replaced(replacement_text(&old.claim, &claim));
-                    // The receiver may already be closed.
-                    let _ = old.evict.send(error);
-                }
-            }
-            Decision::Refuse(error) => return Err(error),
-        }
+        admission: Admission,
+    ) -> oneshot::Receiver<ReceiverError> {
         let (evict, evicted) = oneshot::channel();
-        held.push(ActiveReceiver { id, claim, evict });
-        drop(table);
-        Ok((Registration { receivers: self.clone(), key, id }, evicted))
+        let mut table = self.0.lock();
+        table.remove_closed();
+        let seats = table.receivers.entry(key).or_default();
+        let mut all = std::mem::take(seats);
+        all.retain(|seat| seat.admission != admission);
+        all.push(Seat { admission, claim, holder: Holder::Waiting(evict) });
+        if !Defect::NewerReceiverEvicted.is_seeded() {
+            all.sort_by_key(|seat| seat.admission);
+        }
+        for seat in all {
+            if let Err(refused) = add(seats, seat) {
+                refused.0.evict(refused.1);
+            }
+        }
+        evicted
     }
 }
 
-impl Receivers {
-    /// Detaches the receivers of deleted event logs and consumer groups.
-    pub(crate) fn detach_deleted(
-        &self,
-        has_log: impl Fn(u32) -> bool,
-        has_group: impl Fn(&str) -> bool,
-    ) {
-        let mut table = self.0.lock();
-        for (key, held) in &mut table.receivers {
-            let text = if !has_log(key.log) {
-                "the event hub was deleted".to_owned()
-            } else if !has_group(&key.group) {
-                format!("the consumer group {:?} was deleted", key.group)
-            } else {
-                continue;
-            };
-            for receiver in held.drain(..) {
-                // The receiver may already be closed.
-                let _ = receiver.evict.send(ReceiverError::Deleted(text.clone()));
+impl Table {
+    fn remove_closed(&mut self) {
+        self.receivers.retain(|_, seats| {
+            seats.retain(Seat::is_taken);
+            !seats.is_empty()
+        });
+    }
+}
+
+/// Adds a receiver after the others, or returns it with the reason for its refusal.
+fn add(seats: &mut Vec<Seat>, new: Seat) -> Result<(), Box<(Seat, ReceiverError)>> {
+    match decide(seats.iter().map(|seat| &seat.claim), &new.claim) {
+        Decision::Join => {}
+        Decision::Replace => {
+            for old in seats.drain(..) {
+                let text = replacement_text(&old.claim, &new.claim);
+                old.evict(ReceiverError::Replaced(text));
             }
         }
-        // When these receivers drop their registration, it no longer exists, which is harmless.
-        table.receivers.retain(|_, held| !held.is_empty());
+        Decision::Refuse(error) => return Err(Box::new((new, error))),
     }
+    seats.push(new);
+    Ok(())
+}
+
+impl Leader {
+    pub(in crate::leader) async fn admit_receiver(
+        &self,
+        key: ReceiverKey,
+        claim: Claim,
+    ) -> Result<Result<Admission, ReceiverError>, HubError> {
+        let directory = self.state.directory_at(key.partition())?;
+        self.wait_for_sessions(&directory).await;
+        if self.state.links.has_others() {
+            // The present receivers register with a new leader first.
+            tokio::time::sleep(
+                HANDOVER_TIME.saturating_mul(2).saturating_sub(directory.context().resumes().age()),
+            )
+            .await;
+        }
+        let partition = directory.context().partition();
+        let term = partition.led_term().filter(|_| partition.has_lead());
+        let term = term.ok_or_else(|| partition.no_leader())?;
+        let admitted = directory.receivers.admit(key.clone(), claim.clone(), term);
+        if admitted.is_ok() || !self.state.links.has_others() {
+            return Ok(admitted);
+        }
+        tokio::time::sleep(RELEASE_TIME).await;
+        Ok(directory.receivers.admit(key, claim, term))
+    }
+
+    pub(in crate::leader) async fn hold_receiver(
+        &self,
+        key: ReceiverKey,
+        claim: Claim,
+        admission: Admission,
+    ) -> Result<ReceiverError, HubError> {
+        let directory = self.state.directory_at(key.partition())?;
+        let partition = directory.context().partition();
+        tokio::select! {
+            // Fails if the same receiver is held again, on a new link.
+            evicted = directory.receivers.hold(key, claim, admission) => {
+                evicted.map_err(|_| partition.no_leader())
+            }
+            () = partition.wait_for_end() => Err(partition.no_leader()),
+        }
+    }
+}
+
+fn name(claim: &Claim) -> &str {
+    claim.name.as_deref().unwrap_or("nil")
 }
 
 #[derive(Debug, PartialEq)]
@@ -173,8 +195,8 @@ fn decide<'a>(there: impl Iterator<Item = &'a Claim> + Clone, newcomer: &Claim) 
             "Receiver '{}' with a higher epoch '{held}' already exists. Receiver '{}' with epoch {wanted} cannot be \
              created. Make sure you are creating receiver with increasing epoch value to ensure connectivity, or \
              ensure all old epoch receivers are closed or disconnected.",
-            owner.name(),
-            newcomer.name()
+            name(owner),
+            name(newcomer)
         ))),
         (Some((_, held)), None) => Decision::Refuse(ReceiverError::Replaced(format!(
             "At least one receiver for the endpoint is created with epoch of '{held}', and so non-epoch receiver is \
@@ -185,7 +207,7 @@ fn decide<'a>(there: impl Iterator<Item = &'a Claim> + Clone, newcomer: &Claim) 
 }
 
 fn full<'a>(there: impl Iterator<Item = &'a Claim>) -> String {
-    let names: Vec<&str> = there.map(Claim::name).collect();
+    let names: Vec<&str> = there.map(name).collect();
     format!(
         "Exceeded the maximum number of allowed receivers per partition in a consumer group which is \
          {RECEIVERS_PER_GROUP_AND_PARTITION_MAX}. List of connected receivers - {}.",
@@ -193,146 +215,17 @@ fn full<'a>(there: impl Iterator<Item = &'a Claim>) -> String {
     )
 }
 
+/// Receivers without an epoch have the lowest one.
 fn replacement_text(old: &Claim, new: &Claim) -> String {
     format!(
         "New receiver '{}' with higher epoch of '{}' is created hence current receiver '{}' with epoch '{}' is getting \
          disconnected. If you are recreating the receiver, make sure a higher epoch is used.",
-        new.name(),
-        new.epoch_text(),
-        old.name(),
-        old.epoch_text()
+        name(new),
+        new.epoch.unwrap_or(-1),
+        name(old),
+        old.epoch.unwrap_or(-1)
     )
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn claim(text: &str) -> Claim {
-        let (name, epoch) = text.split_once(':').unwrap_or((text, ""));
-        Claim {
-            name: Some(name.into()).filter(|n: &String| !n.is_empty()),
-            epoch: epoch.parse().ok(),
-        }
-    }
-
-    /// Attaches receivers, written as `name:epoch`, one after the other. The result of each one is `in`,
-    /// `full` or `refused`, followed by `-name` for each receiver that it replaces.
-    fn check(arrivals: &str, expected: &str) {
-        let receivers = Receivers::default();
-        let mut seats = Vec::new();
-        let mut log = Vec::new();
-        for arrival in arrivals.split_whitespace() {
-            match receivers.admit(ReceiverKey::new(0, "$Default", 0), claim(arrival)) {
-                Ok((registration, evicted)) => {
-                    log.push("in".to_owned());
-                    for (name, _, old) in &mut seats {
-                        let old: &mut oneshot::Receiver<ReceiverError> = old;
-                        if let Ok(error) = old.try_recv() {
-                            assert!(matches!(error, ReceiverError::Replaced(_)), "{error}");
-                            log.push(format!("-{name}"));
-                        }
-                    }
-                    seats.push((arrival, registration, evicted));
-                }
-                Err(ReceiverError::TooMany(_)) => log.push("full".to_owned()),
-                Err(_) => log.push("refused".to_owned()),
-            }
-        }
-        assert_eq!(log.join(" "), expected, "{arrivals}");
-    }
-
-    #[test]
-    fn allows_five_receivers_without_epoch() {
-        check("a b c d e f", "in in in in in full");
-    }
-
-    #[test]
-    fn a_receiver_with_epoch_replaces_all_without() {
-        check("a b x:0", "in in in -a -b");
-    }
-
-    #[test]
-    fn an_equal_or_higher_epoch_replaces_the_receiver() {
-        check("a:1 b:2 c:2", "in in -a:1 in -b:2");
-    }
-
-    #[test]
-    fn refuses_a_lower_or_missing_epoch() {
-        check("a:5 b:4 c", "in refused refused");
-    }
-
-    #[test]
-    fn a_dropped_registration_can_be_replaced_by_a_lower_epoch() {
-        let receivers = Receivers::default();
-        let registration =
-            receivers.admit(ReceiverKey::new(0, "g", 0), claim("a:9")).expect("free");
-        assert!(
-            receivers.admit(ReceiverKey::new(0, "G", 0), claim("b:1")).is_err(),
-            "names are case-insensitive"
-        );
-        assert!(receivers.admit(ReceiverKey::new(0, "g", 1), claim("b:1")).is_ok());
-        assert!(receivers.admit(ReceiverKey::new(0, "h", 0), claim("b:1")).is_ok());
-        assert!(receivers.admit(ReceiverKey::new(1, "g", 0), claim("b:1")).is_ok());
-        drop(registration);
-        assert!(receivers.admit(ReceiverKey::new(0, "g", 0), claim("b:1")).is_ok());
-    }
-
-    #[test]
-    fn dropping_a_replaced_receiver_keeps_the_new_one() {
-        let receivers = Receivers::default();
-        let (old, _) = receivers.admit(ReceiverKey::new(0, "g", 0), claim("a:1")).expect("free");
-        let (_new, mut evicted) =
-            receivers.admit(ReceiverKey::new(0, "g", 0), claim("b:2")).expect("higher");
-        drop(old);
-        assert!(
-            receivers.admit(ReceiverKey::new(0, "g", 0), claim("c:1")).is_err(),
-            "b still owns it"
-        );
-        assert!(evicted.try_recv().is_err());
-    }
-
-    #[test]
-    fn detaches_receivers_of_deleted_groups_and_logs() {
-        let receivers = Receivers::default();
-        let admit = |log, group| {
-            receivers.admit(ReceiverKey::new(log, group, 0), claim("a:1")).expect("free")
-        };
-        let ((_old, mut gone), (_kept, mut stays)) = (admit(0, "Old"), admit(0, "kept"));
-        let (_log, mut gone_too) = admit(7, "kept");
-        receivers.detach_deleted(|log| log == 0, |group| group == "kept");
-        for gone in [&mut gone, &mut gone_too] {
-            assert!(matches!(gone.try_recv(), Ok(ReceiverError::Deleted(_))));
-        }
-        assert!(stays.try_recv().is_err());
-        let (_new, mut stays) = admit(0, "old");
-        drop(_old);
-        assert!(stays.try_recv().is_err(), "a new group with the same name is independent");
-    }
-
-    #[test]
-    fn errors_contain_the_names_and_epochs_of_receivers() {
-        let text = |verdict| match verdict {
-            Decision::Refuse(error) => error.to_string(),
-            other => panic!("a refusal, not {other:?}"),
-        };
-        let five = vec![claim(""); 5];
-        assert!(text(decide(five.iter(), &claim("x"))).starts_with(
-            "Exceeded the maximum number of allowed receivers per partition in a consumer group which is 5. List of \
-             connected receivers - nil, nil, nil, nil, nil"
-        ));
-        let owner = [claim("B:5")];
-        assert!(text(decide(owner.iter(), &claim("A:4"))).starts_with(
-            "Receiver 'B' with a higher epoch '5' already exists. Receiver 'A' with epoch 4 cannot be created. "
-        ));
-        assert!(text(decide(owner.iter(), &claim("A"))).starts_with(
-            "At least one receiver for the endpoint is created with epoch of '5', and so non-epoch receiver is not \
-             allowed. "
-        ));
-        assert_eq!(
-            replacement_text(&claim(":0"), &claim("B:0")),
-            "New receiver 'B' with higher epoch of '0' is created hence current receiver 'nil' with epoch '0' is \
-             getting disconnected. If you are recreating the receiver, make sure a higher epoch is used."
-        );
-    }
-}
+mod tests;

@@ -6,9 +6,11 @@
 //! event after the restart, before any other change of the job. An event can therefore be stored twice with the same
 //! correlation id, but it is never lost.
 
+use ironhub_api::requests::steps::StoreJobEvent;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::event::MessageSource;
+use ironhub_domain::ids::DeviceId;
 use ironhub_domain::job::{Job, JobId};
 use ironhub_domain::registry::{IfMatch, PutMode};
 
@@ -17,8 +19,11 @@ use super::{CHANGES_MAX, Leader, read};
 impl Leader {
     /// The correlation id for a new event, if a route selects job events.
     pub(super) fn new_job_event(&self) -> Option<String> {
-        let context = self.state.directories()[0].context();
-        context.routes_job_events().then(|| format!("{:032x}", rand::random::<u128>()))
+        let routes = self.facts().routes.load();
+        routes
+            .table()
+            .is_routed(MessageSource::JobLifecycle)
+            .then(|| format!("{:032x}", rand::random::<u128>()))
     }
 
     /// Stores the missing event of a job. If this fails, the event is stored before the next change of the job.
@@ -33,15 +38,15 @@ impl Leader {
 
     /// Stores the missing event of a job, if there is one. Returns `JobNotFound` if the job does not exist.
     pub(crate) async fn store_missing_event(&self, id: &JobId) -> Result<(), HubError> {
-        let _one_at_a_time = self.state.lock_job_events().await;
+        let _one_at_a_time = self.system()?.job_events.lock().await;
         for _ in 0..CHANGES_MAX {
             let document = self.document(DocumentKind::Job, id.as_str())?;
             let job: Job = read(&document)?;
             let Some(correlation_id) = &job.unsent_event else { return Ok(()) };
             // Job ids follow the rules of device ids.
-            let device = DeviceId::new(id.as_str())?;
-            let context = self.state.directory(&device).context();
-            context.store_job_event(&IdentityId::device(device), &job, correlation_id).await?;
+            let key = DeviceId::new(id.as_str())?;
+            let correlation_id = correlation_id.clone();
+            self.call(StoreJobEvent { key, job: job.clone(), correlation_id }).await?;
             let unchanged = PutMode::Update(IfMatch::Tags(vec![document.etag]));
             match self.put_body(&Job { unsent_event: None, ..job }, unchanged).await {
                 // The change did not affect the status, so the event is still correct.

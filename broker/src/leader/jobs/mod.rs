@@ -6,6 +6,8 @@ mod events;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use ironhub_api::requests::steps::ChangeJobRows;
+use ironhub_api::requests::tasks::ReleaseDevice;
 use ironhub_cluster::GroupId;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
@@ -22,6 +24,7 @@ use super::documents::read;
 use super::{Leader, run_blocking};
 use crate::clock;
 use crate::leader::actor::Directory;
+use crate::leader::query::Queries;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
@@ -49,21 +52,22 @@ impl Leader {
     }
 
     /// Returns a job with its current progress, or `JobNotFound`.
-    pub fn job(&self, id: &JobId) -> Result<Job, HubError> {
-        self.with_progress(self.stored_job(id)?)
+    pub async fn job(&self, id: &JobId) -> Result<Job, HubError> {
+        with_progress(self.stored_job(id)?, &self.current_queries().await)
     }
 
     /// All jobs for which `wanted` returns `true`, in the order of their ids and with their progress. Includes
     /// completed jobs.
-    pub fn jobs(&self, wanted: impl Fn(&Job) -> bool) -> Result<Vec<Job>, HubError> {
-        let jobs = self.stored_jobs()?.into_iter().filter(wanted);
-        jobs.map(|job| self.with_progress(job)).collect()
+    pub async fn jobs(&self, wanted: impl Fn(&Job) -> bool) -> Result<Vec<Job>, HubError> {
+        let jobs = self.stored_jobs()?;
+        let queries = self.current_queries().await;
+        jobs.into_iter().filter(wanted).map(|job| with_progress(job, &queries)).collect()
     }
 
     /// Cancels a job. It will not process any further targets. Errors: `JobNotFound`, `JobFinished`.
     pub async fn cancel_job(&self, id: &JobId) -> Result<Job, HubError> {
         let job = self.change_job(id, JobEvent::Cancel).await?;
-        self.with_progress(job)
+        with_progress(job, &self.current_queries().await)
     }
 
     /// Returns a job without its progress, or `JobNotFound`.
@@ -117,12 +121,8 @@ impl Leader {
     }
 
     /// The sum of the results of a job in all partitions.
-    pub(crate) fn job_statistics(&self, id: &JobId) -> Result<JobStatistics, HubError> {
-        let store = self.state.store();
-        self.state.directories().iter().try_fold(JobStatistics::default(), |sum, directory| {
-            let counts = records::job_counts(store, group(directory), id).map_err(hub_error)?;
-            Ok(sum.plus(counts))
-        })
+    pub(crate) async fn job_statistics(&self, id: &JobId) -> Result<JobStatistics, HubError> {
+        count(id, &self.current_queries().await)
     }
 
     /// Adds targets to a job, at most [`JOB_ROWS_AT_ONCE`](ironhub_domain::limits::JOB_ROWS_AT_ONCE) at a time.
@@ -132,20 +132,31 @@ impl Leader {
         job_type: JobType,
         identities: Vec<IdentityId>,
     ) -> Result<(), HubError> {
-        let mut of_partition: BTreeMap<GroupId, (&Directory, Vec<IdentityId>)> = BTreeMap::new();
+        let mut of_partition: BTreeMap<u32, Vec<IdentityId>> = BTreeMap::new();
         for identity in identities {
-            let directory = self.state.directory(&identity.device);
-            let (_, targets) =
-                of_partition.entry(group(directory)).or_insert((directory, Vec::new()));
-            targets.push(identity);
+            of_partition
+                .entry(self.state.partition_of(&identity.device))
+                .or_default()
+                .push(identity);
         }
-        for (directory, identities) in of_partition.into_values() {
+        for (partition, identities) in of_partition {
             let job = job.clone();
-            let now = clock::now();
-            let target = Command::Job(JobCommand::Target { job, job_type, identities, now });
-            directory.context().partition().change(&target).await?;
+            let command = JobCommand::Target { job, job_type, identities, now: clock::now() };
+            self.call(ChangeJobRows { partition, command }).await?;
         }
         Ok(())
+    }
+
+    /// Adds or updates rows of a job in a partition. Returns the last row if more follow.
+    pub(super) async fn change_job_rows(
+        &self,
+        partition: u32,
+        command: JobCommand,
+    ) -> Result<Option<IdentityId>, HubError> {
+        Ok(match self.change_partition(partition, &Command::Job(command)).await? {
+            Outcome::JobRows { last, .. } => last,
+            _ => None,
+        })
     }
 
     /// Applies an action to all targets of a job, page by page.
@@ -154,16 +165,14 @@ impl Leader {
         job: &JobId,
         action: JobRowsAction,
     ) -> Result<(), HubError> {
-        for directory in self.state.directories() {
+        for partition in 0..self.partitions() {
             let mut after = None;
             loop {
                 let job = job.clone();
-                let now = clock::now();
-                let command = Command::Job(JobCommand::UpdateRows { job, action, after, now });
-                match directory.context().partition().change(&command).await? {
-                    Outcome::JobRows { last: Some(last), .. } => after = Some(last),
-                    Outcome::JobRows { last: None, .. } => break,
-                    other => return Err(unexpected_outcome(&other)),
+                let command = JobCommand::UpdateRows { job, action, after, now: clock::now() };
+                after = self.call(ChangeJobRows { partition, command }).await?;
+                if after.is_none() {
+                    break;
                 }
             }
         }
@@ -184,11 +193,9 @@ impl Leader {
         run_blocking(move || {
             let mut open = Vec::new();
             let mut last = None;
-            let Some(directory) = state.directories().get(partition as usize) else {
-                return Ok((open, None));
-            };
+            let directory = state.directory_at(partition)?;
             let store = state.store();
-            let group = group(directory);
+            let group = group(&directory);
             records::visit_device_jobs(store, group, &job, after.as_ref(), &mut |row| {
                 if !row.status.is_final() {
                     open.push(row.identity);
@@ -216,7 +223,7 @@ impl Leader {
         job: &JobId,
         identity: &IdentityId,
     ) -> Result<Option<DeviceJob>, HubError> {
-        let group = group(self.state.directory(&identity.device));
+        let group = group(&self.state.directory(&identity.device));
         records::device_job(self.state.store(), group, job, identity).map_err(hub_error)
     }
 
@@ -230,9 +237,9 @@ impl Leader {
         let job = job.clone();
         let now = clock::now();
         let identity = identity.clone();
-        let partition = self.state.directory(&identity.device).context().partition();
+        let partition = self.state.partition_of(&identity.device);
         let command = Command::Job(JobCommand::UpdateDeviceJob { job, identity, update, now });
-        match partition.change(&command).await? {
+        match self.change_partition(partition, &command).await? {
             Outcome::Affected(changed) => Ok(changed > 0),
             other => Err(unexpected_outcome(&other)),
         }
@@ -270,7 +277,8 @@ impl Leader {
         call: MethodCall,
     ) -> Result<MethodAnswer, HubError> {
         let answer = self.invoke_method(identity, call).await;
-        self.state.directory(&identity.device).release(&identity.device);
+        // If this fails, the actor leaves memory later.
+        let _ = self.call(ReleaseDevice { device: identity.device.clone() }).await;
         answer
     }
 
@@ -278,27 +286,32 @@ impl Leader {
     pub(crate) fn is_stopping(&self) -> bool {
         self.facts().stopping.load(Ordering::Relaxed)
     }
+}
 
-    /// Adds the progress from the records of the targets, because the document is written only when the status of the
-    /// job changes.
-    fn with_progress(&self, mut job: Job) -> Result<Job, HubError> {
-        if !job.counted {
-            return Ok(job);
-        }
-        let mut counts = self.job_statistics(&job.id)?;
-        match job.status {
-            // The remaining targets are about to get the final status of the job.
-            JobStatus::Cancelled => counts.pending = 0,
-            JobStatus::Completed | JobStatus::Failed => {
-                counts.failed += counts.pending + counts.running;
-                (counts.pending, counts.running) = (0, 0);
-            }
-            JobStatus::Enqueued | JobStatus::Scheduled | JobStatus::Queued | JobStatus::Running => {
-            }
-        }
-        job.statistics = counts;
-        Ok(job)
+/// Adds the progress from the records of the targets, because the document is written only when the status of the
+/// job changes.
+fn with_progress(mut job: Job, queries: &Queries) -> Result<Job, HubError> {
+    if !job.counted {
+        return Ok(job);
     }
+    let mut counts = count(&job.id, queries)?;
+    match job.status {
+        // The remaining targets are about to get the final status of the job.
+        JobStatus::Cancelled => counts.pending = 0,
+        JobStatus::Completed | JobStatus::Failed => {
+            counts.failed += counts.pending + counts.running;
+            (counts.pending, counts.running) = (0, 0);
+        }
+        JobStatus::Enqueued | JobStatus::Scheduled | JobStatus::Queued | JobStatus::Running => {}
+    }
+    job.statistics = counts;
+    Ok(job)
+}
+
+fn count(id: &JobId, queries: &Queries) -> Result<JobStatistics, HubError> {
+    queries.contexts().iter().try_fold(JobStatistics::default(), |sum, context| {
+        Ok(sum.plus(context.read(|store, group| records::job_counts(store, group, id))?))
+    })
 }
 
 /// Parses the condition and returns whether the targets are devices or modules.

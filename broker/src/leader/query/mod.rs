@@ -1,4 +1,4 @@
-//! Executes queries over the records of this node's partitions (service-protocols.md 2.7). `domain::query` defines the
+//! Executes queries over the replicas of this node (service-protocols.md 2.7). `domain::query` defines the
 //! language.
 //!
 //! A scan reads one partition after the other, each in the order of its keys. Its position is therefore a single key,
@@ -48,23 +48,34 @@ pub use ironhub_api::views::{Cursor, QueryPage, QueryRow, RegistryCounts, RowKey
 /// Maximum number of concurrent scans for jobs and configurations; further ones wait.
 const OWN_SCANS_MAX: usize = 4;
 
-/// Executes queries.
+/// Executes queries. Its clones share their limits.
+#[derive(Clone)]
 pub struct Queries {
     contexts: Arc<[Arc<PartitionContext>]>,
-    policy_limits: PolicyLimits,
+    policy_limits: Arc<PolicyLimits>,
     own_scans: Arc<Semaphore>,
-    steps: Steps,
+    steps: Arc<Steps>,
+}
+
+impl Default for Queries {
+    fn default() -> Self {
+        Self {
+            contexts: Arc::default(),
+            policy_limits: Arc::default(),
+            own_scans: Arc::new(Semaphore::new(OWN_SCANS_MAX)),
+            steps: Arc::default(),
+        }
+    }
 }
 
 impl Queries {
-    /// Creates the engine for these device partitions, in their order. There must be at least one.
-    pub(crate) fn new(contexts: Vec<Arc<PartitionContext>>) -> Self {
-        Self {
-            contexts: contexts.into(),
-            policy_limits: PolicyLimits::default(),
-            own_scans: Arc::new(Semaphore::new(OWN_SCANS_MAX)),
-            steps: Steps::default(),
-        }
+    /// A clone that reads these device partitions, in their order. There must be at least one.
+    pub(crate) fn of(&self, contexts: impl Iterator<Item = Arc<PartitionContext>>) -> Self {
+        Self { contexts: contexts.collect(), ..self.clone() }
+    }
+
+    pub(crate) fn contexts(&self) -> &[Arc<PartitionContext>] {
+        &self.contexts
     }
 
     /// Returns one page of a query result with at most `rows_max` rows, which must not be 0. `continuation` comes from
@@ -208,6 +219,7 @@ impl Queries {
 
     /// Whether an identity is currently a target. Returns `false` if it does not exist. Reads a few records
     /// immediately, like an actor.
+    #[cfg(test)]
     pub fn is_target(&self, identity: &IdentityId, target: &Target) -> Result<bool, HubError> {
         let selection = Selection::Target(target.clone());
         let context = &self.contexts[scan::partition(&self.contexts, &identity.device)];

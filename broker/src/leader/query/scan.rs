@@ -111,6 +111,10 @@ impl Scan {
             };
             let started = Instant::now();
             let chunk = access_path.chunk(store, group, source, after, max).map_err(hub_error)?;
+            if self.selection.parts().presence || sink.parts().presence {
+                let identities = chunk.candidates.iter().map(|row| row.key().identity);
+                context.recent_activity().load(identities)?;
+            }
             let is_dense = matches!(access_path, AccessPath::Scan);
             self.access_path = Some(access_path);
             rows_left = rows_left.saturating_sub(chunk.candidates.len() + PARTITION_ROWS);

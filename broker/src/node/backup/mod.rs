@@ -19,7 +19,6 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, internal_error};
 use super::membership::Membership;
 use crate::clock;
-use crate::partition::Partition;
 use export::Export;
 pub(super) use sessions::Sessions;
 
@@ -28,8 +27,7 @@ impl Cluster {
     pub(super) async fn begin_backup(self: &Arc<Self>) -> Result<Value, HubError> {
         let created = clock::now();
         self.share_files(&self.partition(GroupId(0))?).await.map_err(internal_error)?;
-        let partitions = self.partitions();
-        futures_util::future::try_join_all(partitions.iter().map(Partition::read_barrier)).await?;
+        self.partition(GroupId(0))?.read_barrier().await?;
         let export = Export::new(self.clone(), created).await.map_err(internal_error)?;
         let id = self.backups.start(created.0, move |output| export.write(output))?;
         Ok(json!({ "id": id.to_string(), "hub": hex::encode(&self.hub.0[..4]) }))

@@ -267,6 +267,7 @@ fn commands_can_be_decoded() {
         },
         Command::ReleaseC2d {
             identity: module.clone(),
+            keep: Vec::new(),
             delivery_policy: DeliveryPolicy { sent: vec![LockToken([3; 16])], deliveries_max: 10 },
             now: UnixMs(1),
         },

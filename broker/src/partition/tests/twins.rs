@@ -79,6 +79,7 @@ fn patch(name: &str, body: &str) -> Bytes {
 
 fn report(name: &str, body: &str, if_version: Option<u64>) -> Bytes {
     commands::encode(&Command::PatchReported(Box::new(PatchReported {
+        number: None,
         identity: identity(name),
         patch: parse::parse_reported(body.as_bytes()).unwrap(),
         if_version,

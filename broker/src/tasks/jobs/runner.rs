@@ -8,7 +8,8 @@ use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::job::{Job, JobEvent, JobId, JobStatus, expired_jobs, jobs_to_start};
 use ironhub_domain::limits::JOB_HISTORY_MS;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::work;
 use crate::clock;
@@ -16,7 +17,7 @@ use crate::router::Router;
 
 /// Maximum time between two rounds. Expired jobs are deleted then, too.
 const IDLE: Duration = Duration::from_secs(60);
-/// Delay after a failed round, and while another node is the leader.
+/// Delay after a failed round.
 const RETRY: Duration = Duration::from_secs(1);
 /// A time counts as the start time of a job when the clock has run for this long without a jump, in milliseconds.
 const CLOCK_STEADY_MS: u64 = 10 * 60_000;
@@ -24,8 +25,8 @@ const CLOCK_STEADY_MS: u64 = 10 * 60_000;
 /// Manages the jobs of the hub until dropped.
 pub(crate) async fn run(router: Router) {
     let mut changes = router.watch_documents(DocumentKind::Job);
-    let (job_ended, mut ended) = mpsc::unbounded_channel();
-    let mut runner = Runner { router, job_ended, running: HashMap::new(), settled: HashSet::new() };
+    let mut runner =
+        Runner { router, tasks: JoinSet::new(), running: HashMap::new(), settled: HashSet::new() };
     loop {
         let wait = match runner.round().await {
             Ok(wait) => wait,
@@ -41,7 +42,7 @@ pub(crate) async fn run(router: Router) {
                     return;
                 }
             }
-            Some(id) = ended.recv() => drop(runner.running.remove(&id)),
+            Some(Ok(id)) = runner.tasks.join_next() => drop(runner.running.remove(&id)),
             () = tokio::time::sleep(wait) => {}
         }
     }
@@ -49,8 +50,8 @@ pub(crate) async fn run(router: Router) {
 
 struct Runner {
     router: Router,
-    /// The channel has at most one message for each running job.
-    job_ended: mpsc::UnboundedSender<JobId>,
+    /// One for each running job. They end with the runner.
+    tasks: JoinSet<JobId>,
     /// Running jobs, with the channel that stops their task.
     running: HashMap<JobId, watch::Sender<bool>>,
     /// Completed jobs without unfinished targets.
@@ -62,11 +63,6 @@ impl Runner {
     async fn round(&mut self) -> Result<Duration, HubError> {
         if self.router.is_stopping() {
             return Err(HubError::ShuttingDown);
-        }
-        if !self.router.leads_system() {
-            self.running.clear();
-            self.settled.clear();
-            return Ok(RETRY);
         }
         let now = clock::cautious_now(CLOCK_STEADY_MS);
         let mut jobs = self.router.call(ReadJobs {}).await?;
@@ -117,17 +113,15 @@ impl Runner {
         Ok(())
     }
 
-    /// Starts the task of a job. The task ends by itself, even if the runner is gone.
+    /// Starts the task of a job.
     fn start(&mut self, job: &Job) {
         let (stop, stopped) = watch::channel(false);
         self.running.insert(job.id.clone(), stop);
         let router = self.router.clone();
         let id = job.id.clone();
-        let job_ended = self.job_ended.clone();
-        actix_rt::spawn(async move {
+        self.tasks.spawn_local(async move {
             work::carry_out(&router, &id, stopped).await;
-            // Sending fails if the runner is gone.
-            let _ = job_ended.send(id);
+            id
         });
     }
 }

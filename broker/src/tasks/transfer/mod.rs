@@ -33,12 +33,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before an operation that the hub refused temporarily is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
+/// Attempts of a job while partitions are unavailable, in a hub whose leaders move.
+const ATTEMPTS_MAX: u32 = 6;
+
 /// The reason why a job stops.
 #[derive(Debug, thiserror::Error)]
 enum Stop {
     /// This node is shutting down or is no longer the leader. The job continues later, possibly on another node.
     #[error("interrupted")]
     Interrupted,
+    /// A partition has no leader now. The job fails if that happens again and again.
+    #[error("{0}")]
+    Unavailable(String),
     /// The job has failed.
     #[error("{0}")]
     Failed(String),
@@ -48,6 +54,9 @@ impl From<HubError> for Stop {
     fn from(error: HubError) -> Self {
         match error {
             HubError::ShuttingDown => Self::Interrupted,
+            HubError::Busy | HubError::NoLeader { .. } | HubError::OutcomeUnknown => {
+                Self::Unavailable(error.to_string())
+            }
             error => Self::Failed(error.to_string()),
         }
     }
@@ -65,10 +74,11 @@ struct Work {
 pub async fn run(router: Router, storage: Arc<Storage>, dir: PathBuf) {
     let mut changed = router.watch_documents(DocumentKind::Transfer);
     let work = Work { router, storage, dir };
+    let mut attempts = 0;
     loop {
         changed.borrow_and_update();
         if work.router.leads_system() {
-            work.next(&mut changed).await;
+            work.next(&mut changed, &mut attempts).await;
         }
         // The result does not matter: the sender lives as long as the router.
         let _ = tokio::time::timeout(CHECK_INTERVAL, changed.changed()).await;
@@ -76,7 +86,7 @@ pub async fn run(router: Router, storage: Arc<Storage>, dir: PathBuf) {
 }
 
 impl Work {
-    async fn next(&self, changed: &mut watch::Receiver<u64>) {
+    async fn next(&self, changed: &mut watch::Receiver<u64>, attempts: &mut u32) {
         let job = match self.router.call(ListTransfers {}).await {
             Ok(jobs) => jobs.into_iter().find(|job| !job.status.is_final()),
             Err(error) => return tracing::error!(%error, "failed to read import and export jobs"),
@@ -90,10 +100,21 @@ impl Work {
                 Err(Stop::Failed("the job was cancelled".into()))
             }
         };
-        if let Err(Stop::Interrupted) = outcome {
+        *attempts += 1;
+        let may_retry = *attempts < ATTEMPTS_MAX && self.router.leader().state().links.has_others();
+        let continues = |outcome: &Result<(), Stop>| match outcome {
+            Err(Stop::Interrupted) => true,
+            Err(Stop::Unavailable(_)) => may_retry,
+            Ok(()) | Err(Stop::Failed(_)) => false,
+        };
+        if continues(&outcome) {
             return;
         }
         let published = self.publish_errors(&job).await;
+        if continues(&published) {
+            return;
+        }
+        *attempts = 0;
         let event = match outcome.and(published) {
             Ok(()) => TransferEvent::Complete,
             Err(stop) => {
@@ -193,5 +214,8 @@ fn blob_name(name: &str) -> Result<BlobName, Stop> {
 }
 
 fn of_blob(name: &str) -> impl Fn(BlobError) -> Stop + '_ {
-    move |error| Stop::Failed(format!("the blob {name:?}: {error}"))
+    move |error| {
+        let stop = if matches!(error, BlobError::Busy) { Stop::Unavailable } else { Stop::Failed };
+        stop(format!("the blob {name:?}: {error}"))
+    }
 }

@@ -232,7 +232,7 @@ fn run(steps: Vec<(u64, Step)>) {
             Step::Release(sent) => {
                 let delivery_policy = model
                     .returned(sent, |(_, until, holder)| until <= now || holder != Holder::Request);
-                let (_, removed) = queue.release(&delivery_policy, at);
+                let (_, removed) = queue.release(&[], &delivery_policy, at);
                 model.check_released(removed, now);
             }
             Step::Forget => {

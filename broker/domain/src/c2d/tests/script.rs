@@ -92,7 +92,7 @@ fn check(script: &str) {
                 let delivery_policy = DeliveryPolicy { sent, deliveries_max: DELIVERIES_MAX };
                 let changes = match verb {
                     "sweep" => queue.sweep(&delivery_policy, now),
-                    _ => queue.release(&delivery_policy, now),
+                    _ => queue.release(&[], &delivery_policy, now),
                 };
                 ((changes.0 as usize + changes.1.len()).to_string(), changes.1)
             }

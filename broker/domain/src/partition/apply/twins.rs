@@ -29,9 +29,17 @@ pub(in crate::partition) fn patch_reported<R: Records + ?Sized>(
     command: PatchReported,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
-    let PatchReported { identity, patch, if_version, limits, now } = command;
+    let PatchReported { identity, patch, if_version, number, limits, now } = command;
     let owner = enabled_owner(&identity, records)?;
-    change(&identity, owner, records, |twin| twin.patch_reported(patch, if_version, &limits, now))
+    change(&identity, owner, records, |twin| {
+        // The actor answers repetitions. It misses one only if the first attempt was still in the log.
+        if number.is_some_and(|number| twin.find_patch(number).is_some()) {
+            return Err(HubError::OutcomeUnknown);
+        }
+        let mut change = twin.patch_reported(patch, if_version, &limits, now)?;
+        change.twin.note_patch(number);
+        Ok(change)
+    })
 }
 
 /// Ignores deleted identities, and twins that were never changed.

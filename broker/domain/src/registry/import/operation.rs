@@ -73,6 +73,15 @@ pub enum RegistryOperation {
 }
 
 impl RegistryOperation {
+    pub fn device(&self) -> &DeviceId {
+        match self {
+            Self::PutDevice { request, .. } => &request.id,
+            Self::PutModule { request, .. } => &request.device,
+            Self::DeleteDevice { id: device, .. } | Self::DeleteModule { device, .. } => device,
+            Self::UpdateTwin { identity, .. } => &identity.device,
+        }
+    }
+
     pub fn identity(&self) -> IdentityId {
         match self {
             Self::PutDevice { request, .. } => request.id.clone().into(),

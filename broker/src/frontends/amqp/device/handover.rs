@@ -83,7 +83,9 @@ pub(super) fn close_error(reason: CloseReason) -> Error {
         }
         CloseReason::Slow => (condition::RESOURCE_LIMIT_EXCEEDED, "the client is too slow"),
         CloseReason::Operator => (condition::DETACH_FORCED, "disconnected by an operator"),
-        CloseReason::ShuttingDown => (condition::DETACH_FORCED, "the hub is shutting down"),
+        CloseReason::ShuttingDown | CloseReason::NodeLost => {
+            (condition::DETACH_FORCED, "the hub is shutting down")
+        }
     };
     Error::new(condition, text)
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+use futures_util::future::{LocalBoxFuture, ready};
 use ironhub_domain::partition::EventLog;
 use ironhub_wire::amqp::{Array, Map, Text, Value, condition};
 
@@ -9,6 +11,7 @@ use super::receive::parse_partition;
 use super::render::{last_offset, last_sequence, long};
 use super::{missing, no_partition};
 use crate::frontends::amqp::address;
+use crate::frontends::amqp::errors;
 use crate::frontends::amqp::requests::{Request, Response};
 use crate::leader::event_source::EventSource;
 
@@ -16,22 +19,23 @@ const EVENT_HUB: &str = "com.microsoft:eventhub";
 const PARTITION: &str = "com.microsoft:partition";
 
 /// Returns the properties of an event hub or partition.
-pub(crate) fn answer(request: &Request, source: &dyn EventSource) -> Response {
-    match request.text("operation") {
-        Some("READ") => {}
-        other => {
-            let text = format!("operation {:?} is not supported, only READ", other.unwrap_or(""));
-            return Response::error(400, Some(condition::NOT_ALLOWED), &text);
-        }
-    }
-    match request.text("type") {
-        Some(EVENT_HUB) => Response::ok(Value::Map(event_hub(source))),
-        Some(PARTITION) => partition(request, source),
-        other => {
+pub(crate) fn answer(
+    request: &Request,
+    source: &dyn EventSource,
+) -> LocalBoxFuture<'static, Response> {
+    let response = match (request.text("operation"), request.text("type")) {
+        (Some("READ"), Some(EVENT_HUB)) => Response::ok(Value::Map(event_hub(source))),
+        (Some("READ"), Some(PARTITION)) => return partition(request, source),
+        (Some("READ"), other) => {
             let text = format!("type {:?} is not supported", other.unwrap_or(""));
             Response::error(400, Some(condition::ARGUMENT_ERROR), &text)
         }
-    }
+        (other, _) => {
+            let text = format!("operation {:?} is not supported, only READ", other.unwrap_or(""));
+            Response::error(400, Some(condition::NOT_ALLOWED), &text)
+        }
+    };
+    ready(response).boxed_local()
 }
 
 /// Finds an event log by name. `built_in` is the built-in event log.
@@ -73,16 +77,25 @@ fn event_hub(source: &dyn EventSource) -> Map {
         .with_string_key("georeplication_factor", Value::Int(1))
 }
 
-fn partition(request: &Request, source: &dyn EventSource) -> Response {
+fn partition(request: &Request, source: &dyn EventSource) -> LocalBoxFuture<'static, Response> {
     let id = request.text("partition").unwrap_or("");
-    let number = parse_partition(id).filter(|number| *number < source.partition_count());
-    let Some(watch) = number.and_then(|number| source.watch(number)) else {
+    let Some(number) = parse_partition(id).filter(|number| *number < source.partition_count())
+    else {
         let text = no_partition(source, id);
-        return Response::error(404, Some(condition::ARGUMENT_OUT_OF_RANGE), &text);
+        return ready(Response::error(404, Some(condition::ARGUMENT_OUT_OF_RANGE), &text))
+            .boxed_local();
     };
-    let log: EventLog = *watch.borrow();
+    let name = text(source.entity_name());
+    let respond = move |log| match log {
+        Ok(log) => describe_partition(name, &number.to_string(), log),
+        Err(error) => Response::error(503, Some(errors::condition(&error)), &error.to_string()),
+    };
+    source.bounds(number).map(respond).boxed_local()
+}
+
+fn describe_partition(name: Value, id: &str, log: EventLog) -> Response {
     let map = Map::default()
-        .with_string_key("name", text(source.entity_name()))
+        .with_string_key("name", name)
         .with_string_key("type", Value::string(PARTITION))
         .with_string_key("partition", text(id))
         .with_string_key("begin_sequence_number", Value::Long(long(log.first_sequence)))

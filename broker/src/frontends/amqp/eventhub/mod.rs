@@ -8,6 +8,7 @@ mod management;
 mod receive;
 mod redirect;
 mod render;
+mod seat;
 
 pub(super) use management::{answer, find, management_paths, requested_log};
 pub(super) use receive::{Receiver, attach, paths};

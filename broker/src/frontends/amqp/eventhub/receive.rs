@@ -1,7 +1,7 @@
 //! A receiver of the events of a partition, from a start position on, as far as the client grants credit.
 //!
 //! ```text
-//! Starting (finds its position) -> Ready <-> Reading (disk)      Ready -> Tail (waits for new events) -> Ready
+//! Starting (finds position and seat) -> Ready <-> Reading (disk)      Ready -> Tail (waits for new events) -> Ready
 //! ```
 //!
 //! The hub replies to the attach after it has found the position, because clients ignore errors that follow a successful
@@ -11,13 +11,15 @@
 //! the memory of at most one read. Transfers are pre-settled, because some clients never settle (service-protocols.md
 //! 4.4).
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use ironhub_api::requests::receivers::Claim;
 use ironhub_domain::HubError;
-use ironhub_domain::event::{Event, StartPosition};
+use ironhub_domain::event::Event;
 use ironhub_domain::partition::EventLog;
 use ironhub_domain::time::UnixMs;
 use ironhub_traces::Destination;
@@ -25,16 +27,16 @@ use ironhub_wire::amqp::performative::SenderSettleMode;
 use ironhub_wire::amqp::{
     Attach, AttachReply, Connection, Error, LinkId, SendError, Symbol, condition,
 };
-use tokio::sync::{oneshot, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
 use super::filter::start_position;
 use super::render::render;
+use super::seat::Seat;
 use super::{missing, no_partition};
 use crate::frontends::amqp::{address, errors, metrics};
-use crate::leader::event_source::{
-    Claim, EventSource, ReceiverError, ReceiverKey, Receivers, Registration,
-};
+use crate::leader::event_source::EventSource;
+use crate::router::Router;
 
 /// Size of the events in one read, encoded.
 const READ_BYTES: usize = 32 * 1024;
@@ -50,12 +52,15 @@ const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
 /// Maximum length of a receiver name in error descriptions, in characters.
 const NAME_CHARS_MAX: usize = 64;
 
+/// Time without new events on this node after which the leader is asked, because the replica here may lag.
+const LAG_TIME: Duration = Duration::from_secs(1);
 const RUNTIME_METRIC: &str = "com.microsoft:enable-receiver-runtime-metric";
 
 /// An event receiver.
 pub(crate) struct Receiver {
     /// The attach of the client and the reply, until it is sent.
     attaching: Option<Box<(Attach, AttachReply)>>,
+    router: Router,
     source: Arc<dyn EventSource>,
     partition: u32,
     group: Box<str>,
@@ -66,23 +71,24 @@ pub(crate) struct Receiver {
     buffered_bytes: usize,
     state: State,
     watch: watch::Receiver<EventLog>,
+    /// The end of the log on this node before the last read.
+    known_end: u64,
+    /// The last events came from the leader.
+    is_ahead: bool,
     /// `None` until the start position is found.
-    registered: Option<Registered>,
+    eviction: Option<Eviction>,
     runtime_metrics: bool,
     drain: bool,
 }
 
-type Registered = (Registration, oneshot::Receiver<ReceiverError>);
-
-/// Registers a receiver. This detaches the receivers that it replaces, so the attach must not be refused afterwards.
-type Register = Box<dyn Fn() -> Result<Registered, Error>>;
+type Eviction = LocalBoxFuture<'static, Error>;
 
 enum State {
-    Starting(JoinHandle<Result<u64, HubError>>, Register),
+    Starting(LocalBoxFuture<'static, Result<(u64, Eviction), Error>>),
     Ready,
-    Reading(JoinHandle<Result<Vec<Event>, HubError>>),
-    /// Resolves to false if there will be no more events.
-    Tail(Pin<Box<dyn Future<Output = bool>>>),
+    Reading(LocalBoxFuture<'static, Result<Vec<Event>, HubError>>),
+    /// Resolves to events from the leader, or to none if this node has new ones.
+    Tail(LocalBoxFuture<'static, Result<Vec<Event>, HubError>>),
 }
 
 /// Checks the request of a client and registers its receiver, which replies to the attach when it has found its start
@@ -90,7 +96,7 @@ enum State {
 pub(crate) fn attach(
     source: &Arc<dyn EventSource>,
     built_in: &Arc<dyn EventSource>,
-    receivers: &Receivers,
+    router: &Router,
     attach: &Attach,
     group: &str,
     partition: &str,
@@ -100,29 +106,23 @@ pub(crate) fn attach(
     }
     let number = parse_partition(partition).filter(|number| *number < source.partition_count());
     let found = number.and_then(|number| Some((number, source.watch(number)?)));
-    let Some((partition, mut watch)) = found else {
+    let Some((partition, watch)) = found else {
         let text = no_partition(source.as_ref(), partition);
         return Err(Error::new(condition::ARGUMENT_OUT_OF_RANGE, text));
     };
-    source.check_readable(partition).map_err(|error| errors::error(&error))?;
-    let position = start_position(attach.source.as_ref())?;
-    // In a restored log, only the reader knows whether a position after the end is that of a lost event.
-    let log = *watch.borrow();
-    if log.restore_offset().is_none() {
-        log.check_position(position).map_err(position_error)?;
-    }
-    watch.mark_unchanged();
-    let register = register(source.log(), built_in, receivers, group, partition, claim(attach)?);
-    let (state, next, registered) = match position {
-        StartPosition::Earliest | StartPosition::Latest | StartPosition::Sequence { .. } => {
-            let next = source.resolve(partition, position).map_err(position_error)?;
-            (State::Ready, next, Some(register()?))
-        }
-        StartPosition::Offset { .. } | StartPosition::EnqueuedTime { .. } => {
-            let source = source.clone();
-            let search = spawn_blocking(move || source.resolve(partition, position));
-            (State::Starting(search, register), 0, None)
-        }
+    let position = source.resolve(partition, start_position(attach.source.as_ref())?);
+    let seat = Seat {
+        router: router.clone(),
+        built_in: built_in.clone(),
+        log: source.log(),
+        group: group.to_owned(),
+        partition,
+        claim: claim(attach)?,
+    };
+    let start = async move {
+        let next = position.await.map_err(position_error)?;
+        let admission = seat.take().await?;
+        Ok((next, seat.hold(admission).boxed_local()))
     };
     let runtime_metrics =
         attach.desired_capabilities.iter().any(|wanted| *wanted == RUNTIME_METRIC);
@@ -136,40 +136,20 @@ pub(crate) fn attach(
     };
     Ok(Receiver {
         attaching: Some(Box::new((attach.clone(), reply))),
+        router: router.clone(),
         source: source.clone(),
         partition,
         group: group.into(),
-        next,
+        next: 0,
         pending: Vec::new().into_iter(),
         buffered_bytes: 0,
-        state,
+        state: State::Starting(start.boxed_local()),
         watch,
-        registered,
+        known_end: 0,
+        is_ahead: false,
+        eviction: None,
         runtime_metrics,
         drain: false,
-    })
-}
-
-fn register(
-    log: u32,
-    built_in: &Arc<dyn EventSource>,
-    receivers: &Receivers,
-    group: &str,
-    partition: u32,
-    claim: Claim,
-) -> Register {
-    let built_in = built_in.clone();
-    let receivers = receivers.clone();
-    let group = group.to_owned();
-    Box::new(move || {
-        let key = ReceiverKey::new(log, &group, partition);
-        let registered = receivers.admit(key, claim.clone())?;
-        // Deleted after the first check, but before this receiver was registered.
-        if !built_in.has_log(log) || !built_in.has_consumer_group(&group) {
-            let text = format!("the event hub or its consumer group {group:?} was not found");
-            return Err(Error::new(condition::NOT_FOUND, text));
-        }
-        Ok(registered)
     })
 }
 
@@ -236,38 +216,32 @@ impl Receiver {
 
     /// Returns true if there is something to send. `Err` detaches the receiver.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Result<bool, Error> {
-        if let Some((_, evicted)) = &mut self.registered
-            && let Poll::Ready(Ok(stolen)) = Pin::new(evicted).poll(cx)
-        {
-            return Err(stolen.into());
+        if let Some(Poll::Ready(error)) = self.eviction.as_mut().map(|it| it.poll_unpin(cx)) {
+            return Err(error);
         }
+        let is_tail = matches!(self.state, State::Tail(_));
         match &mut self.state {
-            State::Ready => Ok(false),
-            State::Starting(search, register) => {
-                let Poll::Ready(found) = Pin::new(search).poll(cx) else { return Ok(false) };
-                self.next = flatten_join(found).map_err(position_error)?;
-                self.registered = Some(register()?);
+            State::Ready => return Ok(false),
+            State::Starting(start) => {
+                let Poll::Ready(started) = start.poll_unpin(cx) else { return Ok(false) };
+                let (next, eviction) = started?;
+                self.next = next;
+                self.eviction = Some(eviction);
                 self.state = State::Ready;
-                Ok(true)
+                self.poll(cx)?;
             }
-            State::Reading(read) => {
-                let Poll::Ready(events) = Pin::new(read).poll(cx) else { return Ok(false) };
-                let events = flatten_join(events).map_err(|error| errors::error(&error))?;
-                self.take(events);
-                Ok(true)
-            }
-            State::Tail(change) => {
-                let Poll::Ready(more) = change.as_mut().poll(cx) else { return Ok(false) };
-                if !more {
-                    return Err(Error::new(
-                        condition::CONNECTION_FORCED,
-                        "the hub is shutting down",
-                    ));
+            State::Reading(read) | State::Tail(read) => {
+                let Poll::Ready(events) = read.poll_unpin(cx) else { return Ok(false) };
+                let events = events.map_err(|error| errors::error(&error))?;
+                self.is_ahead = is_tail && !events.is_empty();
+                if is_tail && events.is_empty() {
+                    self.state = State::Ready;
+                } else {
+                    self.take(events);
                 }
-                self.state = State::Ready;
-                Ok(true)
             }
         }
+        Ok(true)
     }
 
     /// Replies to the attach, and sends events as far as credit, session window and output buffer allow.
@@ -291,7 +265,7 @@ impl Receiver {
                 self.send(&event, link, connection, now)?;
                 sent += 1;
             } else if matches!(self.state, State::Ready) {
-                self.read()?;
+                self.read();
             } else {
                 break;
             }
@@ -333,25 +307,64 @@ impl Receiver {
         }
     }
 
-    /// Reads events from memory immediately, and from disk in another thread.
-    fn read(&mut self) -> Result<(), Error> {
-        let end = self.watch.borrow_and_update().next_sequence;
-        if self.next >= end {
-            let mut watch = self.watch.clone();
-            self.state = State::Tail(Box::pin(async move { watch.changed().await.is_ok() }));
-            return Ok(());
+    /// Reads events from memory immediately, and from disk in another thread. The leader helps out if this replica fails.
+    fn read(&mut self) {
+        // A node without contact does not learn that this receiver was evicted.
+        if !self.router.leader().has_facts() {
+            let router = self.router.clone();
+            let contact = async move { router.wait_for_facts().await.map(|()| Vec::new()) };
+            self.state = State::Tail(Box::pin(contact));
+            return;
         }
-        let partition = self.partition;
-        let next = self.next;
-        if end - next > RECENT_EVENTS {
-            let source = self.source.clone();
-            let read = spawn_blocking(move || source.read(partition, next, READ_BYTES));
-            self.state = State::Reading(read);
-            return Ok(());
+        self.known_end = self.watch.borrow().next_sequence;
+        let Self { partition, next, known_end, .. } = *self;
+        if next >= known_end {
+            return self.wait_for_events();
         }
-        let events = self.source.read(partition, next, READ_BYTES);
-        self.take(events.map_err(|error| errors::error(&error))?);
-        Ok(())
+        if known_end - next <= RECENT_EVENTS
+            && let Ok(events) = self.source.read(partition, next, READ_BYTES)
+        {
+            self.is_ahead = false;
+            return self.take(events);
+        }
+        let source = self.source.clone();
+        let local = spawn_blocking(move || source.read(partition, next, READ_BYTES));
+        let source = self.source.clone();
+        self.state = State::Reading(Box::pin(async move {
+            match local.await.unwrap_or_else(|error| Err(HubError::Internal(error.to_string()))) {
+                Err(error) => {
+                    source.read_from_leader(partition, next, READ_BYTES).ok_or(error)?.await
+                }
+                events => events,
+            }
+        }));
+    }
+
+    fn wait_for_events(&mut self) {
+        let Self { partition, next, known_end, mut is_ahead, .. } = *self;
+        let mut watch = self.watch.clone();
+        let source = self.source.clone();
+        let from_leader = async move {
+            loop {
+                if !std::mem::take(&mut is_ahead) {
+                    tokio::time::sleep(LAG_TIME).await;
+                }
+                if let Some(read) = source.read_from_leader(partition, next, READ_BYTES)
+                    && let Some(events) = read.await.ok().filter(|events| !events.is_empty())
+                {
+                    return events;
+                }
+            }
+        };
+        self.state = State::Tail(Box::pin(async move {
+            tokio::select! {
+                biased;
+                log = watch.wait_for(|log| log.next_sequence > next.max(known_end)) => {
+                    log.map(|_| Vec::new()).map_err(|_| HubError::ShuttingDown)
+                }
+                events = from_leader => Ok(events),
+            }
+        }));
     }
 
     fn take(&mut self, events: Vec<Event>) {
@@ -360,12 +373,8 @@ impl Receiver {
                 self.next = last.sequence + 1;
                 self.state = State::Ready;
             }
-            // The events were deleted by retention. Wait for the next change of the log.
-            None => {
-                let mut watch = self.watch.clone();
-                self.next = self.next.max(watch.borrow().first_sequence);
-                self.state = State::Tail(Box::pin(async move { watch.changed().await.is_ok() }));
-            }
+            // The events were deleted by retention.
+            None => self.wait_for_events(),
         }
         self.buffered_bytes =
             events.iter().map(|event| size_of::<Event>() + event.message.counted_size()).sum();
@@ -387,10 +396,4 @@ pub(crate) fn paths(source: &dyn EventSource, group: &str, partition: &str) -> V
         paths.push(format!("{}/{rest}", address::BUILT_IN));
     }
     paths
-}
-
-fn flatten_join<T>(
-    result: Result<Result<T, HubError>, tokio::task::JoinError>,
-) -> Result<T, HubError> {
-    result.unwrap_or_else(|error| Err(HubError::Internal(error.to_string())))
 }

@@ -1,5 +1,6 @@
 //! An event log in memory, with offsets and times that tests can predict.
 
+use futures_util::future::{BoxFuture, ready};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{
     AuthMethod, AuthScope, AuthType, D2cMessage, Event, Origin, StartPosition,
@@ -56,6 +57,10 @@ impl Events {
 }
 
 impl EventSource for Events {
+    fn bounds(&self, partition: u32) -> BoxFuture<'static, Result<EventLog, HubError>> {
+        Box::pin(ready(Ok(*self.logs[partition as usize].borrow())))
+    }
+
     fn partition_count(&self) -> u32 {
         2
     }
@@ -76,24 +81,33 @@ impl EventSource for Events {
         self.logs.get(partition as usize).map(watch::Sender::subscribe)
     }
 
-    fn resolve(&self, partition: u32, position: StartPosition) -> Result<u64, HubError> {
+    fn resolve(
+        &self,
+        partition: u32,
+        position: StartPosition,
+    ) -> BoxFuture<'static, Result<u64, HubError>> {
         let events = self.events[partition as usize].lock();
         let end = events.len() as u64;
         let first = |wanted: &dyn Fn(&Event) -> bool| {
             events.iter().find(|event| wanted(event)).map_or(end, |event| event.sequence)
         };
-        Ok(match position {
+        if let Err(error) = self.logs[partition as usize].borrow().check_position(position) {
+            return Box::pin(ready(Err(error)));
+        }
+        Box::pin(ready(Ok(match position {
             StartPosition::Earliest => 0,
             StartPosition::Latest => end,
             StartPosition::Sequence { value, inclusive } => value + u64::from(!inclusive),
             StartPosition::Offset { value, .. } => {
                 if events.iter().all(|event| event.offset != value) {
-                    return Err(HubError::InvalidArgument("no event has this offset".into()));
+                    return Box::pin(ready(Err(HubError::InvalidArgument(
+                        "no event has this offset".into(),
+                    ))));
                 }
                 first(&|event| event.offset > value)
             }
             StartPosition::EnqueuedTime { time, .. } => first(&|event| event.enqueued > time),
-        })
+        })))
     }
 
     fn read(&self, partition: u32, from: u64, bytes_max: usize) -> Result<Vec<Event>, HubError> {

@@ -17,13 +17,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["backups"], "get_backups", ACCESS, |it| {
         Box::pin(carry_out(it, ClusterCommand::DescribeBackups))
     })
+    .at_leader()
     .doc("Get the time of the latest stored backup, and the ids of running ones", OBJECT),
-    Operation::new("POST", &["backups"], "begin_backup", ACCESS, |it| {
-        Box::pin(carry_out(it, ClusterCommand::BeginBackup))
-    })
-    .doc("Begin a backup, and get its id", OBJECT)
-    .changes(Subject::Hub),
+    Operation::new("POST", &["backups"], "begin_backup", ACCESS, |it| Box::pin(begin(it)))
+        .at_leader()
+        .doc("Begin a backup, and get its id", OBJECT)
+        .changes(Subject::Hub),
     Operation::new("GET", &["backups/{}/parts/{}"], "read_backup", ACCESS, |it| Box::pin(read(it)))
+        .at_leader()
         .doc(
             "Get the next part of a backup, or 204 after the last one",
             &[(200, Any), (204, Nothing)],
@@ -31,17 +32,25 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["backups/{}/stored"], "note_backup", ACCESS, |it| {
         Box::pin(change(it, ClusterCommand::NoteBackup))
     })
+    .at_leader()
     .doc("Report that a backup is complete and stored", OBJECT)
     .changes(Subject::Hub),
     Operation::new("DELETE", &["backups/{}"], "cancel_backup", ACCESS, |it| {
         Box::pin(change(it, ClusterCommand::CancelBackup))
     })
+    .at_leader()
     .doc("Cancel a running backup", OBJECT)
     .changes(Subject::Hub),
 ];
 
 async fn carry_out(call: Call<'_>, command: ClusterCommand) -> Result<Reply, HttpError> {
     Ok(json_reply(&cluster(&call)?.carry_out(command).await?))
+}
+
+async fn begin(call: Call<'_>) -> Result<Reply, HttpError> {
+    // The backup reads the replicas of this node.
+    call.context.router.leader().catch_up_all().await?;
+    carry_out(call, ClusterCommand::BeginBackup).await
 }
 
 async fn change(call: Call<'_>, command: fn(u64) -> ClusterCommand) -> Result<Reply, HttpError> {

@@ -25,7 +25,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &[(200, Json("BulkResult")), (400, Json("BulkResultOrError"))],
     )
     .body(Json("BulkItems"))
-    .confirms_lead()
     .changes(Subject::Device),
     Operation::new(
         "POST",

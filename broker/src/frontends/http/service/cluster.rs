@@ -89,12 +89,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["cluster/nodes/{}/drain"], "drain_node", ACCESS, |it| {
         Box::pin(drain(it, true))
     })
+    .at_leader()
     .doc("Move the leaderships of a node to other nodes, and keep them away", OBJECT)
     .query(&[("stop", "Text")])
     .changes(Subject::Hub),
     Operation::new("POST", &["cluster/nodes/{}/undrain"], "undrain_node", ACCESS, |it| {
         Box::pin(drain(it, false))
     })
+    .at_leader()
     .doc("Let a drained node lead again", OBJECT)
     .changes(Subject::Hub),
     Operation::new(
@@ -104,11 +106,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         ACCESS,
         |it| Box::pin(transfer(it)),
     )
+    .at_leader()
     .doc("Make a node the leader of a partition", OBJECT)
     .changes(Subject::Hub),
     Operation::new("POST", &["cluster/partitions/{}/verify"], "verify_partition", ACCESS, |it| {
         Box::pin(verify(it))
     })
+    .at_leader()
     .doc("Compare the replicas of a partition", OBJECT),
     Operation::new("POST", &["cluster/files/{}/verify"], "verify_files", ACCESS, |it| {
         Box::pin(verify_files(it))

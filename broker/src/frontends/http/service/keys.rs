@@ -1,6 +1,9 @@
 //! `/keys`: the keys of the hub and their renewal [choice: Azure IoT Hub renews only the keys of policies and devices].
 //! Requires a policy with all permissions. `docs/KEYS.md` describes the steps.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use ironhub_api::requests::nodes::GetKeyUse;
 use ironhub_api::requests::registry::RunQuery;
 use ironhub_api::views::QueryRow;
 use ironhub_domain::HubError;
@@ -75,8 +78,10 @@ const ACCESS: Access = Access::Policy(OWNER, Path("keys"));
 /// The operations on keys.
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["keys"], "list_keys", ACCESS, |it| Box::pin(list(it)))
+        .at_leader()
         .doc("List the keys of the hub with their ages", OBJECT),
     Operation::new("POST", &["keys/{}/{}"], "renew_key", ACCESS, |it| Box::pin(change(it)))
+        .at_leader()
         .doc("Renew a key, or end the old one", OBJECT)
         .changes(Subject::Hub),
     Operation::new("GET", &["keys/hub-ca/devices"], "list_unverified_devices", ACCESS, |it| {
@@ -99,14 +104,18 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
 /// Adds the facts that only the running hub has.
 async fn state(context: &HttpContext, cluster: &dyn ClusterControl) -> Result<Value, HttpError> {
     let mut state = cluster.carry_out(ClusterCommand::ListKeys).await?;
+    let nodes = context.router.call_nodes(|node| GetKeyUse { node, devices: Vec::new() }).await;
     for key in state["keys"].as_array_mut().into_iter().flatten() {
         if key["name"] == HubKey::Storage.name() && key["old"].is_object() {
-            let storage = context.blob.as_ref().map(|storage| storage.endpoint());
-            let used = storage.and_then(|storage| storage.old_key_used());
+            let used = nodes.iter().filter_map(|node| node.old_storage_key).max();
             key["old"]["lastUsed"] = json!(used.map(|time| time.iso8601()));
         }
         if key["switched"] == true {
-            key["refusals"] = json!(context.login.certificate_refusals());
+            let mut refusals = BTreeMap::<&str, u64>::new();
+            for (address, attempts) in nodes.iter().flat_map(|node| &node.refusals) {
+                *refusals.entry(address).or_default() += attempts;
+            }
+            key["refusals"] = json!(refusals);
         }
     }
     Ok(state)
@@ -124,32 +133,31 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
             HubError::InvalidArgument(format!("no key {key:?} with the step {step:?}")).into()
         );
     };
-    let certificates = call.context.certificates.as_ref();
-    if key == HubKey::HubAuthority && certificates.is_none() {
+    if key == HubKey::HubAuthority && !call.context.makes_certificates {
         let why = "the server certificate comes from the files of tls.cert and tls.key. Replace them; the hub reads them again";
         return Err(HubError::InvalidArgument(why.into()).into());
     }
     cluster.carry_out(ClusterCommand::ChangeKey { key, step }).await?;
-    match (key, certificates, &call.context.blob) {
-        (HubKey::HubAuthority, Some(certificates), _) => {
-            certificates.reload().await;
-            if step != KeyStep::Renew {
-                call.context.login.observe_certificate(step == KeyStep::Switch);
-            }
-        }
-        (HubKey::Storage, _, Some(storage)) => {
-            let changed = match step {
-                KeyStep::Renew => storage.endpoint().renew_key(true).await,
-                _ => storage.endpoint().end_old_key().await,
-            };
-            changed.map_err(|error| HubError::Internal(format!("renewing the key: {error}")))?;
-            // The connection strings in hub.env depend on the key.
-            call.context.router.leader().credentials_changed();
-        }
-        _ => {}
+    if let (HubKey::Storage, Some(storage)) = (key, &call.context.blob) {
+        let changed = match step {
+            KeyStep::Renew => storage.endpoint().renew_key(true).await,
+            _ => storage.endpoint().end_old_key().await,
+        };
+        changed.map_err(|error| HubError::Internal(format!("renewing the key: {error}")))?;
     }
-    cluster.carry_out(ClusterCommand::ShareFiles).await?;
+    share_files(call.context, cluster).await?;
     Ok(json_reply(&state(call.context, cluster).await?))
+}
+
+/// Returns when all nodes use the changed keys and certificates in the data directory of this one.
+pub(super) async fn share_files(
+    context: &HttpContext,
+    cluster: &dyn ClusterControl,
+) -> Result<(), HubError> {
+    // The connection strings in hub.env depend on the storage key.
+    context.router.leader().credentials_changed();
+    cluster.carry_out(ClusterCommand::ShareFiles).await?;
+    context.router.leader().spread_facts().await
 }
 
 /// `GET /keys/hub-ca/devices`: a page of all devices without those that have logged in since the switch.
@@ -161,13 +169,15 @@ async fn devices(call: Call<'_>) -> Result<Reply, HttpError> {
     let rows_max = page_rows(headers)?;
     let query = RunQuery { policy, text: DEVICES.into(), rows_max, continuation };
     let mut page = call.context.router.call(query).await?;
-    let login = &call.context.login;
-    page.rows.retain(|row| match row {
-        QueryRow::Columns(columns) => {
-            let device = columns.get("deviceId").and_then(Value::as_str);
-            !device.is_some_and(|device| login.has_accepted_certificate(device))
-        }
-        _ => false,
-    });
+    let devices: Vec<String> = page.rows.iter().filter_map(device_id).map(str::to_owned).collect();
+    let nodes =
+        call.context.router.call_nodes(|node| GetKeyUse { node, devices: devices.clone() }).await;
+    let accepted: BTreeSet<String> = nodes.into_iter().flat_map(|node| node.accepted).collect();
+    page.rows.retain(|row| device_id(row).is_some_and(|device| !accepted.contains(device)));
     Ok(reply(page))
+}
+
+fn device_id(row: &QueryRow) -> Option<&str> {
+    let QueryRow::Columns(columns) = row else { return None };
+    columns.get("deviceId")?.as_str()
 }

@@ -38,7 +38,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .doc("Query devices, modules or jobs", &[(200, List("Anything"))])
     .body(Json("Query"))
-    .confirms_lead()
     .ends_with_client(),
     Operation::new(
         "GET",

@@ -6,6 +6,7 @@ use http::request::Parts;
 use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::hub::{GetRouting, PutRouting};
+use ironhub_api::requests::nodes::GetEndpointHealth;
 use ironhub_domain::HubError;
 use ironhub_domain::limits::ROUTING_JSON_BYTES_MAX;
 use ironhub_domain::registry::IfMatch;
@@ -19,6 +20,7 @@ use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, RequestBody, Subject,
 };
+use crate::leader::delivery::Health;
 
 const PARTS: &[&str] = &["routing/routes/{}", "routing/endpoints/{}", "routing/enrichments/{}"];
 // The second path is that of the management API of Azure IoT Hub.
@@ -185,7 +187,8 @@ async fn health(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let (routing, _) = context.router.call(GetRouting {}).await?;
     let endpoint = routing.endpoints.iter().find(|e| e.name.eq_ignore_ascii_case(name));
     let endpoint = endpoint.ok_or_else(|| PartKind::Endpoint.not_found(name))?;
-    Ok(json_reply(&context.deliveries.report(&endpoint.name)))
+    let request = |node| GetEndpointHealth { node, endpoint: endpoint.name.clone() };
+    Ok(json_reply(&Health::report(&endpoint.name, &context.router.call_nodes(request).await)))
 }
 
 /// `POST /routing/testall`: returns the routes that match a message.

@@ -3,7 +3,6 @@
 
 use ironhub_domain::HubError;
 
-use super::cluster::ClusterCommand;
 use super::request::no_content;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Call, DONE, OWNER, Operation, Path, Policy, Subject};
@@ -16,10 +15,11 @@ pub(crate) const OPERATIONS: &[Operation] = &[Operation::new(
     Policy(OWNER, Path("storage")),
     |it| Box::pin(regenerate(it)),
 )
+.at_leader()
 .doc("Replace the account key of the hub's own storage", DONE)
 .changes(Subject::Hub)];
 
-/// `POST /storage/key/regenerate`: returns when the other nodes can no longer take over with the old key.
+/// `POST /storage/key/regenerate`: returns when no node accepts the old key.
 async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
     let context = call.context;
     let missing = HttpError::NotSupported("registry without storage");
@@ -28,8 +28,6 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
     };
     let renewal = storage.endpoint().renew_key(false).await;
     renewal.map_err(|error| HubError::Internal(format!("renewing the storage key: {error}")))?;
-    // The connection strings in hub.env depend on the key.
-    context.router.leader().credentials_changed();
-    cluster.carry_out(ClusterCommand::ShareFiles).await?;
+    super::keys::share_files(context, &**cluster).await?;
     Ok(no_content())
 }

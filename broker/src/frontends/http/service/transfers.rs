@@ -25,7 +25,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .doc("Create an import or export job", OBJECT)
     .body(Json("Transfer"))
-    .confirms_lead()
     .changes(Subject::Hub),
     Operation::new("GET", &["jobs"], "list_transfers", ACCESS, |it| Box::pin(list(it.context)))
         .doc("List import and export jobs", &[(200, List("Object"))]),

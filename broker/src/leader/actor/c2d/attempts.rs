@@ -4,6 +4,7 @@
 //! one identity, can lose many connections within seconds, and must not lose their messages. Therefore attempts that begin
 //! within a minute of each other count once.
 
+use ironhub_api::session::HeldDelivery;
 use ironhub_domain::c2d::{Delivery, LockToken, Settlement};
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::limits::C2D_LOCK_MS;
@@ -28,7 +29,7 @@ pub(crate) struct HeldMessage {
 }
 
 impl HeldMessage {
-    pub(super) fn new(delivery: &Delivery) -> Self {
+    pub(super) fn new(delivery: HeldDelivery) -> Self {
         Self {
             sequence: delivery.sequence,
             known: delivery.lock,
@@ -82,7 +83,7 @@ mod tests {
     use super::*;
 
     fn held(sequence: u64, lock: u8) -> HeldMessage {
-        HeldMessage::new(&delivery(sequence, lock))
+        HeldMessage::new((&delivery(sequence, lock)).into())
     }
 
     fn delivery(sequence: u64, lock: u8) -> Delivery {

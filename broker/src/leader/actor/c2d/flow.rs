@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use ironhub_api::session::Push;
+use ironhub_api::session::{HeldDelivery, SessionEvent};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{Delivery, Entry, LockToken, QueueTime, Settlement};
 use ironhub_domain::partition::Command;
@@ -11,6 +11,7 @@ use ironhub_domain::time::UnixMs;
 use super::attempts::{HeldMessage, renew};
 use super::queue::{count_locks, has_expired_lock, is_free, load_queue, time_of};
 use super::repeats::DeliveredMessages;
+use crate::defects::Defect;
 use crate::leader::actor::identities::Identities;
 use crate::leader::actor::sessions::Session;
 use crate::metrics::device as meters;
@@ -29,6 +30,8 @@ pub(crate) enum Step {
     Retry,
     /// Propose the command, and pass its outcome to `C2d::on_locked`.
     Lock(Command, PendingLock),
+    /// Release the locks of sessions, except those that the live session holds.
+    ReleaseStale,
     /// Release all locks of sessions. These messages were sent to the client.
     Release(Vec<HeldMessage>),
     /// The same, and then close the session, because its queue is full.
@@ -56,7 +59,7 @@ pub(super) struct Flow {
     reserved: u32,
     /// Messages that were sent to the session and are not settled.
     held: Vec<HeldMessage>,
-    /// Messages were locked but not sent, because the session is closing.
+    /// Messages may be locked but were not sent, because the session is closing or was resumed.
     undelivered: bool,
     /// Number of the pending lock or release command.
     pending_command: Option<u64>,
@@ -69,6 +72,35 @@ pub(super) struct Flow {
 }
 
 impl Flow {
+    /// The flow of a resumed session. `has_stale` is true if a command of its former flow may still lock messages.
+    pub(super) fn resume(
+        identities: &Identities,
+        session: &Session,
+        held: &[HeldDelivery],
+        has_stale: bool,
+    ) -> Self {
+        let queue = load_queue(identities.context(), &identities.id(session.module()));
+        let entries = queue.unwrap_or_default().entries;
+        let held = held.iter().map(|delivery| {
+            let entry = entries.iter().find(|entry| entry.sequence == delivery.sequence);
+            // The former leader may have renewed the lock of an MQTT client.
+            let renewed =
+                entry.and_then(|entry| entry.lock).filter(|lock| lock.holder.is_session());
+            let renewed = renewed.filter(|_| session.awaits_puback());
+            let lock = renewed.map_or(delivery.lock, |lock| lock.token);
+            HeldMessage { lock, ..HeldMessage::new(*delivery) }
+        });
+        let stale_released = Defect::UnlistedLockKept.is_seeded();
+        Self { held: held.collect(), undelivered: has_stale, stale_released, ..Self::default() }
+    }
+
+    /// Starts a command that releases stale locks. Returns the sequence numbers of the messages that stay locked.
+    pub(super) fn keep_held(&mut self, command: u64) -> Vec<u64> {
+        self.undelivered = false;
+        self.begin(command);
+        self.held.iter().map(|held| held.sequence).collect()
+    }
+
     pub(super) fn add_credit(&mut self, more: u32) {
         self.credit = self.credit.saturating_add(more);
     }
@@ -131,13 +163,17 @@ impl Flow {
                 return Break(Step::Retry);
             }
         };
-        if !self.stale_released && queue.entries.iter().any(is_locked_by_session) {
-            // Locks of an earlier session, perhaps before a restart. It is unknown which messages it has sent.
-            return Break(Step::Release(Vec::new()));
-        }
-        self.stale_released = true;
         self.held
             .retain(|held| queue.entries.iter().any(|entry| is_held(held, entry, awaits_puback)));
+        let mut locked = queue.entries.iter().filter(|entry| is_locked_by_session(entry));
+        if !self.stale_released
+            && (self.undelivered
+                || locked.any(|it| self.held.iter().all(|held| held.sequence != it.sequence)))
+        {
+            // Locks of an earlier session, or messages that were lost on their way to this one.
+            return Break(Step::ReleaseStale);
+        }
+        self.stale_released = true;
         let QueueTime { now, mut doubtful } = time_of(identities.context(), &identity, &queue);
         let (held, free): (Vec<_>, Vec<_>) =
             queue.entries.iter().filter(|entry| is_free(entry, now)).partition(|entry| {
@@ -201,8 +237,9 @@ impl Flow {
         if !session.features().c2d {
             return Step::Release(self.sent_messages(session));
         }
-        let locked: Vec<HeldMessage> = deliveries.iter().map(HeldMessage::new).collect();
-        if session.push(Push::C2d(deliveries)).is_err() {
+        let locked: Vec<HeldMessage> =
+            deliveries.iter().map(|it| HeldMessage::new(it.into())).collect();
+        if session.push(SessionEvent::C2d(deliveries)).is_err() {
             return Step::ReleaseAndClose(self.sent_messages(session));
         }
         meters::c2d_delivered(locked.len() as u32);

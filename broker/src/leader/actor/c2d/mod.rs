@@ -11,6 +11,7 @@ mod repeats;
 use std::ops::ControlFlow::{Break, Continue};
 
 use ironhub_api::session::CloseReason;
+use ironhub_api::session::HeldDelivery;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{
     self, C2dMessage, Delivery, DeliveryPolicy, Holder, LockToken, QueueTime, Settlement,
@@ -24,6 +25,7 @@ use super::identities::Identities;
 use super::per_identity::PerIdentity;
 use super::sessions::Session;
 use crate::clock::now;
+use crate::defects::Defect;
 use crate::leader::context::unexpected_outcome;
 use crate::metrics::device as meters;
 use attempts::CountedAttempts;
@@ -176,7 +178,37 @@ impl C2d {
         let identity = identities.id(module);
         let delivery_policy = self.delivery_policy(identities, module, sent);
         let now = queue_time(identities.context(), &identity).now;
-        (Command::ReleaseC2d { identity, delivery_policy, now }, command)
+        (Command::ReleaseC2d { identity, keep: Vec::new(), delivery_policy, now }, command)
+    }
+
+    /// Like [`Self::release`], but the messages that the live session holds stay locked.
+    pub(super) fn release_stale(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+    ) -> (Command, u64) {
+        self.last_command += 1;
+        let command = self.last_command;
+        let keep = self.flow_mut(module).map_or(Vec::new(), |flow| flow.keep_held(command));
+        let identity = identities.id(module);
+        let delivery_policy = self.delivery_policy(identities, module, Vec::new());
+        let now = queue_time(identities.context(), &identity).now;
+        (Command::ReleaseC2d { identity, keep, delivery_policy, now }, command)
+    }
+
+    /// Starts the flow of a resumed session, which holds these messages.
+    pub(super) fn on_resumed(
+        &mut self,
+        identities: &Identities,
+        session: &Session,
+        held: &[HeldDelivery],
+    ) {
+        let former = self.flows.take(session.module());
+        let has_stale = former.is_some_and(|flow| flow.may_hold());
+        if has_stale || !held.is_empty() && !Defect::HeldLockReleased.is_seeded() {
+            let flow = Flow::resume(identities, session, held, has_stale);
+            *self.flows.get_or_default(session.module()) = Some(Box::new(flow));
+        }
     }
 
     pub(super) fn on_released(
@@ -305,7 +337,7 @@ impl C2d {
             // A deleted identity has no message queue.
             Some(CloseReason::Deleted) => None,
             // A shutdown of the node must not increase the delivery count.
-            Some(CloseReason::ShuttingDown) => Some(Vec::new()),
+            Some(CloseReason::ShuttingDown | CloseReason::NodeLost) => Some(Vec::new()),
             _ => Some(flow.sent_messages(session)),
         }
     }

@@ -8,7 +8,6 @@ use ironhub_domain::HubError;
 use ironhub_domain::c2d::{C2dMessage, Delivery, LockToken, Settlement};
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::partition::{Command, Outcome};
-use tokio::sync::oneshot;
 
 use super::{Ctx, DeviceActor};
 use crate::clock::now;
@@ -138,7 +137,16 @@ impl DeviceActor {
         sent: Vec<HeldMessage>,
         ctx: &mut Ctx,
     ) {
-        let (release, number) = self.c2d.release(&self.identities, module, sent);
+        let release = self.c2d.release(&self.identities, module, sent);
+        self.propose_release(module, release, ctx);
+    }
+
+    fn propose_release(
+        &mut self,
+        module: Option<&ModuleId>,
+        (release, number): (Command, u64),
+        ctx: &mut Ctx,
+    ) {
         let module = module.cloned();
         self.propose(&release, ctx, move |actor, outcome, ctx| {
             let step = actor.c2d.on_released(module.as_ref(), number, &outcome);
@@ -165,6 +173,10 @@ impl DeviceActor {
                     actor.on_c2d_locked(module.as_ref(), &pending, outcome, ctx);
                 });
             }
+            Step::ReleaseStale => {
+                let release = self.c2d.release_stale(&self.identities, module);
+                self.propose_release(module, release, ctx);
+            }
             Step::Release(sent) => self.release_c2d(module, sent, ctx),
             Step::ReleaseAndClose(sent) => {
                 self.release_c2d(module, sent, ctx);
@@ -187,7 +199,7 @@ impl DeviceActor {
             let module = module.cloned();
             ctx.run_later(Duration::ZERO, move |actor, ctx| {
                 for (lock, settlement) in deferred {
-                    let (ignored, _) = oneshot::channel();
+                    let (ignored, _) = Reply::channel();
                     actor.settle_c2d(module.clone(), number, lock, settlement, ignored, ctx);
                 }
             });

@@ -1,22 +1,29 @@
 //! Direct method calls. Responses arrive as controls of the session.
 
+use std::time::Duration;
+
 use ironhub_domain::ids::ModuleId;
-use ironhub_domain::method::MethodCall;
 
 use super::{Ctx, DeviceActor};
-use crate::leader::actor::methods::PendingResponse;
+use crate::leader::actor::methods::{Invocation, PendingResponse, patience};
 use crate::leader::actor::reply::Reply;
 
 impl DeviceActor {
+    /// Returns how long the caller must wait for the call to be sent.
     pub(crate) fn invoke(
         &mut self,
         module: Option<&ModuleId>,
-        call: MethodCall,
+        invocation: Invocation,
         reply: Reply<PendingResponse>,
         ctx: &mut Ctx,
-    ) {
+    ) -> Duration {
         let session = self.sessions.current(module);
-        let pushed = self.methods.invoke(&self.identities, module, session, call, reply);
+        let is_awaited = session.is_none() && self.presence.is_awaited(&self.identities, module);
+        let patience = patience(&invocation.call, session, is_awaited);
+        let may_wait = !patience.is_zero();
+        let pushed =
+            self.methods.invoke(&self.identities, module, session, invocation, may_wait, reply);
         self.close_if_slow(module, pushed, ctx);
+        patience
     }
 }

@@ -9,17 +9,17 @@ mod mailbox;
 mod methods;
 mod presence;
 mod registry;
+mod resume;
 mod sessions;
 mod telemetry;
 mod twin;
 mod uploads;
 mod views;
 
-use std::sync::atomic::Ordering;
-
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler};
 use bytes::Bytes;
+use ironhub_api::session::{SessionReply, SessionRequest};
 use ironhub_domain::HubError;
 use ironhub_domain::partition::{Command, Outcome};
 
@@ -27,12 +27,12 @@ use super::c2d::C2d;
 use super::identities::Identities;
 use super::methods::Methods;
 use super::presence::Presence;
-use super::sessions::{SessionKey, Sessions};
+use super::reply::Reply;
+use super::sessions::Sessions;
 use super::twin::Twins;
-use crate::metrics::device as meters;
 use crate::partition::commands;
 
-pub(super) use mailbox::{Backlog, SessionCall};
+pub(super) use mailbox::SessionCall;
 
 pub(crate) type Ctx = Context<DeviceActor>;
 
@@ -52,7 +52,7 @@ pub(crate) struct DeviceActor {
 }
 
 // Every connected device has an actor, so state that few devices need must be allocated when it is first used.
-const _: () = assert!(size_of::<DeviceActor>() <= 240);
+const _: () = assert!(size_of::<DeviceActor>() <= 248);
 
 impl Actor for DeviceActor {
     type Context = Context<Self>;
@@ -68,15 +68,8 @@ impl Handler<Call> for DeviceActor {
     fn handle(&mut self, call: Call, ctx: &mut Ctx) {
         match call {
             Call::Connect(attempt) => self.connect(attempt, ctx),
-            Call::SendD2c { session, messages, admission, reply } => {
-                self.send_d2c(&session, &messages, admission, reply, ctx);
-            }
             Call::Control { session, control } => self.control(&session, *control, ctx),
-            Call::Backlog { session, backlog } => {
-                let control = backlog.lock().take();
-                self.control(&session, control.unwrap_or_default(), ctx);
-            }
-            Call::FromSession { session, call } => self.on_session_call(session, call, ctx),
+            Call::FromSession(call) => self.on_session_call(call, ctx),
             Call::Run(run) => run(self, ctx),
         }
     }
@@ -94,23 +87,46 @@ impl DeviceActor {
         }
     }
 
-    fn on_session_call(&mut self, session: SessionKey, call: SessionCall, ctx: &mut Ctx) {
-        if self.sessions.live(session.module.as_ref(), session.number).is_none() {
-            return call.refuse(HubError::SessionFenced);
-        }
-        match call {
-            SessionCall::Settle { lock, how, reply } => {
-                self.settle_c2d(session.module, Some(session.number), lock, how, reply, ctx);
+    fn on_session_call(&mut self, call: SessionCall, ctx: &mut Ctx) {
+        let SessionCall { session, port, number, request, admission } = call;
+        let is_live = self.sessions.live(session.module.as_ref(), session.number).is_some();
+        match request {
+            SessionRequest::PublishWill { message, auth, model_id } => {
+                let reply = Reply::Session(port, number, done);
+                self.store_d2c(
+                    session.module,
+                    (auth, model_id),
+                    &[*message],
+                    admission,
+                    reply,
+                    ctx,
+                );
             }
-            SessionCall::Twin { reply } => self.device_twin(session.module, reply, ctx),
-            SessionCall::PatchReported { patch, if_version, reply } => {
-                self.patch_reported(session.module, &patch, if_version, reply, ctx);
+            _ if !is_live => port.reply(number, Err(HubError::SessionFenced)),
+            SessionRequest::SendD2c(batch) => {
+                let reply = Reply::Session(port, number, done);
+                self.send_d2c(session.module.as_ref(), &batch.messages, admission, reply, ctx);
             }
-            SessionCall::Store { stored, reply } => {
-                self.store_session(session.module, stored, reply, ctx);
+            SessionRequest::SettleC2d { lock, settlement } => {
+                let reply = Reply::Session(port, number, done);
+                self.settle_c2d(session.module, Some(session.number), lock, settlement, reply, ctx);
             }
-            SessionCall::Renew { credentials, gateway_login, reply } => {
-                let _ = reply.send(self.renew(&session, &credentials, gateway_login.as_ref()));
+            SessionRequest::GetTwin => {
+                let reply = Reply::Session(port, number, SessionReply::Twin);
+                self.device_twin(session.module, reply, ctx);
+            }
+            SessionRequest::PatchReported { patch, if_version, number: id, is_repeated } => {
+                let reply = Reply::Session(port, number, SessionReply::Version);
+                match self.find_patch(session.module.as_ref(), id.filter(|_| is_repeated)) {
+                    Some(result) => drop(reply.send(result)),
+                    None => self.patch_reported(session.module, &patch, if_version, id, reply, ctx),
+                }
+            }
+            SessionRequest::Store(stored) => {
+                self.store_session(session.module, stored, Reply::Session(port, number, done), ctx);
+            }
+            SessionRequest::Renew(credentials) => {
+                port.reply(number, self.renew(&session, &credentials, None));
             }
         }
     }
@@ -161,11 +177,6 @@ impl DeviceActor {
     }
 }
 
-impl Drop for DeviceActor {
-    fn drop(&mut self) {
-        // This happens only at shutdown: a live session holds a handle, which keeps its actor in memory.
-        if !self.identities.context().facts().stopping.load(Ordering::Relaxed) {
-            self.sessions.iter().for_each(|_| meters::session_closed());
-        }
-    }
+fn done((): ()) -> SessionReply {
+    SessionReply::Done
 }

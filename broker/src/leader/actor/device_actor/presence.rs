@@ -1,4 +1,4 @@
-//! The timer of the presence, and its effect on configurations. No request waits for a write of the presence.
+//! The timer of the presence, and its effect on configurations.
 
 use actix::fut::wrap_future;
 use actix::{ActorFutureExt, AsyncContext};
@@ -10,8 +10,23 @@ use crate::leader::actor::presence::StoredSignal;
 
 impl DeviceActor {
     /// Loads the presence, and stores a disconnect that the last run of the hub could not store.
-    pub(crate) fn restore_presence(&mut self, module: Option<&ModuleId>, ctx: &mut Ctx) {
+    pub(super) fn restore_presence(&mut self, module: Option<&ModuleId>, ctx: &mut Ctx) {
         if let Some(stored) = self.presence.restore(&self.identities, module) {
+            self.configure_after_presence(module, stored, ctx);
+        }
+    }
+
+    /// Stores the disconnect of a session that has not attached to this leader, if there is one.
+    pub(crate) fn stop_waiting(
+        &mut self,
+        module: Option<&ModuleId>,
+        reason: CloseReason,
+        ctx: &mut Ctx,
+    ) {
+        if module.is_some() {
+            self.restore_presence(module, ctx);
+        }
+        if let Some(stored) = self.presence.stop_waiting(&self.identities, module, reason) {
             self.configure_after_presence(module, stored, ctx);
         }
     }

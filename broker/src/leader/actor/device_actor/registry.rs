@@ -147,6 +147,7 @@ impl DeviceActor {
             session.is_some_and(|session| !session.proof().is_still_valid(&registered));
         self.identities.replace_device(Some(identity), !self.gateway_sessions().is_empty());
         if !is_enabled {
+            self.stop_waiting(None, CloseReason::Disabled, ctx);
             return self.close_sessions(CloseReason::Disabled, ctx);
         }
         if is_rekeyed {
@@ -169,7 +170,7 @@ impl DeviceActor {
     fn on_device_deleted(&mut self, ctx: &mut Ctx) {
         self.identities.replace_device(None, !self.gateway_sessions().is_empty());
         self.close_sessions(CloseReason::Deleted, ctx);
-        self.presence.on_device_deleted();
+        self.presence.on_device_deleted(&self.identities);
         self.twins.on_device_deleted();
         self.c2d.on_device_deleted();
         self.methods.on_device_deleted(&self.identities);

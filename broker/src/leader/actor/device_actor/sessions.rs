@@ -3,18 +3,22 @@
 use std::time::Duration;
 
 use actix::AsyncContext;
-use ironhub_api::session::{CloseReason, Control, Features, SessionStart};
+use ironhub_api::requests::connections::ConnectionView;
+use ironhub_api::session::{
+    CloseReason, Control, Features, OpenSession, SessionReply, SessionStart,
+};
 use ironhub_api::views::{Connected, Credentials};
 use ironhub_domain::HubError;
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::ids::ModuleId;
 
 use super::{Ctx, DeviceActor};
+use crate::clock::now;
 use crate::device_log::{self, Cause, Event, Report};
-use crate::leader::actor::login::{GatewayKey, GatewayLogin, Proof, VerifiedLogin};
+use crate::leader::actor::login::{GatewayKey, GatewayLogin, Proof};
 use crate::leader::actor::reply::Reply;
 use crate::leader::actor::sessions::{
-    ConnectAttempt, ConnectRequest, Finish, Session, SessionKey, SlowSession, stored,
+    Admitted, ConnectAttempt, Finish, Session, SessionKey, SlowSession, stored,
 };
 use crate::metrics::device as meters;
 
@@ -48,58 +52,61 @@ impl DeviceActor {
         if self.finish_session(module, CloseReason::TakenOver, ctx) {
             return self.sessions.add_successor(module, attempt);
         }
-        let ConnectAttempt { request, reply, .. } = attempt;
-        let stored = match request.start {
+        let ConnectAttempt { request, port, reply, .. } = attempt;
+        let OpenSession { credentials, start, model_id, .. } = *request;
+        let stored = match start {
             SessionStart::None => Ok(None),
             SessionStart::Resume | SessionStart::Clean => stored::load(&self.identities, module),
         };
+        let origin = self.identities.to_origin(module.cloned(), generation, login.auth, model_id);
+        let session = Session::new(port, origin, login.proof, credentials.client, now(), start);
         match stored {
             Err(error) => reply.send(Err(error)),
-            Ok(Some(_)) if request.start == SessionStart::Clean => {
+            Ok(Some(_)) if start == SessionStart::Clean => {
                 let delete = stored::encode_put(&self.identities, module, None);
                 self.change(delete, ctx, move |actor, outcome, ctx| {
-                    reply.send(outcome.map(|_| actor.open(*request, login, generation, None, ctx)));
+                    reply.send(outcome.map(|_| actor.open(session, login.to_connected(None), ctx)));
                 });
             }
-            Ok(stored) => reply.send(Ok(self.open(*request, login, generation, stored, ctx))),
+            Ok(stored) => reply.send(Ok(self.open(session, login.to_connected(stored), ctx))),
         }
     }
 
     fn open(
         &mut self,
-        request: ConnectRequest,
-        login: VerifiedLogin,
-        generation: String,
-        resumed: Option<StoredSession>,
+        session: Session,
+        connected: Connected,
         ctx: &mut Ctx,
-    ) -> (SessionKey, Connected) {
-        let protocol = request.protocol;
-        let model_id = request.model_id.clone();
+    ) -> (SessionKey, Admitted) {
+        let model_id = session.origin().model_id.clone();
+        let ConnectionView { identity, client, .. } = session.to_view();
         let report = Report::new(Event::Connected, Cause::Connected, "");
-        let client = request.credentials.client;
-        device_log::record(report.with_identity(request.identity.clone()).with_client(client));
-        let (key, older) = self.sessions.open(&self.identities, request, login, generation);
+        device_log::record(report.with_identity(identity).with_client(client));
+        self.stop_waiting(session.module(), CloseReason::NodeLost, ctx);
+        let (key, older) = self.sessions.open(&self.identities, session);
         if let Some(older) = older {
             self.on_session_end(*older, Some(CloseReason::TakenOver), ctx);
         }
-        let stored = self.presence.store_connect(&self.identities, key.module.as_ref(), model_id);
-        self.configure_after_presence(key.module.as_ref(), stored, ctx);
-        meters::session_opened(protocol);
-        (key, login.to_connected(resumed))
+        let module = key.module.as_ref();
+        let (reply, stored) = Reply::channel();
+        let (signal, epoch) =
+            self.presence.store_connect(&self.identities, module, model_id, reply);
+        self.configure_after_presence(module, signal, ctx);
+        (key, Admitted { connected, epoch, stored })
     }
 
-    pub(super) fn renew(
+    pub(crate) fn renew(
         &mut self,
         key: &SessionKey,
         credentials: &Credentials,
         gateway_login: Option<&GatewayLogin>,
-    ) -> Result<Connected, HubError> {
+    ) -> Result<SessionReply, HubError> {
         let (login, _) = self.identities.verify(key.module.as_ref(), credentials, gateway_login)?;
         self.sessions.renew(key, login)?;
         if gateway_login.is_some() {
             self.identities.note_gateway_renewal();
         }
-        Ok(login.to_connected(None))
+        Ok(SessionReply::Renewed(Box::new(login.to_connected(None))))
     }
 
     pub(super) fn store_session(
@@ -121,7 +128,8 @@ impl DeviceActor {
 
     /// Executes the controls of a session. A fenced session is ignored.
     pub(super) fn control(&mut self, key: &SessionKey, control: Control, ctx: &mut Ctx) {
-        let Control { clear_credit, release, features, credit, seen, answers, end } = control;
+        let Control { clear_credit, release, features, credit, seen, answers, stop, end, .. } =
+            control;
         let module = key.module.as_ref();
         let Some(session) = self.sessions.live(module, key.number) else { return };
         for (id, answer) in answers {
@@ -130,11 +138,11 @@ impl DeviceActor {
         if let Some(version) = seen {
             self.twins.mark_seen(&self.identities, module, version);
         }
+        if let Some(reason) = stop {
+            return self.stop_session(key, reason, end, ctx);
+        }
         if end {
-            if let Some(session) = self.sessions.end(module, key.number) {
-                self.on_session_end(*session, None, ctx);
-            }
-            return;
+            return self.end_session(key, None, ctx);
         }
         if clear_credit {
             self.c2d.clear_credit(module);
@@ -149,6 +157,26 @@ impl DeviceActor {
             self.set_features(key, features, ctx);
         }
         self.deliver_c2d(module, ctx);
+    }
+
+    /// Ends a session because its node wants this. At a shutdown it may finish first, unless it `has_ended` already.
+    fn stop_session(
+        &mut self,
+        key: &SessionKey,
+        reason: CloseReason,
+        has_ended: bool,
+        ctx: &mut Ctx,
+    ) {
+        let may_finish = reason == CloseReason::ShuttingDown && !has_ended;
+        if !may_finish || !self.finish_session(key.module.as_ref(), reason, ctx) {
+            self.end_session(key, Some(reason), ctx);
+        }
+    }
+
+    fn end_session(&mut self, key: &SessionKey, reason: Option<CloseReason>, ctx: &mut Ctx) {
+        if let Some(session) = self.sessions.end(key.module.as_ref(), key.number) {
+            self.on_session_end(*session, reason, ctx);
+        }
     }
 
     fn set_features(&mut self, key: &SessionKey, features: Features, ctx: &mut Ctx) {
@@ -220,7 +248,8 @@ impl DeviceActor {
         ctx: &mut Ctx,
     ) -> Result<bool, HubError> {
         self.identities.check_registered(module)?;
-        let was_connected = self.sessions.current(module).is_some();
+        let was_connected = self.is_connected(module);
+        self.stop_waiting(module, CloseReason::Operator, ctx);
         self.close_session(module, CloseReason::Operator, ctx);
         Ok(was_connected)
     }
@@ -236,13 +265,10 @@ impl DeviceActor {
         }
     }
 
-    /// Closes the sessions of the device and its modules. At a shutdown they may finish first.
-    pub(crate) fn close_sessions(&mut self, reason: CloseReason, ctx: &mut Ctx) {
-        let may_finish = reason == CloseReason::ShuttingDown;
+    /// Closes the sessions of the device and its modules.
+    pub(super) fn close_sessions(&mut self, reason: CloseReason, ctx: &mut Ctx) {
         for module in self.sessions.select(|_| true) {
-            if !may_finish || !self.finish_session(module.as_ref(), reason, ctx) {
-                self.close_session(module.as_ref(), reason, ctx);
-            }
+            self.close_session(module.as_ref(), reason, ctx);
         }
     }
 
@@ -280,7 +306,6 @@ impl DeviceActor {
         } else if !is_disconnect_stored {
             self.store_disconnect(module, reason, session.origin().model_id.clone(), ctx);
         }
-        meters::session_closed();
         if reason == Some(CloseReason::TakenOver) {
             meters::takeover();
         }

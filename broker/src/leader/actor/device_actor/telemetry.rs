@@ -1,12 +1,10 @@
 //! Device-to-cloud messages. The partition answers the sender when they are durable, without the actor.
 
-use ironhub_domain::HubError;
-use ironhub_domain::event::{AuthMethod, D2cMessage, MessageSource, Origin};
+use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::ModuleId;
 
 use super::{Ctx, DeviceActor};
 use crate::leader::actor::reply::Reply;
-use crate::leader::actor::sessions::SessionKey;
 use crate::leader::context::Admission;
 use crate::metrics::device as meters;
 
@@ -14,18 +12,15 @@ impl DeviceActor {
     /// Stores a batch of the live session. The frontend has checked the limits of each message.
     pub(super) fn send_d2c(
         &mut self,
-        session: &SessionKey,
+        module: Option<&ModuleId>,
         messages: &[D2cMessage],
-        admission: Admission,
+        admission: Option<Admission>,
         reply: Reply<()>,
         ctx: &mut Ctx,
     ) {
-        let module = session.module.as_ref();
-        let Some(live) = self.sessions.live(module, session.number) else {
-            let _ = reply.send(Err(HubError::SessionFenced));
-            return;
-        };
-        self.identities.context().append(live.origin(), messages, Some(admission), reply);
+        let Some(live) = self.sessions.current(module) else { return };
+        let done = |result| drop(reply.send(result));
+        self.identities.context().append(live.origin(), messages, admission, done);
         self.note_activity(module, ctx);
     }
 
@@ -46,10 +41,9 @@ impl DeviceActor {
         match checked {
             Ok(generation) => {
                 self.note_activity(module.as_ref(), ctx);
-                let device = self.identities.device_id().clone();
-                let source = MessageSource::Telemetry;
-                let origin = Origin { device, module, generation, auth, model_id, source };
-                self.identities.context().append(&origin, messages, admission, reply);
+                let origin = self.identities.to_origin(module, generation, auth, model_id);
+                let done = |result| drop(reply.send(result));
+                self.identities.context().append(&origin, messages, admission, done);
             }
             Err(error) => {
                 meters::d2c_refused(messages.len() as u64, &error);

@@ -8,6 +8,7 @@ use ironhub_domain::ids::ModuleId;
 use ironhub_domain::job::JobId;
 use ironhub_domain::partition::Outcome;
 use ironhub_domain::registry::IfMatch;
+use ironhub_domain::twin::PatchNumber;
 use ironhub_domain::twin::{DesiredNotice, Twin, TwinChange, TwinUpdate};
 
 use super::{Ctx, DeviceActor};
@@ -36,13 +37,18 @@ impl DeviceActor {
     }
 
     /// Returns the twin in the form for services.
-    pub(crate) fn twin(&mut self, module: Option<ModuleId>, reply: Reply<TwinView>, ctx: &mut Ctx) {
-        self.after_barrier(ctx, move |actor, passed| {
-            let view = passed
-                .and_then(|()| actor.identities.load_twin(module.as_ref()))
-                .and_then(|twin| actor.twin_view(module.as_ref(), twin));
-            let _ = reply.send(view);
-        });
+    pub(crate) fn twin(&self, module: Option<&ModuleId>) -> Result<TwinView, HubError> {
+        self.twin_view(module, self.identities.load_twin(module)?)
+    }
+
+    /// The result of a patch that a leader has already processed.
+    pub(super) fn find_patch(
+        &self,
+        module: Option<&ModuleId>,
+        number: Option<PatchNumber>,
+    ) -> Option<Result<u64, HubError>> {
+        let number = number?;
+        self.identities.load_twin(module).ok()?.find_patch(number)
     }
 
     pub(super) fn patch_reported(
@@ -50,13 +56,15 @@ impl DeviceActor {
         module: Option<ModuleId>,
         patch: &[u8],
         if_version: Option<u64>,
+        number: Option<PatchNumber>,
         reply: Reply<u64>,
         ctx: &mut Ctx,
     ) {
-        let command = match encode_reported(&self.identities, module.as_ref(), patch, if_version) {
-            Ok(command) => command,
-            Err(error) => return self.answer_patch(module, Err(error), reply),
-        };
+        let command =
+            match encode_reported(&self.identities, module.as_ref(), patch, if_version, number) {
+                Ok(command) => command,
+                Err(error) => return self.answer_patch(module, Err(error), reply),
+            };
         self.change(command, ctx, move |actor, outcome, ctx| {
             let version = into_change(outcome).map(|TwinChange { twin, .. }| {
                 actor.update_configured_twins(module.as_ref(), Some(&twin.assigned), ctx);
@@ -73,7 +81,10 @@ impl DeviceActor {
         version: Result<u64, HubError>,
         reply: Reply<u64>,
     ) {
-        if let Err(error) = &version {
+        // The session repeats an update that the loss of the lead has interrupted.
+        if let Err(error) = &version
+            && self.identities.context().partition().has_lead()
+        {
             let detail = format!("reported properties: {}", error.client_message());
             let client = self.sessions.current(module.as_ref()).and_then(|it| it.to_view().client);
             let report = Report::new(Event::RequestRefused, error.into(), &detail);

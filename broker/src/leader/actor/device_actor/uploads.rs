@@ -4,7 +4,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::partition::Command;
 use ironhub_domain::upload::{self, UploadResult, UploadTicket};
 
-use super::{Ctx, DeviceActor};
+use super::DeviceActor;
 use crate::clock::now;
 use crate::leader::actor::reply::Reply;
 use crate::partition::records;
@@ -37,20 +37,9 @@ impl DeviceActor {
     }
 
     /// Returns an open upload that has not expired.
-    pub(crate) fn upload(
-        &mut self,
-        correlation_id: String,
-        reply: Reply<UploadTicket>,
-        ctx: &mut Ctx,
-    ) {
-        self.after_barrier(ctx, move |actor, passed| {
-            let device = actor.identities.device_id();
-            let ticket = passed
-                .and_then(|()| actor.identities.check_may_act(None))
-                .and_then(|()| actor.load_uploads())
-                .and_then(|tickets| upload::find(tickets, device, &correlation_id, now()));
-            let _ = reply.send(ticket);
-        });
+    pub(crate) fn upload(&self, correlation_id: &str) -> Result<UploadTicket, HubError> {
+        self.identities.check_may_act(None)?;
+        upload::find(self.load_uploads()?, self.identities.device_id(), correlation_id, now())
     }
 
     /// Returns the correlation id of the oldest unfinished upload.

@@ -17,11 +17,16 @@ impl DeviceActor {
         let (last_activity, connection_updated) = self.presence.times(&self.identities, module);
         Ok(DeviceView {
             identity,
-            connected: self.sessions.current(module).is_some(),
+            connected: self.is_connected(module),
             last_activity,
             connection_updated,
             c2d_count: self.identities.context().c2d_count(&self.identities.id(module))?,
         })
+    }
+
+    pub(super) fn is_connected(&self, module: Option<&ModuleId>) -> bool {
+        self.sessions.current(module).is_some()
+            || self.presence.is_awaited(&self.identities, module)
     }
 
     pub(crate) fn load_module(&self, module: &ModuleId) -> Result<ModuleIdentity, HubError> {
@@ -32,7 +37,7 @@ impl DeviceActor {
         let module = Some(&identity.id);
         let (last_activity, connection_updated) = self.presence.times(&self.identities, module);
         Ok(ModuleView {
-            connected: self.sessions.current(module).is_some(),
+            connected: self.is_connected(module),
             last_activity,
             connection_updated,
             c2d_count: self.identities.context().c2d_count(&self.identities.id(module))?,

@@ -1,51 +1,60 @@
 //! The handle of an active device. It enforces the limits of writes before a message enters the mailbox.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use actix::Addr;
 use actix::dev::SendError;
-use ironhub_api::session::CloseReason;
+use ironhub_api::session::SessionRequest;
 use ironhub_api::views::{Connected, Credentials, DeviceView};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::registry::PutDevice;
-use tokio::sync::oneshot;
 
-use crate::leader::actor::device_actor::{Call, Ctx, DeviceActor, Run};
+use crate::leader::actor::device_actor::{Call, Ctx, DeviceActor, Run, SessionCall};
 use crate::leader::actor::reply::{D2cReply, Reply};
 use crate::leader::actor::sessions::SessionKey;
 use crate::leader::context::{
-    Admission, Budget, CHANGE_BYTES, DiskShares, PartitionContext, WrittenBytes, counted_bytes,
+    CHANGE_BYTES, DiskShares, PartitionContext, WrittenBytes, counted_bytes,
 };
+use crate::links::SessionPort;
 
 /// The entry of an active device in the directory.
 pub(crate) struct Slot {
     addr: Addr<DeviceActor>,
-    budget: Arc<Budget>,
-    /// Write limits while disk space is scarce, and the bytes that this device has written.
-    shares: Arc<DiskShares>,
+    context: Arc<PartitionContext>,
+    /// The bytes that this device has written while disk space is scarce.
     written: WrittenBytes,
+    /// A gateway has opened a session of the device or one of its modules.
+    has_gateway: AtomicBool,
     /// Time when the handle was last given out, in seconds on the node's monotonic clock.
     used: AtomicU64,
 }
 
 impl Slot {
-    pub(crate) fn new(addr: Addr<DeviceActor>, context: &PartitionContext) -> Arc<Self> {
+    pub(crate) fn new(addr: Addr<DeviceActor>, context: &Arc<PartitionContext>) -> Arc<Self> {
         Arc::new(Self {
             addr,
-            budget: context.budget().clone(),
-            shares: context.facts().condition.disk.clone(),
+            context: context.clone(),
             written: WrittenBytes::default(),
+            has_gateway: AtomicBool::new(false),
             used: AtomicU64::new(0),
         })
+    }
+
+    fn shares(&self) -> &DiskShares {
+        &self.context.facts().condition.disk
+    }
+
+    pub(crate) fn has_gateway(&self) -> bool {
+        self.has_gateway.load(Ordering::Relaxed)
     }
 
     /// Whether the actor must stay in memory: it has handles, or its device has written more than its share of a nearly full
     /// disk. Otherwise a new connection would give the device another share.
     pub(crate) fn is_needed(self: &Arc<Self>) -> bool {
-        Arc::strong_count(self) > 1 || self.written.matters(&self.shares)
+        Arc::strong_count(self) > 1 || self.written.matters(self.shares())
     }
 
     pub(crate) fn is_used_after(&self, seconds: u64) -> bool {
@@ -65,44 +74,66 @@ impl DeviceHandle {
         Self { slot }
     }
 
-    pub(super) fn send_d2c(
+    pub(super) fn context(&self) -> &PartitionContext {
+        &self.slot.context
+    }
+
+    pub(super) fn note_gateway(&self) {
+        self.slot.has_gateway.store(true, Ordering::Relaxed);
+    }
+
+    /// Puts a request of a session into the mailbox without waiting. Returns `Busy` if the mailbox is full, the partition has too
+    /// much unfinished telemetry, the device has used up its share of the disk, or this node may not know the newest routes.
+    pub(super) fn send_request(
         &self,
         session: SessionKey,
-        messages: Vec<D2cMessage>,
-    ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
-        if let Err(error) = self.check_disk_share() {
-            return Err((error, messages));
+        port: Arc<dyn SessionPort>,
+        number: u64,
+        request: SessionRequest,
+    ) -> Result<(), HubError> {
+        if !self.context().facts().condition.lease.is_valid() {
+            return Err(HubError::Busy);
         }
-        let bytes = counted_bytes(&messages);
-        let Some(admission) = self.slot.budget.admit(bytes) else {
-            return Err((HubError::Busy, messages));
-        };
-        let (reply, answer) = oneshot::channel();
-        match self.slot.addr.try_send(Call::SendD2c { session, messages, admission, reply }) {
-            Ok(()) => {
-                self.slot.written.add(bytes, &self.slot.shares);
-                Ok(answer)
+        let budget = self.context().budget();
+        let (bytes, admission) = match &request {
+            SessionRequest::SendD2c(batch) => {
+                self.check_disk_share()?;
+                let bytes = counted_bytes(&batch.messages);
+                (bytes, Some(budget.admit(bytes).ok_or(HubError::Busy)?))
             }
-            Err(SendError::Full(call)) => Err((HubError::Busy, messages_of(call))),
-            Err(SendError::Closed(call)) => Err((HubError::ShuttingDown, messages_of(call))),
-        }
+            SessionRequest::PatchReported { patch, .. } => {
+                self.slot.written.check(self.slot.shares())?;
+                (CHANGE_BYTES + patch.len(), None)
+            }
+            SessionRequest::PublishWill { message, .. } => {
+                self.check_session_share()?;
+                self.slot.shares().check_telemetry()?;
+                let bytes = counted_bytes(std::slice::from_ref(message));
+                (bytes, budget.admit(bytes))
+            }
+            _ => (0, None),
+        };
+        let call = SessionCall { session, port, number, request, admission };
+        self.slot.addr.try_send(Call::FromSession(call)).map_err(to_error)?;
+        self.slot.written.add(bytes, self.slot.shares());
+        Ok(())
     }
 
     /// Returns `Busy` while disk space is scarce and the device has written more than its share, and `StorageFull`
     /// while the hub refuses all telemetry.
     fn check_disk_share(&self) -> Result<(), HubError> {
-        self.slot.shares.check_telemetry()?;
-        self.slot.written.check(&self.slot.shares)
+        self.slot.shares().check_telemetry()?;
+        self.slot.written.check(self.slot.shares())
     }
 
     /// Returns `Busy` if the device has written far more than its share of a nearly full disk.
     pub(super) fn check_session_share(&self) -> Result<(), HubError> {
-        self.slot.written.check_session(&self.slot.shares)
+        self.slot.written.check_session(self.slot.shares())
     }
 
     /// Counts a change of `bytes` bytes against the share of the device.
     pub(super) fn count_change(&self, bytes: usize) {
-        self.slot.written.add(CHANGE_BYTES + bytes, &self.slot.shares);
+        self.slot.written.add(CHANGE_BYTES + bytes, self.slot.shares());
     }
 
     /// Executes a change of `bytes` bytes that the device requests. Like telemetry, these changes are limited to the
@@ -112,24 +143,10 @@ impl DeviceHandle {
         bytes: usize,
         change: impl FnOnce() -> Result<T, HubError>,
     ) -> Result<T, HubError> {
-        self.slot.written.check(&self.slot.shares)?;
+        self.slot.written.check(self.slot.shares())?;
         let accepted = change()?;
         self.count_change(bytes);
         Ok(accepted)
-    }
-
-    /// Stores the will message of a session. Returns when it is durable. Returns `Busy` if the device has written far
-    /// more than its share of a nearly full disk.
-    pub(super) async fn store_will(
-        &self,
-        module: Option<ModuleId>,
-        auth: AuthMethod,
-        model_id: Option<String>,
-        will: D2cMessage,
-    ) -> D2cReply {
-        self.check_session_share()?;
-        let admission = self.slot.budget.admit(counted_bytes(std::slice::from_ref(&will)));
-        self.store(module, (auth, model_id), vec![will], admission).await
     }
 
     /// Stores the messages of one HTTPS request, whose credentials are already verified. Returns when they are durable.
@@ -142,21 +159,11 @@ impl DeviceHandle {
         messages: Vec<D2cMessage>,
     ) -> D2cReply {
         self.check_disk_share()?;
-        let admission = self.slot.budget.admit(counted_bytes(&messages)).ok_or(HubError::Busy)?;
-        self.store(module, (auth, None), messages, Some(admission)).await
-    }
-
-    async fn store(
-        &self,
-        module: Option<ModuleId>,
-        (auth, model_id): (AuthMethod, Option<String>),
-        messages: Vec<D2cMessage>,
-        admission: Option<Admission>,
-    ) -> D2cReply {
-        self.slot.shares.check_telemetry()?;
-        self.slot.written.add(counted_bytes(&messages), &self.slot.shares);
+        let bytes = counted_bytes(&messages);
+        let admission = self.context().budget().admit(bytes).ok_or(HubError::Busy)?;
+        self.slot.written.add(bytes, self.slot.shares());
         self.ask(move |actor, reply, ctx| {
-            actor.store_d2c(module, (auth, model_id), &messages, admission, reply, ctx);
+            actor.store_d2c(module, (auth, None), &messages, Some(admission), reply, ctx);
         })
         .await
     }
@@ -183,11 +190,6 @@ impl DeviceHandle {
         self.ask(|actor, reply, ctx| actor.put(Box::new(put), reply, ctx)).await
     }
 
-    /// Closes the live sessions of the device and its modules.
-    pub(crate) async fn close_sessions(&self, reason: CloseReason) {
-        self.tell(move |actor, ctx| actor.close_sessions(reason, ctx)).await;
-    }
-
     /// Closes the live sessions that depend on a removed policy key or certificate authority.
     pub(crate) async fn review_sessions(&self) {
         let review: Run = Box::new(|actor, ctx| actor.review_sessions(ctx));
@@ -196,6 +198,7 @@ impl DeviceHandle {
         }
     }
 
+    #[expect(clippy::result_large_err, reason = "Actix returns the refused message")]
     pub(super) fn try_send(&self, call: Call) -> Result<(), SendError<Call>> {
         self.slot.addr.try_send(call)
     }
@@ -224,15 +227,15 @@ impl DeviceHandle {
     /// Waits for room in the mailbox. The number of waiting callers is bounded by the limits of connections and
     /// requests.
     pub(super) async fn call<T>(&self, call: impl FnOnce(Reply<T>) -> Call) -> Result<T, HubError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, answer) = Reply::channel();
         self.slot.addr.send(call(reply)).await.map_err(|_| HubError::ShuttingDown)?;
         answer.await.map_err(|_| HubError::ShuttingDown)?
     }
 }
 
-fn messages_of(call: Call) -> Vec<D2cMessage> {
-    match call {
-        Call::SendD2c { messages, .. } => messages,
-        _ => Vec::new(),
+pub(super) fn to_error(error: SendError<Call>) -> HubError {
+    match error {
+        SendError::Full(_) => HubError::Busy,
+        SendError::Closed(_) => HubError::ShuttingDown,
     }
 }

@@ -4,29 +4,36 @@ use std::time::Duration;
 
 use ironhub_domain::HubError;
 use ironhub_domain::ids::ModuleId;
-use ironhub_domain::method::{MethodAnswer, MethodCall};
-use tokio::sync::oneshot;
-use tokio::time::timeout;
+use ironhub_domain::method::MethodAnswer;
+use tokio::time::{sleep, timeout};
 
 use super::device::DeviceHandle;
-use crate::leader::actor::methods::PendingResponse;
+use crate::leader::actor::methods::{Invocation, PendingResponse};
+use crate::leader::actor::reply::Reply;
 
 impl DeviceHandle {
     /// Calls a direct method. The response timeout starts when the connect timeout has ended (device-protocols.md 7.5).
     /// This function enforces both, so the actor needs no timer: it notices that the caller no longer waits.
+    ///
+    /// If the node loses the lead, the error is `NoLeader` before the call was sent, and `OutcomeUnknown` afterwards.
     pub(crate) async fn invoke_method(
         &self,
         module: Option<ModuleId>,
-        call: MethodCall,
+        invocation: Invocation,
     ) -> Result<MethodAnswer, HubError> {
-        let connect = call.connect_timeout;
-        let response = call.response_timeout;
-        let answer = self.dispatch_method(module, call, connect).await?;
-        match timeout(response, answer).await {
-            Ok(Ok(answer)) => answer,
-            // The session ended, and its pending calls with it.
-            Ok(Err(_)) => Err(HubError::DeviceDisconnected),
-            Err(_) => Err(HubError::MethodTimeout { waited_seconds: seconds(response) }),
+        let response = invocation.call.response_timeout;
+        let answer = self.dispatch_method(module, invocation).await?;
+        let partition = self.context().partition();
+        tokio::select! {
+            biased;
+            answer = timeout(response, answer) => match answer {
+                Ok(Ok(answer)) => answer,
+                // The session ended, and its pending calls with it.
+                Ok(Err(_)) if partition.has_lead() => Err(HubError::DeviceDisconnected),
+                Ok(Err(_)) => Err(HubError::OutcomeUnknown),
+                Err(_) => Err(HubError::MethodTimeout { waited_seconds: seconds(response) }),
+            },
+            () = partition.wait_for_end() => Err(HubError::OutcomeUnknown),
         }
     }
 
@@ -34,23 +41,24 @@ impl DeviceHandle {
     async fn dispatch_method(
         &self,
         module: Option<ModuleId>,
-        call: MethodCall,
-        connect: Duration,
+        invocation: Invocation,
     ) -> Result<PendingResponse, HubError> {
-        let (reply, mut dispatched) = oneshot::channel();
-        self.tell(move |actor, ctx| actor.invoke(module.as_ref(), call, reply, ctx)).await;
-        let answer = match timeout(connect, &mut dispatched).await {
-            Ok(answer) => answer.ok(),
-            Err(_) => {
-                // The call may have been sent at this very moment. Then the device executes it.
-                dispatched.close();
-                match dispatched.try_recv() {
-                    Ok(answer) => Some(answer),
-                    Err(_) => return Err(HubError::NotOnline { waited_seconds: seconds(connect) }),
-                }
-            }
+        let waited_seconds = seconds(invocation.call.connect_timeout);
+        let (sent, mut dispatched) = Reply::channel();
+        let patience = self.ask(move |actor, reply, ctx| {
+            let _ = reply.send(Ok(actor.invoke(module.as_ref(), invocation, sent, ctx)));
+        });
+        let patience = patience.await?;
+        let partition = self.context().partition();
+        let error = tokio::select! {
+            biased;
+            answer = &mut dispatched => return answer.unwrap_or(Err(HubError::ShuttingDown)),
+            () = partition.wait_for_end() => partition.no_leader(),
+            () = sleep(patience) => HubError::NotOnline { waited_seconds },
         };
-        answer.unwrap_or(Err(HubError::ShuttingDown))
+        // The call may have been sent at this very moment. Then the device executes it.
+        dispatched.close();
+        dispatched.try_recv().unwrap_or(Err(error))
     }
 }
 

@@ -6,4 +6,4 @@ mod session;
 
 pub(crate) use device::DeviceHandle;
 pub(super) use device::Slot;
-pub(crate) use session::SessionHandle;
+pub(crate) use session::{OpenedSession, SessionHandle};

@@ -1,28 +1,36 @@
 //! The handle through which a session reaches the actor of its device.
 
-use std::sync::{Arc, OnceLock};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
 
 use actix::dev::SendError;
-use bytes::Bytes;
-use ironhub_api::session::{Control, DeviceTwin};
-use ironhub_api::views::{Connected, Credentials};
+use ironhub_api::session::SessionStart;
+use ironhub_api::session::{CloseReason, Control, OpenSession, ResumeSession, SessionRequest};
+use ironhub_api::views::Credentials;
 use ironhub_domain::HubError;
-use ironhub_domain::c2d::{LockToken, Settlement};
-use ironhub_domain::device::StoredSession;
-use ironhub_domain::event::{AuthMethod, D2cMessage};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
 
 use super::device::DeviceHandle;
-use crate::leader::actor::device_actor::{Backlog, Call, SessionCall};
-use crate::leader::actor::login::GatewayLogin;
-use crate::leader::actor::reply::{D2cReply, Pending, Reply};
-use crate::leader::actor::sessions::{ConnectAttempt, ConnectReply, ConnectRequest, SessionKey};
+use crate::leader::actor::device_actor::Call;
+use crate::leader::actor::login::{GatewayKey, GatewayLogin};
+use crate::leader::actor::reply::Reply;
+use crate::leader::actor::sessions::{Admitted, ConnectAttempt, ConnectReply, SessionKey};
+use crate::links::SessionPort;
+
+/// Pauses between attempts to pass waiting requests to a busy actor. They double from the first to the second.
+const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(100)];
+
+/// Time after which the requests that wait for a busy actor, or for disk space, are refused. The MQTT frontend waits as long.
+const WAIT_MAX: Duration = Duration::from_secs(300);
+/// The same for the last requests of a session, because its end waits for them.
+const END_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A session that was opened. Dropping it ends the session.
 pub(crate) struct OpenedSession {
     pub(crate) session: SessionHandle,
-    pub(crate) connected: Connected,
+    pub(crate) admitted: Admitted,
 }
 
 impl DeviceHandle {
@@ -30,7 +38,8 @@ impl DeviceHandle {
     /// of the identity.
     pub(crate) async fn connect(
         &self,
-        request: ConnectRequest,
+        request: Box<OpenSession>,
+        port: Arc<dyn SessionPort>,
         gateway_login: Option<GatewayLogin>,
     ) -> Result<OpenedSession, HubError> {
         let gateway_login = gateway_login.map(Box::new);
@@ -43,23 +52,49 @@ impl DeviceHandle {
             let credentials = request.credentials;
             return Err(self.authenticate(module, credentials).await.err().unwrap_or(busy));
         }
-        let request = Box::new(request);
+        if gateway_login.is_some() {
+            self.note_gateway();
+        }
         let handle = self.clone();
         let opened = self
             .call(|reply| {
-                let reply = Box::new(WaitingClient { handle, reply });
-                Call::Connect(ConnectAttempt { request, gateway_login, reply })
+                let reply = Box::new(WaitingClient {
+                    handle,
+                    port: port.clone(),
+                    start: request.start,
+                    reply,
+                });
+                Call::Connect(ConnectAttempt { request, port, gateway_login, reply })
             })
             .await?;
         // Only after the login: a client without credentials must not use up the share of the device.
         self.count_change(0);
         Ok(opened)
     }
+
+    /// Attaches a live session again, or returns why it has ended.
+    pub(crate) async fn resume(
+        &self,
+        request: Box<ResumeSession>,
+        port: Arc<dyn SessionPort>,
+    ) -> Result<Result<SessionHandle, CloseReason>, HubError> {
+        if GatewayKey::of_session(request.credential, request.adapter).is_some() {
+            self.note_gateway();
+        }
+        let actor_port = port.clone();
+        let start = request.start;
+        let resumed = self.ask(|actor, reply, ctx| {
+            let _ = reply.send(actor.resume(*request, actor_port, ctx));
+        });
+        Ok(resumed.await?.map(|key| SessionHandle::new(self.clone(), key, port, start)))
+    }
 }
 
 struct WaitingClient {
     /// Keeps the actor in memory, and becomes the handle of the session.
     handle: DeviceHandle,
+    port: Arc<dyn SessionPort>,
+    start: SessionStart,
     reply: Reply<OpenedSession>,
 }
 
@@ -68,139 +103,211 @@ impl ConnectReply for WaitingClient {
         self.reply.is_closed()
     }
 
-    fn send(self: Box<Self>, result: Result<(SessionKey, Connected), HubError>) {
-        let Self { handle, reply } = *self;
-        let _ = reply.send(result.map(|(session, connected)| {
-            let session = SessionHandle { handle, session, backlog: OnceLock::new() };
-            OpenedSession { session, connected }
+    fn send(self: Box<Self>, result: Result<(SessionKey, Admitted), HubError>) {
+        let Self { handle, port, start, reply } = *self;
+        let _ = reply.send(result.map(|(key, admitted)| OpenedSession {
+            session: SessionHandle::new(handle, key, port, start),
+            admitted,
         }));
     }
 }
 
 /// Connects a session with the actor of its device. Dropping it ends the session.
 pub(crate) struct SessionHandle {
+    sender: Sender,
+    /// Created when the actor is busy for the first time. While it is not empty, a task works on it. Sessions limit their
+    /// requests without a reply, and adjacent controls are merged, so it is bounded.
+    backlog: Option<Arc<Mutex<VecDeque<Waiting>>>>,
+    has_ended: bool,
+}
+
+#[derive(Clone)]
+struct Sender {
     handle: DeviceHandle,
-    session: SessionKey,
-    /// Created when the mailbox is full for the first time.
-    backlog: OnceLock<Arc<Backlog>>,
+    key: SessionKey,
+    port: Arc<dyn SessionPort>,
+    /// MQTT cannot refuse a message, so its telemetry waits for disk space.
+    is_mqtt: bool,
+}
+
+enum Waiting {
+    Request(u64, SessionRequest),
+    Control(Box<Control>),
 }
 
 impl SessionHandle {
-    /// Sends a batch to the actor without waiting. Returns `Busy` if the mailbox is full or the partition has too much
-    /// unfinished telemetry.
-    pub(crate) fn send_d2c(
-        &self,
-        messages: Vec<D2cMessage>,
-    ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
-        self.handle.send_d2c(self.session.clone(), messages)
+    fn new(
+        handle: DeviceHandle,
+        key: SessionKey,
+        port: Arc<dyn SessionPort>,
+        start: SessionStart,
+    ) -> Self {
+        let is_mqtt = start != SessionStart::None;
+        Self { sender: Sender { handle, key, port, is_mqtt }, backlog: None, has_ended: false }
     }
 
-    /// Stores the will message of the session, even if a newer session has taken over.
-    pub(crate) async fn will(
-        &self,
-        auth: AuthMethod,
-        model_id: Option<String>,
-        message: D2cMessage,
-    ) -> D2cReply {
-        self.handle.store_will(self.session.module.clone(), auth, model_id, message).await
+    /// Sends a request, whose reply goes to the port of the session. Returns `Busy` or `StorageFull` if the actor cannot take
+    /// it now.
+    pub(crate) fn try_send(&self, number: u64, request: &SessionRequest) -> Result<(), HubError> {
+        if self.has_backlog() {
+            return Err(HubError::Busy);
+        }
+        self.sender.send_request(number, request)
     }
 
-    pub(crate) fn settle_c2d(
-        &self,
-        lock: LockToken,
-        how: Settlement,
-    ) -> Result<Pending<()>, HubError> {
-        self.ask(|reply| SessionCall::Settle { lock, how, reply })
+    /// Like [`Self::try_send`], but the request waits until the actor can take it. The port is never called from here.
+    pub(crate) fn send(&mut self, number: u64, request: SessionRequest) {
+        if self.try_send(number, &request).is_err() {
+            self.enqueue(Waiting::Request(number, request));
+        }
     }
 
-    pub(crate) fn twin(&self) -> Result<Pending<DeviceTwin>, HubError> {
-        self.ask(|reply| SessionCall::Twin { reply })
-    }
-
-    pub(crate) fn patch_reported(
-        &self,
-        patch: Bytes,
-        if_version: Option<u64>,
-    ) -> Result<Pending<u64>, HubError> {
-        self.handle.within_disk_share(patch.len(), || {
-            self.ask(|reply| SessionCall::PatchReported { patch, if_version, reply })
-        })
-    }
-
-    pub(crate) fn store(&self, stored: StoredSession) -> Result<Pending<()>, HubError> {
-        self.ask(|reply| SessionCall::Store { stored, reply })
-    }
-
-    pub(crate) fn renew(&self, credentials: Credentials) -> Result<Pending<Connected>, HubError> {
-        let credentials = Box::new(credentials);
-        self.ask(|reply| SessionCall::Renew { credentials, gateway_login: None, reply })
+    /// Sends a control after all earlier requests. It is never lost.
+    pub(crate) fn control(&mut self, control: Control) {
+        self.has_ended |= control.end;
+        let control = Box::new(control);
+        // The caller of a method must not wait for disk space.
+        let may_pass = !control.answers.is_empty()
+            && *control == Control { answers: control.answers.clone(), ..Control::default() };
+        let refused = if !may_pass && self.has_backlog() {
+            Some(control)
+        } else {
+            self.sender.send_control(control)
+        };
+        if let Some(control) = refused {
+            self.enqueue(Waiting::Control(control));
+        }
     }
 
     /// Renews the session with the credentials of a gateway, which `login` verifies in the meantime.
     pub(crate) fn renew_through_gateway(
         &self,
+        number: u64,
         credentials: Credentials,
-        login: impl Future<Output = Result<Option<GatewayLogin>, HubError>> + 'static,
-    ) -> Pending<Connected> {
-        let (reply, answer) = oneshot::channel();
-        let handle = self.handle.clone();
-        let session = self.session.clone();
-        actix_rt::spawn(async move {
-            let renewed = match login.await {
-                Ok(gateway_login) => {
-                    let credentials = Box::new(credentials);
-                    let renewed = handle.call(|reply| {
-                        let call = SessionCall::Renew { credentials, gateway_login, reply };
-                        Call::FromSession { session, call }
-                    });
-                    renewed.await
-                }
-                Err(error) => Err(error),
+        login: impl Future<Output = Result<Option<GatewayLogin>, HubError>> + Send + 'static,
+    ) {
+        let Sender { handle, key, port, .. } = self.sender.clone();
+        tokio::spawn(async move {
+            let renewed = async {
+                let login = login.await?;
+                let renewed = handle.ask(move |actor, reply, _| {
+                    let _ = reply.send(actor.renew(&key, &credentials, login.as_ref()));
+                });
+                renewed.await
             };
-            // The session may have ended.
-            let _ = reply.send(renewed);
+            port.reply(number, renewed.await);
         });
-        answer
     }
 
-    fn ask<T>(&self, call: impl FnOnce(Reply<T>) -> SessionCall) -> Result<Pending<T>, HubError> {
-        let (reply, answer) = oneshot::channel();
-        match self
-            .handle
-            .try_send(Call::FromSession { session: self.session.clone(), call: call(reply) })
-        {
-            Ok(()) => Ok(answer),
-            Err(SendError::Full(_)) => Err(HubError::Busy),
-            Err(SendError::Closed(_)) => Err(HubError::ShuttingDown),
-        }
+    fn has_backlog(&self) -> bool {
+        self.backlog.as_ref().is_some_and(|backlog| !backlog.lock().is_empty())
     }
 
-    /// Sends a control that must not be lost. If the mailbox is full, a task waits for room. It holds at most one
-    /// message for this session, and later controls are merged into it.
-    pub(crate) fn control(&self, control: Control) {
-        if let Some(backlog) = self.backlog.get()
-            && let Some(waiting) = &mut *backlog.lock()
+    fn enqueue(&mut self, item: Waiting) {
+        let backlog = self.backlog.get_or_insert_default();
+        let mut waiting = backlog.lock();
+        match (waiting.back_mut(), item) {
+            (Some(Waiting::Control(last)), Waiting::Control(later)) => return last.merge(*later),
+            (_, item) => waiting.push_back(item),
+        }
+        // There is no runtime only while the hub ends.
+        if waiting.len() == 1
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            return waiting.merge(control);
+            runtime.spawn(self.sender.clone().drain(backlog.clone()));
         }
-        let call = Call::Control { session: self.session.clone(), control: Box::new(control) };
-        // If the actor is gone, its sessions are gone, too.
-        let Err(SendError::Full(Call::Control { session, control })) = self.handle.try_send(call)
-        else {
-            return;
-        };
-        let backlog = self.backlog.get_or_init(|| Arc::new(Mutex::new(None))).clone();
-        match &mut *backlog.lock() {
-            Some(waiting) => return waiting.merge(*control),
-            waiting => *waiting = Some(*control),
-        }
-        let handle = self.handle.clone();
-        actix_rt::spawn(async move { handle.deliver(Call::Backlog { session, backlog }).await });
     }
 }
 
 impl Drop for SessionHandle {
     fn drop(&mut self) {
-        self.control(Control { end: true, ..Control::default() });
+        if !self.has_ended {
+            self.control(Control { end: true, ..Control::default() });
+        }
+    }
+}
+
+impl Sender {
+    fn send_request(&self, number: u64, request: &SessionRequest) -> Result<(), HubError> {
+        self.handle.send_request(self.key.clone(), self.port.clone(), number, request.clone())
+    }
+
+    /// Returns the control if the mailbox is full. If the actor is gone, its sessions are gone, too.
+    fn send_control(&self, control: Box<Control>) -> Option<Box<Control>> {
+        match self.handle.try_send(Call::Control { session: self.key.clone(), control }) {
+            Err(SendError::Full(Call::Control { control, .. })) => Some(control),
+            _ => None,
+        }
+    }
+
+    /// Passes the backlog to the actor, and returns when it is empty.
+    async fn drain(self, backlog: Arc<Mutex<VecDeque<Waiting>>>) {
+        let mut pause = PAUSES[0];
+        let mut since = Instant::now();
+        loop {
+            sleep(pause).await;
+            let mut refused = Vec::new();
+            let [before, after] = {
+                let mut waiting = backlog.lock();
+                let before = waiting.len();
+                self.pass(&mut waiting, since.elapsed(), &mut refused);
+                [before, waiting.len()]
+            };
+            // Without the lock, because a session holds its own one when it takes it.
+            refused.into_iter().for_each(|(number, error)| self.port.reply(number, Err(error)));
+            match after {
+                0 => return,
+                _ if after < before => (pause, since) = (PAUSES[0], Instant::now()),
+                _ => pause = (pause * 2).min(PAUSES[1]),
+            }
+        }
+    }
+
+    /// Sends as much as the actor takes. The other requests wait, unless they have `waited` too long.
+    fn pass(
+        &self,
+        waiting: &mut VecDeque<Waiting>,
+        waited: Duration,
+        refused: &mut Vec<(u64, HubError)>,
+    ) {
+        let partition = self.handle.context().partition();
+        let has_ended = matches!(waiting.back(), Some(Waiting::Control(last)) if last.end);
+        while let Some(item) = waiting.pop_front() {
+            match item {
+                Waiting::Control(control) => {
+                    if let Some(control) = self.send_control(control) {
+                        return waiting.push_front(Waiting::Control(control));
+                    }
+                }
+                Waiting::Request(number, request) => match self.send_request(number, &request) {
+                    Ok(()) => {}
+                    Err(_) if !partition.has_lead() => {
+                        refused.push((number, partition.no_leader()))
+                    }
+                    Err(error) if waited < self.patience(&request, &error, has_ended) => {
+                        return waiting.push_front(Waiting::Request(number, request));
+                    }
+                    Err(error) => refused.push((number, error)),
+                },
+            }
+        }
+        waiting.shrink_to_fit();
+    }
+
+    /// How long a request may wait after this error.
+    fn patience(&self, request: &SessionRequest, error: &HubError, has_ended: bool) -> Duration {
+        match (request, error) {
+            (SessionRequest::PublishWill { .. }, HubError::Busy) => END_WAIT_MAX,
+            (SessionRequest::PublishWill { .. }, _) => Duration::ZERO,
+            // Nobody waits for the reply, but a newer session may wait for the end.
+            (SessionRequest::SendD2c(_) | SessionRequest::PatchReported { .. }, HubError::Busy)
+                if has_ended =>
+            {
+                END_WAIT_MAX
+            }
+            (_, HubError::Busy) => WAIT_MAX,
+            (_, HubError::StorageFull) if self.is_mqtt && !has_ended => WAIT_MAX,
+            _ => Duration::ZERO,
+        }
     }
 }

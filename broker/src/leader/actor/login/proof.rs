@@ -53,6 +53,13 @@ impl Proof {
         }
     }
 
+    /// The proof of a resumed session. `adapter` is the credential of the adapter that opened it, if one did.
+    pub(crate) fn restore(mark: CredentialMark, adapter: Option<CredentialMark>) -> Option<Self> {
+        let (6, [gateway, key]) = mark.parts() else { return Self::from_mark(mark) };
+        let credential = adapter.map_or(GatewayCredential::EdgeHub(key), GatewayCredential::Device);
+        Some(Self::Gateway(GatewayKey { gateway, credential }))
+    }
+
     /// Whether the policy key or certificate authority of this proof still exists.
     pub(crate) fn is_backed_by(self, facts: &NodeFacts) -> bool {
         match self {
@@ -168,6 +175,17 @@ impl GatewayKey {
                 Some(Self { gateway: gateway_mark(gateway), credential })
             }
             Proof::Policy(_) | Proof::DeviceKey(_) | Proof::Gateway(_) => None,
+        }
+    }
+
+    /// The key with which a gateway or adapter opened a session, from the credential of the session.
+    pub(crate) fn of_session(
+        mark: CredentialMark,
+        adapter: Option<CredentialMark>,
+    ) -> Option<Self> {
+        match Proof::restore(mark, adapter)? {
+            Proof::Gateway(key) => Some(key),
+            _ => None,
         }
     }
 

@@ -1,52 +1,17 @@
-//! The request that opens a session, and the receiving end of the session.
+//! The request that opens a session.
 
 use std::sync::Arc;
 
-use ironhub_api::session::{CloseReason, Push, SessionStart};
-use ironhub_api::views::{Connected, Credentials};
+use ironhub_api::session::OpenSession;
+use ironhub_api::views::Connected;
 use ironhub_domain::HubError;
-use ironhub_domain::c2d::LockToken;
-use ironhub_domain::ids::{IdentityId, ModuleId};
+use ironhub_domain::ids::ModuleId;
 
 use crate::leader::actor::login::GatewayLogin;
+use crate::leader::actor::reply::Pending;
+use crate::links::SessionPort;
 
-/// The receiving end of a session, through which its device actor reaches the connection. Called from any thread, so it
-/// must not block.
-pub trait SessionSink: Send + Sync + 'static {
-    /// Asks the session to process everything that it has received and then to end. Until then it remains the live
-    /// session, and a newer session of the identity waits. If this returns `false`, the actor closes the session.
-    fn finish(&self, _reason: CloseReason) -> bool {
-        false
-    }
-
-    /// Closes the session. Nothing that it sends afterwards is accepted.
-    fn close(&self, reason: CloseReason);
-
-    /// Queues a message for the client. Returns `false` if [`PUSHES_MAX`](ironhub_api::session::PUSHES_MAX) messages
-    /// are waiting already, and the actor then closes the session.
-    fn push(&self, push: Push) -> bool;
-
-    /// Locks of cloud-to-device messages that are queued but not sent, and will not be sent if the session ends now.
-    fn unsent_c2d(&self) -> Vec<LockToken>;
-}
-
-/// A request to open the live session of an identity.
-pub struct ConnectRequest {
-    /// The identity that the client claims to be.
-    pub identity: IdentityId,
-    /// Its credentials.
-    pub credentials: Credentials,
-    /// The treatment of a stored session.
-    pub start: SessionStart,
-    /// The model id that the client announced.
-    pub model_id: Option<String>,
-    /// The frontend, for metrics and presence: `mqtt` or `amqp`.
-    pub protocol: &'static str,
-    /// Sends messages of the hub to the client.
-    pub sink: Arc<dyn SessionSink>,
-}
-
-/// One session of an identity. A newer session fences the older one.
+/// One attachment of a session. A newer session fences the older one, and so does a resume of the same session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SessionKey {
     /// `None` for the device itself.
@@ -57,10 +22,20 @@ pub(crate) struct SessionKey {
 
 /// A client that wants to connect.
 pub(crate) struct ConnectAttempt {
-    pub(crate) request: Box<ConnectRequest>,
+    pub(crate) request: Box<OpenSession>,
+    pub(crate) port: Arc<dyn SessionPort>,
     /// The login of a gateway, which replaces the credentials of the identity.
     pub(crate) gateway_login: Option<Box<GatewayLogin>>,
     pub(crate) reply: Box<dyn ConnectReply>,
+}
+
+/// The result of a successful [`ConnectAttempt`].
+pub(crate) struct Admitted {
+    pub(crate) connected: Connected,
+    /// The sequence number of the connect in the presence record.
+    pub(crate) epoch: u64,
+    /// Resolves when the record has it. From then on, no leader resumes an older session.
+    pub(crate) stored: Pending<()>,
 }
 
 /// The reply to a [`ConnectAttempt`]. It is a trait because it sends a handle of the session, and the actor does not know
@@ -70,5 +45,5 @@ pub(crate) trait ConnectReply: Send {
     fn is_closed(&self) -> bool;
 
     /// If the client has given up, the session ends again.
-    fn send(self: Box<Self>, result: Result<(SessionKey, Connected), HubError>);
+    fn send(self: Box<Self>, result: Result<(SessionKey, Admitted), HubError>);
 }

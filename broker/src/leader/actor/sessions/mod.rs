@@ -10,21 +10,20 @@ pub(super) mod stored;
 use std::sync::Arc;
 
 use ironhub_api::requests::connections::ConnectionView;
-use ironhub_api::session::{CloseReason, Features, Push, SessionStart};
+use ironhub_api::session::{CloseReason, Features, SessionEvent, SessionStart};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{Holder, LockToken};
 use ironhub_domain::device::SessionTable;
-use ironhub_domain::event::{MessageSource, Origin};
+use ironhub_domain::event::Origin;
 use ironhub_domain::ids::{IdentityId, ModuleId};
 use ironhub_domain::time::UnixMs;
 
 use super::identities::Identities;
 use super::login::{Proof, VerifiedLogin};
-use crate::clock;
 use crate::device_log::Client;
+use crate::links::SessionPort;
 
-pub(super) use connect::{ConnectAttempt, ConnectReply, SessionKey};
-pub use connect::{ConnectRequest, SessionSink};
+pub(super) use connect::{Admitted, ConnectAttempt, ConnectReply, SessionKey};
 
 /// The live sessions of a device and its modules.
 #[derive(Default)]
@@ -68,30 +67,11 @@ impl Sessions {
     pub(super) fn open(
         &mut self,
         identities: &Identities,
-        request: ConnectRequest,
-        login: VerifiedLogin,
-        generation: String,
+        session: Session,
     ) -> (SessionKey, Option<Box<Session>>) {
-        let module = request.identity.module;
+        let module = session.module().cloned();
         let number = identities.context().facts().next_session();
-        let session = Box::new(Session {
-            sink: request.sink,
-            origin: Origin {
-                device: identities.device_id().clone(),
-                module: module.clone(),
-                generation,
-                auth: login.auth,
-                model_id: request.model_id,
-                source: MessageSource::Telemetry,
-            },
-            proof: login.proof,
-            client: request.credentials.client,
-            since: clock::now(),
-            start: request.start,
-            features: Features::default(),
-            pending_close: None,
-        });
-        let older = self.0.connect(module.clone(), number, session);
+        let older = self.0.connect(module.clone(), number, Box::new(session));
         (SessionKey { module, number }, older)
     }
 
@@ -110,6 +90,7 @@ impl Sessions {
         features: Features,
     ) -> Option<Features> {
         let session = self.0.live_mut(key.module.as_ref(), key.number)?;
+        session.awaits_features = false;
         (!session.is_finishing()).then(|| std::mem::replace(&mut session.features, features))
     }
 
@@ -119,7 +100,7 @@ impl Sessions {
         if session.is_finishing() {
             return Finish::InProgress;
         }
-        if !session.sink.finish(reason) {
+        if !session.port.send(SessionEvent::Finish(reason)) {
             return Finish::Refused;
         }
         session.pending_close = Some(Box::new(PendingClose { reason, successors: Vec::new() }));
@@ -145,13 +126,15 @@ impl Sessions {
 }
 
 pub(super) struct Session {
-    sink: Arc<dyn SessionSink>,
+    port: Arc<dyn SessionPort>,
     origin: Origin,
     proof: Proof,
     client: Option<Client>,
     since: UnixMs,
     start: SessionStart,
     features: Features,
+    /// It is new on this leader, and its subscriptions may be on their way.
+    awaits_features: bool,
     /// Set while the session is finishing.
     pending_close: Option<Box<PendingClose>>,
 }
@@ -166,6 +149,46 @@ struct PendingClose {
 pub(super) struct SlowSession;
 
 impl Session {
+    pub(super) fn new(
+        port: Arc<dyn SessionPort>,
+        origin: Origin,
+        proof: Proof,
+        client: Option<Client>,
+        since: UnixMs,
+        start: SessionStart,
+    ) -> Self {
+        let features = Features::default();
+        let awaits_features = port.is_remote();
+        Self {
+            port,
+            origin,
+            proof,
+            client,
+            since,
+            start,
+            features,
+            awaits_features,
+            pending_close: None,
+        }
+    }
+
+    /// Only the desired properties are subscribed at once.
+    pub(super) fn resume(self, desired: bool) -> Self {
+        Self {
+            features: Features { desired, ..Features::default() },
+            awaits_features: true,
+            ..self
+        }
+    }
+
+    pub(super) fn awaits_features(&self) -> bool {
+        self.awaits_features
+    }
+
+    pub(super) fn is_remote(&self) -> bool {
+        self.port.is_remote()
+    }
+
     pub(super) fn module(&self) -> Option<&ModuleId> {
         self.origin.module.as_ref()
     }
@@ -209,17 +232,17 @@ impl Session {
         self.pending_close.as_ref().map(|pending_close| pending_close.reason)
     }
 
-    pub(super) fn push(&self, push: Push) -> Result<(), SlowSession> {
-        if self.sink.push(push) { Ok(()) } else { Err(SlowSession) }
+    pub(super) fn push(&self, event: SessionEvent) -> Result<(), SlowSession> {
+        if self.port.send(event) { Ok(()) } else { Err(SlowSession) }
     }
 
     pub(super) fn unsent_c2d(&self) -> Vec<LockToken> {
-        self.sink.unsent_c2d()
+        self.port.unsent_c2d()
     }
 
     /// Tells the connection that the hub has ended its session.
     pub(super) fn close(&self, reason: CloseReason) {
-        self.sink.close(reason);
+        self.port.send(SessionEvent::Close(reason));
     }
 
     /// The clients that waited for the end of this session.

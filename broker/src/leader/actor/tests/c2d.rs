@@ -248,7 +248,7 @@ fn expired_messages_of_inactive_devices_are_removed() {
         for directory in hub.state.directories() {
             directory.passivate(Duration::ZERO);
         }
-        let sweeper = actix_rt::spawn(crate::leader::sweep::sweep(hub.state.clone()));
+        let sweeper = hub.maintain_partitions();
         loop {
             let view = hub.router.identity(&device().device).await.unwrap();
             if view.c2d_count == 0 {

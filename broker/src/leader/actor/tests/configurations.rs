@@ -11,7 +11,6 @@ use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
-use crate::leader::sweep::reset_stale_connections;
 
 fn id(name: &str) -> ConfigurationId {
     ConfigurationId::new(name).unwrap()
@@ -109,7 +108,7 @@ fn changes_of_configured_properties_are_reverted() {
 fn the_highest_priority_wins_and_the_next_one_replaces_it_when_it_is_deleted() {
     run(|| async {
         let hub = TestHub::new().await;
-        hub.router.start_configurations().unwrap();
+        hub.roll_out();
         put(&hub, "low", device_content("*", 1, json!({ "t": 1, "u": 1 })), None).await;
         put(&hub, "high", device_content("*", 2, json!({ "t": 2 })), None).await;
         becomes(&hub, device(), json!({ "t": 2, "u": 1 })).await;
@@ -135,7 +134,7 @@ fn the_highest_priority_wins_and_the_next_one_replaces_it_when_it_is_deleted() {
 fn modules_are_selected_by_their_own_twin_or_by_that_of_their_device() {
     run(|| async {
         let hub = TestHub::new().await;
-        hub.router.start_configurations().unwrap();
+        hub.roll_out();
         let own = json!({
             "targetCondition": "FROM devices.modules WHERE tags.kind = 'camera'",
             "content": { "moduleContent": { "properties.desired.fps": 5 } },
@@ -188,7 +187,7 @@ fn an_interrupted_rollout_continues_after_a_restart() {
         hub.router.delete_configuration(&id("b"), None).await.unwrap();
         hub.stop();
         let hub = TestHub::start(&disks, HubSettings::default()).await;
-        hub.router.start_configurations().unwrap();
+        hub.roll_out();
         settled(&hub).await;
         let e = IdentityId::device(ironhub_domain::ids::DeviceId::new("e").unwrap());
         for identity in [device(), &e] {
@@ -219,7 +218,7 @@ fn a_configuration_that_exceeds_the_twin_limits_is_not_applied() {
 fn metrics_count_targeted_and_applied_twins_and_query_results() {
     run(|| async {
         let hub = TestHub::new().await;
-        hub.router.start_configurations().unwrap();
+        hub.roll_out();
         hub.create("e").await;
         hub.set_tags(device(), r#"{"x":1}"#).await;
         let mut body = device_content("tags.x = 1", 1, json!({ "t": 1 }));
@@ -302,8 +301,8 @@ fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
         becomes(&hub, module(), json!({})).await;
         hub.stop();
         let hub = TestHub::start(&disks, HubSettings::default()).await;
-        hub.router.start_configurations().unwrap();
-        reset_stale_connections(hub.state.clone()).await;
+        hub.roll_out();
+        hub.maintain_partitions();
         becomes(&hub, device(), json!({})).await;
         becomes(&hub, module(), json!({ "away": true })).await;
     });

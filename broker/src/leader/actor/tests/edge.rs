@@ -13,7 +13,7 @@ use ironhub_domain::registry::{
 
 use super::credentials::policy_token;
 use crate::hub::test_hub::*;
-use crate::leader::actor::ConnectRequest;
+use crate::router::request::ConnectRequest;
 use ironhub_api::session::{CloseReason, SessionStart};
 use ironhub_api::views::Credentials;
 
@@ -89,7 +89,7 @@ impl Tree {
             protocol: "test",
             sink: sink.clone(),
         };
-        Ok(Client { session: self.0.router.connect(request).await?.into(), sink })
+        Ok(Client { session: self.0.frontend_router().connect(request).await?, sink })
     }
 }
 

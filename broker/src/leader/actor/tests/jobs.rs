@@ -10,7 +10,6 @@ use crate::hub::test_hub::*;
 use crate::leader::query::QueryRow;
 use crate::partition::records;
 use crate::tasks::jobs;
-use ironhub_api::session::CloseReason;
 
 fn id() -> JobId {
     JobId::new("j").unwrap()
@@ -35,12 +34,12 @@ fn method_job(seconds: u64) -> JobRequest {
 }
 
 fn run_jobs(hub: &TestHub) {
-    actix_rt::spawn(jobs::run(crate::router::Router::new(hub.state.clone())));
+    actix_rt::spawn(jobs::run(hub.frontend_router().as_system_leader().unwrap()));
 }
 
 async fn until(hub: &TestHub, wanted: impl Fn(&Job) -> bool) -> Job {
     loop {
-        let job = hub.router.job(&id()).unwrap();
+        let job = hub.router.job(&id()).await.unwrap();
         if wanted(&job) {
             return job;
         }
@@ -61,7 +60,7 @@ fn device_of(name: &str) -> IdentityId {
 }
 
 fn version(hub: &TestHub, identity: &IdentityId) -> u64 {
-    let context = hub.state.directory(&identity.device).context();
+    let context = hub.state.context(&identity.device);
     let twin = records::twin(context.store(), context.partition().group(), identity).unwrap();
     twin.map_or(1, |twin| twin.desired.version)
 }
@@ -158,7 +157,7 @@ fn a_job_with_an_invalid_condition_is_refused() {
             let made = hub.router.create_job(twin_job(bad)).await;
             assert!(matches!(made, Err(HubError::InvalidArgument(_))), "{bad}: {made:?}");
         }
-        assert_eq!(hub.router.job(&id()), Err(HubError::JobNotFound("j".into())));
+        assert_eq!(hub.router.job(&id()).await, Err(HubError::JobNotFound("j".into())));
     });
 }
 
@@ -230,7 +229,7 @@ fn a_shutdown_does_not_mark_pending_methods_as_failed() {
         hub.router.create_job(method_job(60)).await.unwrap();
         client.method().await;
         hub.state.facts().stopping.store(true, Ordering::Relaxed);
-        hub.router.close_sessions(CloseReason::ShuttingDown).await;
+        hub.frontend_router().close_sessions(None).await;
         client.sink.wait_for_close().await;
         // In the meantime, the job runner notices that its call was cancelled.
         for _ in 0..100 {
@@ -311,7 +310,7 @@ fn a_deleted_job_leaves_no_results_and_its_id_can_be_used_again() {
         ended(&hub).await;
         hub.router.delete_job(&id()).await.unwrap();
         assert_eq!(hub.router.device_job(&id(), device()), Ok(None));
-        assert_eq!(hub.router.job(&id()), Err(HubError::JobNotFound("j".into())));
+        assert_eq!(hub.router.job(&id()).await, Err(HubError::JobNotFound("j".into())));
         hub.router.create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;
         assert_eq!(version(&hub, device()), 3);

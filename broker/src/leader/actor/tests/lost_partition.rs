@@ -11,7 +11,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::registry::{DeviceRequest, PutMode};
 
 use crate::hub::test_hub::{Disks, KEY, Sink, TestHub, key_token, run};
-use crate::leader::actor::ConnectRequest;
+use crate::router::request::ConnectRequest;
 
 const LOST: GroupId = GroupId(2);
 
@@ -35,7 +35,6 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
         hub.stop();
 
         let hub = TestHub::start_without(Some(LOST), &disks, HubSettings::default()).await;
-        hub.router.start().await.unwrap();
         let mut refused = 0;
         for name in names {
             let is_lost = partition_of(name.as_bytes(), 2) + 1 == LOST.0;
@@ -49,7 +48,7 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
                 protocol: "test",
                 sink: Arc::new(Sink::default()),
             };
-            assert_eq!(is_refused(hub.router.connect(request).await), is_lost, "{name}");
+            assert_eq!(is_refused(hub.frontend_router().connect(request).await), is_lost, "{name}");
             let view = hub.router.identity(&identity.device).await;
             assert_eq!(is_refused(view), is_lost, "{name}");
             let query = format!("SELECT * FROM devices WHERE deviceId = '{name}'");

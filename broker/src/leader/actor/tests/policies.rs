@@ -17,7 +17,7 @@ fn concurrent_changes_of_a_policy_are_not_lost() {
         let (made, is_new) = hub.router.set_policy(policy(Permissions::ALL)).await.unwrap();
         assert!(is_new);
         // Each node has its own router. They share only the record of the policy.
-        let router = || Leader::new(hub.state.clone());
+        let router = || Leader::new(hub.state.clone()).as_system_leader().unwrap();
         let keys = [PolicyKey::Primary, PolicyKey::Secondary].into_iter().cycle().take(6);
         let regenerate = keys.map(|key| {
             let router = router();

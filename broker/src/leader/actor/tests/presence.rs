@@ -6,7 +6,6 @@ use ironhub_domain::event::D2cMessage;
 use ironhub_domain::registry::IfMatch;
 
 use crate::hub::test_hub::*;
-use crate::leader::sweep::reset_stale_connections;
 use crate::partition::records;
 
 /// Waits until the record has this connection state and at least this sequence number. The actor has the state
@@ -14,7 +13,7 @@ use crate::partition::records;
 async fn presence(hub: &TestHub, connected: bool, above: u64) -> Presence {
     let live = hub.router.identity(&device().device).await.unwrap().connected;
     assert_eq!(live, connected);
-    let context = hub.state.directory(&device().device).context();
+    let context = hub.state.context(&device().device);
     loop {
         let record = context.presence(device()).unwrap();
         if record.connected == connected && record.sequence >= above {
@@ -39,7 +38,7 @@ fn each_connect_and_disconnect_is_stored_in_order() {
         drop(newer);
         let down = presence(&hub, false, taken_over.sequence + 1).await;
         let counts = |hub: &TestHub| {
-            let context = hub.state.directory(&device().device).context();
+            let context = hub.state.context(&device().device);
             records::counts(context.store(), context.partition().group()).unwrap()
         };
         assert_eq!(counts(&hub).connected, 0);
@@ -70,7 +69,7 @@ fn after_a_crash_all_devices_are_disconnected() {
         assert_eq!(router.send_c2d(device(), message("1")).await, Err(HubError::ShuttingDown));
 
         let hub = TestHub::start(&disks, Default::default()).await;
-        reset_stale_connections(hub.state.clone()).await;
+        hub.maintain_partitions();
         let after = presence(&hub, false, before.sequence + 1).await;
         assert_eq!(after.last_activity, before.last_activity, "the last activity is kept");
     });

@@ -8,7 +8,7 @@ use ironhub_domain::registry::AuthenticationRequest;
 
 use super::credentials::*;
 use crate::hub::test_hub::*;
-use crate::leader::actor::ConnectRequest;
+use crate::router::request::ConnectRequest;
 use ironhub_api::session::{CloseReason, SessionStart};
 use ironhub_api::views::Credentials;
 
@@ -22,7 +22,7 @@ async fn connect(hub: &TestHub, credentials: Credentials) -> Client {
         protocol: "test",
         sink: sink.clone(),
     };
-    Client { session: hub.router.connect(request).await.unwrap().into(), sink }
+    Client { session: hub.frontend_router().connect(request).await.unwrap(), sink }
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_credential_is_valid_until_it_or_the_device_is_removed() {
         hub.router.set_policy(policy).await.unwrap();
         let mark =
             async |shown| hub.router.authenticate(device(), &shown).await.unwrap().credential;
-        let is_valid = |credential| hub.router.is_valid(device(), credential);
+        let is_valid = |credential| hub.router.is_valid(device(), credential).unwrap();
         let by_key = mark(key_token(device(), KEY)).await;
         let by_policy = mark(policy_token("mine")).await;
         assert!(is_valid(by_key) && is_valid(by_policy) && !is_valid(Default::default()));

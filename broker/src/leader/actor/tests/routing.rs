@@ -37,7 +37,7 @@ fn routing(routes: &[(&str, &str, &str)], fallback: bool) -> Routing {
 
 /// The events of the device's partition in one event log.
 fn events(hub: &TestHub, stream: u32) -> Vec<Event> {
-    let context = hub.state.directory(&device().device).context();
+    let context = hub.state.context(&device().device);
     let group = context.partition().group();
     let watermark = hub.watermarks.subscribe(group, Stream(stream)).unwrap();
     let reader = EventReader::new(hub.store.clone(), group, Stream(stream), watermark);
@@ -148,7 +148,6 @@ fn device_events_are_stored_once_and_in_order() {
 
         // The routes are loaded after a restart.
         let hub = TestHub::start(&disks, Default::default()).await;
-        hub.router.start_routing().await.unwrap();
         hub.create("d").await;
         assert_eq!(events(&hub, 1).len(), 9);
     });
@@ -232,7 +231,7 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
         // The node stops after the document was changed and before the event was stored. Both ids belong to one
         // partition.
         let names = ["d", "d2", "d3", "d4", "d5"].map(|name| DeviceId::new(name).unwrap());
-        let group_of = |name: &DeviceId| hub.state.directory(name).context().partition().group();
+        let group_of = |name: &DeviceId| hub.state.context(name).partition().group();
         let neighbor =
             names[1..].iter().find(|name| group_of(name) == group_of(&names[0])).unwrap();
         for name in [names[0].as_str(), neighbor.as_str()] {
@@ -262,7 +261,7 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
         assert_eq!(first[0], ("scheduleJob".to_owned(), "correlation of d".to_owned()));
         assert_eq!((first.len(), first[1].0.as_str()), (2, "cancelJob"));
         // The job runner stores the event of the other job by itself, and only once.
-        actix_rt::spawn(crate::tasks::jobs::run(crate::router::Router::new(hub.state.clone())));
+        actix_rt::spawn(crate::tasks::jobs::run(hub.frontend_router().as_system_leader().unwrap()));
         while stored_events(&hub).len() < 3 {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }

@@ -56,7 +56,7 @@ fn an_older_session_finishes_before_the_newer_one_starts() {
         newer.want_c2d(5);
         assert_eq!(bodies(&newer.c2d(1).await), ["2"]);
         newer.sink.finishes.store(true, Ordering::Relaxed);
-        hub.router.close_sessions(CloseReason::ShuttingDown).await;
+        hub.frontend_router().close_sessions(None).await;
         let stored = newer.session.send_d2c(vec![D2cMessage::default()]).unwrap();
         assert_eq!(stored.await.unwrap(), Ok(()), "a session can also finish at shutdown");
     });
@@ -206,7 +206,7 @@ fn requests_and_sessions_share_the_budget_for_unfinished_telemetry() {
         let hub = TestHub::new().await;
         let auth = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
         let send = || hub.router.send_d2c(device(), auth, vec![D2cMessage::default()]);
-        let context = hub.state.directory(&device().device).context();
+        let context = hub.state.context(&device().device);
         let all = context.budget().admit(usize::MAX / 2).unwrap();
         assert_eq!(send().await, Err(HubError::Busy));
         drop(all);

@@ -7,6 +7,7 @@ use ironhub_domain::ids::ModuleId;
 use ironhub_domain::job::JobId;
 use ironhub_domain::partition::{Command, JobCommand, Outcome, PatchReported, UpdateTwin};
 use ironhub_domain::registry::IfMatch;
+use ironhub_domain::twin::PatchNumber;
 use ironhub_domain::twin::parse::parse_reported;
 use ironhub_domain::twin::{TwinChange, TwinUpdate};
 
@@ -20,13 +21,15 @@ pub(crate) fn encode_reported(
     module: Option<&ModuleId>,
     patch: &[u8],
     if_version: Option<u64>,
+    number: Option<PatchNumber>,
 ) -> Result<Bytes, HubError> {
     let context = identities.context();
     let patch = parse_reported(patch)?;
     let now = now();
     let event = reported_event(identities, module, &patch, if_version, now);
     let limits = context.facts().settings.load().twin_limits();
-    let patch = PatchReported { identity: identities.id(module), patch, if_version, limits, now };
+    let patch =
+        PatchReported { identity: identities.id(module), patch, if_version, number, limits, now };
     Ok(context.encode(&Command::PatchReported(Box::new(patch)), event))
 }
 

@@ -6,7 +6,8 @@
 pub(super) mod changes;
 mod configurations;
 
-use ironhub_api::session::Push;
+use ironhub_api::session::SessionEvent;
+use ironhub_domain::HubError;
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::partition::Command;
 use ironhub_domain::twin::{DesiredNotice, Twin};
@@ -52,9 +53,21 @@ impl Twins {
         if let Some(notice) = twin.missed_notice()
             && identities.context().facts().settings.load().notify_at_reconnect
         {
-            return session.push(Push::Desired(notice));
+            return session.push(SessionEvent::Desired(notice));
         }
-        Ok(())
+        session.push(SessionEvent::DesiredAfter(twin.desired.version))
+    }
+
+    /// Sends the changes that a resumed session has missed since `version`.
+    pub(super) fn on_resumed(
+        &mut self,
+        identities: &Identities,
+        session: &Session,
+        version: u64,
+    ) -> Result<Result<(), SlowSession>, HubError> {
+        let twin = Twin { desired_seen: version, ..identities.load_twin(session.module())? };
+        self.0.get_or_default(session.module()).sent = twin.desired.version;
+        Ok(twin.missed_notice().map_or(Ok(()), |it| session.push(SessionEvent::Desired(it))))
     }
 
     /// Sends a change of the desired properties to the session, if it has subscribed.
@@ -76,7 +89,7 @@ impl Twins {
             notice = Twin { desired_seen: 0, ..twin.clone() }.missed_notice().unwrap_or(notice);
         }
         versions.sent = notice.version;
-        session.push(Push::Desired(notice))
+        session.push(SessionEvent::Desired(notice))
     }
 
     /// Stores the version that the client has received. No caller waits for this: if the update is lost, the client

@@ -16,7 +16,7 @@ async fn target(hub: &TestHub, job: &str, identities: Vec<IdentityId>) {
             identities: vec![identity.clone()],
             now: UnixMs(5),
         });
-        let context = hub.state.directory(&identity.device).context();
+        let context = hub.state.context(&identity.device);
         context.partition().change(&command).await.unwrap();
     }
 }
@@ -71,7 +71,7 @@ fn the_search_for_a_device_can_continue_after_any_number_of_lookups() {
             target(&hub, job, vec![of("d"), module_of("m")]).await;
         }
         target(&hub, "b", vec![module_of("m2")]).await;
-        let context = hub.state.directory(&device().device).context();
+        let context = hub.state.context(&device().device);
         let store = context.store();
         let group = context.partition().group();
         let devices = ["a", "d", "e"].map(|id| of(id).device);

@@ -107,7 +107,7 @@ impl Stalled {
     }
 
     pub(crate) fn router(&self) -> crate::router::Router {
-        crate::router::Router::new(self.hub.state.clone())
+        self.hub.frontend_router()
     }
 
     /// The number of running and waiting queries.
@@ -149,7 +149,7 @@ fn queries_see_the_latest_activity_before_the_record_is_updated() {
             assert_eq!(names(&hub, &since(last), 5).await, [r#"{"deviceId":"d"}"#]);
             assert_eq!(names(&hub, &since(UnixMs(last.0 + 1)), 5).await, Vec::<String>::new());
         }
-        let context = hub.state.directory(&device().device).context();
+        let context = hub.state.context(&device().device);
         let record = || context.presence(device()).unwrap();
         assert!(record().last_activity < last, "messages do not update the record immediately");
         assert_eq!(context.recent_activity().last_activity(device()), Some(last));

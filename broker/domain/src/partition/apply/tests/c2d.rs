@@ -105,8 +105,12 @@ fn message_is_stored_delivered_and_settled_with_feedback() {
     assert_eq!(records.notices, [Some(feedback)]);
     let now = UnixMs(5);
     let delivery_policy = DeliveryPolicy::default;
-    let release =
-        Command::ReleaseC2d { identity: d.clone(), delivery_policy: delivery_policy(), now };
+    let release = Command::ReleaseC2d {
+        identity: d.clone(),
+        keep: Vec::new(),
+        delivery_policy: delivery_policy(),
+        now,
+    };
     assert_eq!(run(release, &mut records), Outcome::Affected(1));
     let sweep = |now| Command::SweepC2d {
         identity: d.clone(),

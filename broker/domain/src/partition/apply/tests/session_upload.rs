@@ -55,7 +55,10 @@ fn messages_sent_to_a_session_are_known_until_it_is_deleted() {
             Command::LockC2d { identity: d.clone(), tokens, holder: Holder::StoredSession, now };
         let outcome = run(lock, &mut records);
         let delivery_policy = DeliveryPolicy::default();
-        run(Command::ReleaseC2d { identity: d.clone(), delivery_policy, now }, &mut records);
+        run(
+            Command::ReleaseC2d { identity: d.clone(), keep: Vec::new(), delivery_policy, now },
+            &mut records,
+        );
         let Outcome::Locked(deliveries) = outcome else { panic!("{outcome:?}") };
         deliveries.iter().map(|delivery| delivery.sent_before).collect::<Vec<_>>()
     };

@@ -18,7 +18,14 @@ fn report_if(identity: IdentityId, patch: &str, if_version: Option<u64>) -> Comm
     let patch = object(patch);
     let limits = TwinLimits::DEFAULT;
     let now = UnixMs(9);
-    Command::PatchReported(Box::new(PatchReported { identity, patch, if_version, limits, now }))
+    Command::PatchReported(Box::new(PatchReported {
+        number: None,
+        identity,
+        patch,
+        if_version,
+        limits,
+        now,
+    }))
 }
 
 fn update(identity: IdentityId, body: &str, if_match: &str) -> Command {

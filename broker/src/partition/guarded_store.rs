@@ -1,4 +1,4 @@
-//! The records of the partitions that a hub leads.
+//! The records of the partitions that can be read on this node.
 
 use std::sync::Arc;
 
@@ -7,39 +7,26 @@ use ironhub_cluster::storage::{
     Area, Change, DamagedGroups, StateStore, StateView, StorageError, Visit,
 };
 
-use super::Partition;
-
-/// Refuses reads of partitions that have no leader, or another one: this node may have old data of them, or none. The hub reads all
-/// records through this store, so that no part of it can forget the check.
-pub(crate) struct LedStore {
+/// Refuses reads of some partitions, for example of a replica that has only a part of its records. The hub reads all records
+/// through such a store, so that no part of it can forget the check.
+pub(crate) struct GuardedStore<F> {
     store: Arc<dyn StateStore>,
-    /// The partitions in the order of their ids.
-    partitions: Vec<Partition>,
+    is_readable: F,
 }
 
-impl LedStore {
-    /// The records of these partitions: the system partition, and then all device partitions.
-    pub(crate) fn new(store: Arc<dyn StateStore>, partitions: Vec<Partition>) -> Arc<Self> {
-        Arc::new(Self { store, partitions })
+impl<F: Fn(GroupId) -> bool> GuardedStore<F> {
+    pub(crate) fn new(store: Arc<dyn StateStore>, is_readable: F) -> Arc<Self> {
+        Arc::new(Self { store, is_readable })
     }
 
-    /// Every key begins with the id of its partition. When the node loses the system partition, the hub ends. Its devices then store what
-    /// they can, and need no errors.
+    /// Every key begins with the id of its partition.
     fn check(&self, key: &[u8]) -> Result<(), StorageError> {
-        let group = key.first_chunk().map_or(0, |id| u32::from_be_bytes(*id));
-        if self.has_lead(group) || !self.has_lead(0) {
-            Ok(())
-        } else {
-            Err(StorageError::NoLeader(GroupId(group)))
-        }
-    }
-
-    fn has_lead(&self, group: u32) -> bool {
-        self.partitions.get(group as usize).is_none_or(|partition| partition.has_lead())
+        let group = GroupId(key.first_chunk().map_or(0, |id| u32::from_be_bytes(*id)));
+        if (self.is_readable)(group) { Ok(()) } else { Err(StorageError::NoLeader(group)) }
     }
 }
 
-impl StateView for LedStore {
+impl<F: Fn(GroupId) -> bool + Send + Sync + 'static> StateView for GuardedStore<F> {
     fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         self.check(key)?;
         self.store.get(area, key)
@@ -68,7 +55,7 @@ impl StateView for LedStore {
     }
 }
 
-impl StateStore for LedStore {
+impl<F: Fn(GroupId) -> bool + Send + Sync + 'static> StateStore for GuardedStore<F> {
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
         self.store.write(changes)
     }

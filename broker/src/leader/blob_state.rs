@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use ironhub_api::requests::steps::ChangeBlob;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::{StateStore, StorageError};
@@ -19,47 +20,85 @@ use ironhub_domain::blob::{
 };
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
+use parking_lot::Mutex;
 
+use super::Leader;
 use crate::blob::state::Visit;
 use crate::blob::{BlobError, ReplicatedState};
 use crate::partition::reader::hub_error;
-use crate::partition::{Partition, records};
+use crate::partition::records;
 
-/// The containers and blobs in the partitions of this node.
+/// The clock of blob leases. It continues at the latest time that a partition has stored, so it stands still while the hub does
+/// not run, and leases are prolonged by this time, at most by their duration. Nodes tell each other its time, and the latest
+/// one counts. A node with a wrong wall clock can therefore neither end leases early nor keep them for long.
+#[derive(Default)]
+pub(crate) struct LeaseClock(Mutex<Option<(UnixMs, Instant)>>);
+
+impl LeaseClock {
+    /// `None` until it is set.
+    pub(crate) fn now(&self) -> Option<UnixMs> {
+        let (time, at) = (*self.0.lock())?;
+        Some(UnixMs(time.0.saturating_add(at.elapsed().as_millis() as u64)))
+    }
+
+    /// Sets the clock to a time that it has had on some node, unless it is ahead.
+    pub(crate) fn advance(&self, time: Option<UnixMs>) {
+        if time > self.now() {
+            *self.0.lock() = time.map(|time| (time, Instant::now()));
+        }
+    }
+}
+
+/// The containers and blobs: changes go to their leaders, and reads to the replicas of this node.
 pub(crate) struct PartitionBlobs {
-    /// The device partitions.
-    partitions: Vec<Partition>,
+    leader: Leader,
     store: Arc<dyn StateStore>,
-    /// The time of the lease clock at `started`.
-    lease_clock: UnixMs,
-    started: Instant,
+    clock: Arc<LeaseClock>,
 }
 
 impl PartitionBlobs {
-    /// Call this when the node leads `partitions`, the device partitions.
-    ///
-    /// The lease clock continues at the latest time that a partition has stored. So it stands still while the hub does not
-    /// run, and leases are prolonged by this time, at most by their duration. The wall clock `now` is only used by a new
-    /// hub: a node with a wrong clock can neither end leases early nor keep them for long.
+    /// The wall clock `now` starts the lease clock of a new hub.
     pub(crate) fn new(
-        partitions: Vec<Partition>,
-        store: Arc<dyn StateStore>,
+        leader: Leader,
+        clock: Arc<LeaseClock>,
         now: UnixMs,
     ) -> Result<Arc<Self>, StorageError> {
-        let mut latest = None;
-        for partition in partitions.iter().filter(|partition| partition.has_lead()) {
-            latest = latest.max(records::lease_clock(&*store, partition.group())?);
+        let blobs = Self { store: leader.state.shared_store(), leader, clock };
+        for group in blobs.complete_groups() {
+            blobs.clock.advance(records::lease_clock(&*blobs.store, group)?);
         }
-        let lease_clock = latest.unwrap_or(now);
-        Ok(Arc::new(Self { partitions, store, lease_clock, started: Instant::now() }))
-    }
-
-    fn partition(&self, container: &str) -> &Partition {
-        &self.partitions[usize::from(self.partition_of(container))]
+        blobs.clock.advance(blobs.clock.now().or(Some(now)));
+        Ok(Arc::new(blobs))
     }
 
     fn group(&self, container: &str) -> GroupId {
-        self.partition(container).group()
+        GroupId(u32::from(self.partition_of(container)) + 1)
+    }
+
+    fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
+        (1..=self.leader.partitions()).map(GroupId)
+    }
+
+    fn complete_groups(&self) -> Vec<GroupId> {
+        self.groups().filter(|group| self.leader.state.partition(group.0).is_complete()).collect()
+    }
+}
+
+impl Leader {
+    pub(super) async fn change_blob(
+        &self,
+        partition: u32,
+        command: BlobCommand,
+    ) -> Result<Result<BlobOutcome, BlobRefusal>, HubError> {
+        match self.change_partition(partition, &Command::Blob(Box::new(command))).await {
+            Ok(Outcome::Blob(outcome)) => Ok(outcome),
+            Ok(other) => Err(HubError::Internal(format!("unexpected outcome: {other:?}"))),
+            // A node with room takes over, and clients do not retry after `Full`.
+            Err(HubError::StorageFull) if self.state.partition(partition + 1).has_peers() => {
+                Err(HubError::Busy)
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -68,35 +107,36 @@ impl ReplicatedState for PartitionBlobs {
         &self,
         command: BlobCommand,
     ) -> BoxFuture<'_, Result<Result<BlobOutcome, BlobRefusal>, BlobError>> {
-        async move {
-            let partition = self.partition(&command.container.name);
-            match partition.change(&Command::Blob(Box::new(command))).await {
-                Ok(Outcome::Blob(outcome)) => Ok(outcome),
-                Ok(other) => Err(internal(format!("unexpected outcome: {other:?}"))),
-                // A node with room takes over, and clients do not retry after `Full`.
-                Err(HubError::StorageFull) if partition.has_peers() => Err(BlobError::Busy),
-                Err(error) => Err(of_proposal(error)),
-            }
-        }
-        .boxed()
+        let partition = self.partition_of(&command.container.name).into();
+        async move { self.leader.call(ChangeBlob { partition, command }).await.map_err(of_proposal) }
+            .boxed()
     }
 
-    fn catch_up<'c>(&'c self, container: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
-        async move { self.partition(container).read_barrier().await.map_err(of_proposal) }.boxed()
+    fn catch_up<'c>(&'c self, name: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
+        async move { self.leader.catch_up(self.group(name).0).await.map_err(of_proposal) }.boxed()
+    }
+
+    fn catch_up_all(&self) -> BoxFuture<'_, Result<(), BlobError>> {
+        async move { self.leader.catch_up_all().await.map_err(of_proposal) }.boxed()
     }
 
     fn lease_clock(&self) -> UnixMs {
-        let passed = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        UnixMs(self.lease_clock.0.saturating_add(passed))
+        self.clock.now().unwrap_or_default()
     }
 
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {
         async move {
             let stamp = Stamp { now, lease_clock: self.lease_clock() };
             let command = Command::Blob(Box::new(BlobCommand::store_clock(stamp)));
-            for partition in self.partitions.iter().filter(|partition| partition.has_lead()) {
-                let stored = records::lease_clock(&*self.store, partition.group());
-                if stored.map_err(of_storage)?.is_some() {
+            for directory in self.leader.state.directories() {
+                let partition = directory.context().partition();
+                if partition.has_lead()
+                    && directory
+                        .context()
+                        .read(records::lease_clock)
+                        .map_err(of_proposal)?
+                        .is_some()
+                {
                     partition.change(&command).await.map_err(of_proposal)?;
                 }
             }
@@ -106,7 +146,7 @@ impl ReplicatedState for PartitionBlobs {
     }
 
     fn partition_of(&self, container: &str) -> u16 {
-        partition_of_container(container, self.partitions.len() as u32)
+        partition_of_container(container, self.leader.partitions())
     }
 
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError> {
@@ -115,8 +155,8 @@ impl ReplicatedState for PartitionBlobs {
 
     fn containers(&self) -> Result<Vec<Container>, BlobError> {
         let mut all = Vec::new();
-        for partition in &self.partitions {
-            let found = records::blob_containers(&*self.store, partition.group());
+        for group in self.groups() {
+            let found = records::blob_containers(&*self.store, group);
             all.extend(found.map_err(of_storage)?);
         }
         all.sort_unstable_by(|a, b| a.id.cmp(&b.id));
@@ -125,8 +165,8 @@ impl ReplicatedState for PartitionBlobs {
 
     fn deleted_containers(&self) -> Result<Vec<ContainerId>, BlobError> {
         let mut all = Vec::new();
-        for partition in self.partitions.iter().filter(|partition| partition.has_lead()) {
-            let found = records::deleted_blob_containers(&*self.store, partition.group());
+        for group in self.complete_groups() {
+            let found = records::deleted_blob_containers(&*self.store, group);
             all.extend(found.map_err(of_storage)?);
         }
         Ok(all)

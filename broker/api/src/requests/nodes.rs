@@ -1,0 +1,100 @@
+//! Requests about the state that each node has in memory.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ironhub_domain::time::UnixMs;
+
+use crate::Place;
+
+/// A state of the facts of the hub: policies, certificate authorities, settings, routes, configurations, consumer groups
+/// and keys.
+#[derive(Clone, Copy, Debug)]
+pub struct FactsVersion {
+    /// A log index of the system partition that includes them.
+    pub index: u64,
+    /// Their hash. With it, a node whose disk hangs can tell that the entries that it lacks change no fact.
+    pub digest: u64,
+}
+
+message!(FactsVersion { 1 index, 2 digest });
+
+/// The deliveries to one endpoint by one node, since its start.
+#[derive(Clone, Debug, Default)]
+pub struct EndpointHealth {
+    /// Delivered messages.
+    pub delivered: u64,
+    /// Failed attempts.
+    pub retried: u64,
+    /// Messages that were moved to the dead-letter endpoint.
+    pub dead_lettered: u64,
+    /// Messages that were discarded.
+    pub dropped: u64,
+    /// The last successful attempt.
+    pub succeeded: Option<UnixMs>,
+    /// The last failed attempt, with its error.
+    pub failed: Option<(UnixMs, String)>,
+    /// Number of waiting messages in each partition that the node leads.
+    pub backlog: BTreeMap<u32, u64>,
+    /// Partitions whose last attempt failed.
+    pub failing: Vec<u32>,
+    /// When the node began to count.
+    pub since: UnixMs,
+}
+
+message!(EndpointHealth {
+    1 delivered, 2 retried, 3 dead_lettered, 4 dropped, 5 succeeded, 6 failed, 7 backlog, 8 failing,
+    9 since
+});
+
+/// The use of old and new keys by the clients of a node, during a renewal.
+#[derive(Clone, Debug, Default)]
+pub struct KeyUse {
+    /// Those of the devices in the request that have accepted the new server certificate.
+    pub accepted: Vec<String>,
+    /// The addresses of clients that refused it, with the number of attempts.
+    pub refusals: BTreeMap<String, u64>,
+    /// The last request with the old storage key.
+    pub old_storage_key: Option<UnixMs>,
+}
+
+message!(KeyUse { 1 accepted, 2 refusals, 3 old_storage_key });
+
+/// The response to [`Administer`].
+#[derive(Clone, Debug)]
+pub struct HttpResponse {
+    /// The status code.
+    pub status: u32,
+    /// The headers.
+    pub headers: Vec<(String, Bytes)>,
+    /// The content.
+    pub body: Bytes,
+}
+
+message!(HttpResponse { 1 status, 2 headers, 3 body });
+
+request! {
+    /// Renews the lease of a node on the facts of the hub. Returns the version that it must have in force.
+    160 RenewFacts { 1 node: u64 } -> FactsVersion, Read at |_| Place::Hub;
+
+    /// Returns when this version of the facts, or a later one, is in force on a node.
+    161 LoadFacts { 1 node: u64, 2 version: FactsVersion } -> (), Repeatable at |it| Place::Node(it.node);
+
+    /// Returns the counters of the deliveries to an endpoint.
+    162 GetEndpointHealth { 1 node: u64, 2 endpoint: String } -> EndpointHealth,
+        Repeatable at |it| Place::Node(it.node);
+
+    /// Returns which clients use old and new keys.
+    163 GetKeyUse { 1 node: u64, 2 devices: Vec<String> } -> KeyUse,
+        Repeatable at |it| Place::Node(it.node);
+
+    /// Executes an operation of the REST API that needs the files or the memory of the system partition's leader.
+    164 Administer {
+        /// The HTTP method.
+        1 method: String,
+        /// The path with its query.
+        2 target: String,
+        /// The header `Authorization`.
+        3 token: Bytes,
+    } -> HttpResponse, Change at |_| Place::Hub;
+}

@@ -1,0 +1,99 @@
+//! Owners that exist once in a hub, and facts that every node must know.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use ironhub_api::requests::hub::DeletePolicy;
+use ironhub_api::requests::receivers::{AdmitReceiver, Claim, HoldReceiver, ReceiverKey};
+use ironhub_api::requests::registry::CountRegistry;
+use ironhub_api::requests::twins::SendC2d;
+use ironhub_domain::HubError;
+
+use super::check;
+use crate::defects::Defect;
+use crate::hub::test_hub::cluster::until;
+use crate::hub::test_hub::{device, message};
+use crate::leader::scopes;
+
+#[test]
+fn a_receiver_that_registers_late_does_not_evict_a_newer_one() {
+    check(&[Defect::NewerReceiverEvicted], async |cluster| {
+        let key = || ReceiverKey::new(0, "$Default", 0);
+        let claim = || Claim { name: None, epoch: Some(1) };
+        let router = &cluster.node(3).router;
+        let admit = async || {
+            router.call(AdmitReceiver { key: key(), claim: claim() }).await.unwrap().unwrap()
+        };
+        let hold = |admission| router.call(HoldReceiver { key: key(), claim: claim(), admission });
+        let older = admit().await;
+        cluster.move_leader(1, 3).await;
+        let newer = admit().await;
+        tokio::select! {
+            biased;
+            evicted = hold(newer) => panic!("the newer receiver has lost: {evicted:?}"),
+            evicted = hold(older) => assert!(evicted.is_ok()),
+        }
+    });
+}
+
+#[test]
+fn a_node_that_is_cut_off_does_not_use_a_deleted_policy() {
+    check(&[Defect::FactsNotSpread], async |cluster| {
+        let cut_off = &cluster.node(3).router;
+        until(|| cut_off.has_facts()).await;
+        cluster.change(|faults| {
+            faults.without_raft.insert(3);
+            faults.without_links.insert(3);
+        });
+        cluster.node(2).router.call(DeletePolicy { name: "device".into() }).await.unwrap();
+        assert!(cluster.node(2).router.policies().get("device").is_none());
+        assert!(!cut_off.has_facts());
+    });
+}
+
+#[test]
+fn a_count_on_a_node_that_lags_includes_every_acknowledged_device() {
+    check(&[Defect::ReplicaNotCaughtUp], async |cluster| {
+        cluster.change(|faults| faults.without_raft.extend([1]));
+        cluster.node(2).create("new").await;
+        let heal = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            cluster.change(|faults| faults.without_raft.clear());
+        };
+        let count = crate::leader::Answer::answer(&cluster.node(1).router, CountRegistry {});
+        assert_eq!(tokio::join!(count, heal).0.map(|counts| counts.devices), Ok(2));
+    });
+}
+
+#[test]
+fn a_former_leader_of_the_system_partition_changes_nothing() {
+    check(&[Defect::FormerLeaderCalls], async |cluster| {
+        let task = cluster.node(1).router.as_system_leader().unwrap();
+        let send = || task.call(SendC2d { identity: device().clone(), message: message("1") });
+        send().await.unwrap();
+        cluster.move_leader(0, 3).await;
+        cluster.node(3).router.as_system_leader().unwrap().spread_facts().await.unwrap();
+        assert!(matches!(send().await, Err(HubError::NoLeader { .. })));
+    });
+}
+
+#[test]
+fn the_tasks_of_a_leader_end_with_its_term() {
+    check(&[Defect::TaskOutlivesTerm], async |cluster| {
+        let is_running = Rc::new(Cell::new(false));
+        let state = cluster.node(2).state.clone();
+        let flag = is_running.clone();
+        actix_rt::spawn(async move {
+            let task = || async {
+                flag.set(true);
+                let _end = scopeguard::guard((), |()| flag.set(false));
+                std::future::pending::<()>().await;
+            };
+            scopes::follow(&state, 1, task).await;
+        });
+        until(|| is_running.get()).await;
+        cluster.move_leader(1, 3).await;
+        until(|| !is_running.get()).await;
+    });
+}

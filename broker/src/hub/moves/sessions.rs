@@ -1,0 +1,175 @@
+//! A session on node 1 whose device moves from node 2 to node 3.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ironhub_api::session::CloseReason;
+use ironhub_domain::c2d::Settlement;
+use ironhub_domain::method::{MethodAnswer, MethodCall};
+use ironhub_domain::registry::AuthenticationRequest;
+
+use super::check;
+use crate::defects::Defect;
+use crate::hub::test_hub::cluster::{Direction, TestCluster, until};
+use crate::hub::test_hub::{Client, DESIRED, METHODS, OTHER_KEY, bodies, device, keys};
+
+const FROM_FORMER: Direction = Direction::Replies(2, 1);
+const TO_NEXT: Direction = Direction::Requests(1, 3);
+
+/// Returns when the leader has processed everything that the session has sent, and the session has the results.
+async fn settle_down(client: &Client) {
+    client.session.twin().unwrap().await.unwrap().unwrap();
+}
+
+async fn connect(cluster: &TestCluster, subscribe: impl FnOnce(&Client)) -> Client {
+    let client = cluster.node(1).connect(device()).await;
+    subscribe(&client);
+    settle_down(&client).await;
+    client
+}
+
+/// Moves the leader, and keeps the request to resume from it.
+async fn move_without_resume(cluster: &TestCluster) {
+    cluster.hold(TO_NEXT);
+    cluster.move_leader(cluster.group(), 3).await;
+    cluster.wires.wait_for_traffic(TO_NEXT).await;
+}
+
+#[test]
+fn a_patch_whose_reply_is_lost_is_applied_once() {
+    check(&[Defect::PatchAppliedTwice], async |cluster| {
+        let client = connect(cluster, |_| {}).await;
+        let patch =
+            || client.session.patch_reported(Bytes::from_static(br#"{"a":1}"#), None).unwrap();
+        let before = patch().await.unwrap().unwrap();
+        cluster.hold(FROM_FORMER);
+        let version = patch();
+        cluster.wires.wait_for_traffic(FROM_FORMER).await;
+        cluster.move_leader(cluster.group(), 3).await;
+        assert_eq!(version.await.unwrap(), Ok(before + 1));
+        assert_eq!(patch().await.unwrap(), Ok(before + 2));
+    });
+}
+
+#[test]
+fn locks_and_credit_move_with_the_session() {
+    check(&[Defect::HeldLockReleased, Defect::CreditDoubled], async |cluster| {
+        let client = connect(cluster, |client| client.want_c2d(2)).await;
+        cluster.node(3).send_c2d(device(), "1").await;
+        let first = client.c2d(1).await;
+        cluster.move_leader(cluster.group(), 3).await;
+        cluster.node(3).send_c2d(device(), "2").await;
+        assert_eq!(bodies(&client.c2d(1).await), ["2"]);
+        cluster.node(3).send_c2d(device(), "3").await;
+        let settled = client.session.settle_c2d(first[0].lock, Settlement::Complete).unwrap();
+        assert_eq!(settled.await.unwrap(), Ok(()));
+        settle_down(&client).await;
+        assert!(client.sink.is_empty(), "there is no credit for a third message");
+    });
+}
+
+#[test]
+fn a_message_that_is_lost_in_a_link_is_delivered_again() {
+    check(&[Defect::UnlistedLockKept], async |cluster| {
+        let client = connect(cluster, |client| client.want_c2d(5)).await;
+        cluster.hold(FROM_FORMER);
+        cluster.node(2).send_c2d(device(), "1").await;
+        cluster.wires.wait_for_traffic(FROM_FORMER).await;
+        cluster.break_links();
+        assert_eq!(bodies(&client.c2d(1).await), ["1"]);
+    });
+}
+
+#[test]
+fn a_late_message_of_the_former_leader_is_not_delivered_twice() {
+    check(&[Defect::OldAttachmentAccepted], async |cluster| {
+        let client = connect(cluster, |client| client.want_c2d(5)).await;
+        cluster.hold(FROM_FORMER);
+        cluster.node(2).send_c2d(device(), "1").await;
+        cluster.wires.wait_for_traffic(FROM_FORMER).await;
+        move_without_resume(cluster).await;
+        cluster.release(FROM_FORMER);
+        tokio::task::yield_now().await;
+        cluster.release(TO_NEXT);
+        cluster.node(3).send_c2d(device(), "2").await;
+        assert_eq!(bodies(&client.c2d(2).await), ["1", "2"]);
+    });
+}
+
+#[test]
+fn the_device_stays_connected_and_learns_what_it_has_missed() {
+    check(&[Defect::DisconnectedAtMove], async |cluster| {
+        let client = connect(cluster, |client| client.want(DESIRED)).await;
+        let presence =
+            |node| cluster.node(node).state.context(&device().device).presence(device()).unwrap();
+        let before = presence(2).sequence;
+        move_without_resume(cluster).await;
+        cluster.node(3).set_desired(device(), r#"{"a":1}"#).await;
+        let version = cluster.node(3).set_desired(device(), r#"{"a":2}"#).await;
+        cluster.release(TO_NEXT);
+        assert_eq!(client.next_desired().await.version, version);
+        assert_eq!((presence(3).sequence, client.sink.close_reason()), (before, None));
+    });
+}
+
+#[test]
+fn a_running_method_is_answered_through_the_next_leader() {
+    check(&[Defect::MethodRunTwice], async |cluster| {
+        let client = connect(cluster, |client| client.want(METHODS)).await;
+        let call = MethodCall {
+            name: "reboot".into(),
+            payload: Bytes::from_static(b"null"),
+            response_timeout: Duration::from_secs(300),
+            connect_timeout: Duration::ZERO,
+        };
+        let caller = cluster.node(1).router.clone();
+        let called = actix_rt::spawn(async move { caller.invoke_method(device(), call).await });
+        let request = client.method().await;
+        cluster.move_leader(cluster.group(), 3).await;
+        // Time for the repeated call. The result must be the same without it.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        client
+            .session
+            .answer_method(request.id, MethodAnswer { status: 207, payload: Bytes::new() });
+        assert_eq!(called.await.unwrap().map(|answer| answer.status), Ok(207));
+        assert!(client.sink.is_empty(), "the device has received the call again");
+    });
+}
+
+#[test]
+fn a_session_that_was_replaced_in_the_meantime_is_not_resumed() {
+    check(&[Defect::OlderEpochAccepted], async |cluster| {
+        let older = connect(cluster, |_| {}).await;
+        move_without_resume(cluster).await;
+        let newer = cluster.node(2).connect(device()).await;
+        cluster.release(TO_NEXT);
+        assert_eq!(older.sink.wait_for_close().await, CloseReason::TakenOver);
+        settle_down(&newer).await;
+    });
+}
+
+#[test]
+fn a_session_whose_key_was_replaced_in_the_meantime_is_not_resumed() {
+    check(&[Defect::RevokedSessionResumed], async |cluster| {
+        let client = connect(cluster, |_| {}).await;
+        move_without_resume(cluster).await;
+        let rekey = |device: &mut ironhub_domain::registry::DeviceRequest| {
+            device.authentication = AuthenticationRequest::Sas(keys(OTHER_KEY));
+        };
+        cluster.node(3).update_device(rekey).await;
+        cluster.release(TO_NEXT);
+        assert!(client.sink.wait_for_close().await != CloseReason::TakenOver);
+    });
+}
+
+#[test]
+fn a_session_that_ends_without_a_leader_is_disconnected_afterwards() {
+    check(&[], async |cluster| {
+        let client = connect(cluster, |_| {}).await;
+        move_without_resume(cluster).await;
+        drop(client);
+        cluster.release(TO_NEXT);
+        let context = cluster.node(3).state.context(&device().device);
+        until(|| !context.presence(device()).unwrap().connected).await;
+    });
+}

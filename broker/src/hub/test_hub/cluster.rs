@@ -1,0 +1,113 @@
+//! Three nodes in one thread, with real Raft groups, actors, links and sessions.
+
+use std::time::Duration;
+
+use actix_rt::Arbiter;
+use ironhub_cluster::NodeId;
+use ironhub_cluster::partition::NodeConfig;
+use ironhub_domain::auth::PolicySet;
+use ironhub_domain::partition::Command;
+
+use super::network::{Faults, Wires};
+use super::{Disks, PARTITIONS, POLICY_KEY, TestHub, device};
+use crate::leader::scopes;
+
+pub use super::network::Direction;
+
+pub struct TestCluster {
+    nodes: [TestHub; 3],
+    pub wires: Wires,
+}
+
+impl TestCluster {
+    /// A hub with the device `d`. Node 1 leads the system partition, and node 2 all others.
+    pub async fn start() -> Self {
+        let wires = Wires::default();
+        let nodes = [1, 2, 3].map(|id| {
+            let config = NodeConfig::new(NodeId(id), Some((1..=3).map(NodeId).collect()));
+            let hub =
+                TestHub::assemble(None, &Disks::new(), Default::default(), config, wires.end(id));
+            wires.add(id, &hub.node, &hub.state);
+            hub
+        });
+        nodes.iter().for_each(join_other_nodes);
+        let cluster = Self { nodes, wires };
+        for group in 0..=PARTITIONS {
+            cluster.move_leader(group, if group == 0 { 1 } else { 2 }).await;
+        }
+        let policies = Command::PutPolicies(PolicySet::defaults(|| POLICY_KEY.to_owned()));
+        cluster.node(1).system().change(&policies).await.unwrap();
+        cluster.node(1).create("d").await;
+        cluster
+    }
+
+    pub fn node(&self, id: u64) -> &TestHub {
+        &self.nodes[id as usize - 1]
+    }
+
+    /// The partition of the device `d`.
+    pub fn group(&self) -> u32 {
+        self.node(1).state.partition_of(&device().device) + 1
+    }
+
+    /// Returns when the node answers for the partition. The other nodes may not know it yet.
+    pub async fn move_leader(&self, group: u32, to: u64) {
+        while self.node(to).state.links.leaders.get(group).is_none_or(|it| it.link.is_some()) {
+            for node in
+                self.nodes.iter().filter(|it| it.state.partition(group).led_term().is_some())
+            {
+                node.state.partition(group).transfer_leader(NodeId(to)).unwrap();
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    pub fn change(&self, change: impl FnOnce(&mut Faults)) {
+        self.wires.0.send_modify(change);
+    }
+
+    pub fn hold(&self, direction: Direction) {
+        self.change(|faults| faults.held.extend([(direction, false)]));
+    }
+
+    pub fn release(&self, direction: Direction) {
+        self.change(|faults| faults.held.retain(|held, _| *held != direction));
+    }
+
+    /// Ends all links and what is held in them. The nodes open new ones.
+    pub fn break_links(&self) {
+        self.change(|faults| {
+            faults.breaks += 1;
+            faults.held.clear();
+        });
+    }
+}
+
+impl Drop for TestCluster {
+    fn drop(&mut self) {
+        self.nodes.iter().for_each(|hub| hub.node.stop());
+    }
+}
+
+fn join_other_nodes(hub: &TestHub) {
+    for group in 0..=PARTITIONS {
+        let leader = hub.router.clone();
+        actix_rt::spawn(async move {
+            let maintain = || async {
+                if let Some(number) = group.checked_sub(1) {
+                    leader.maintain_partition(number, Duration::MAX, Duration::MAX).await;
+                }
+            };
+            scopes::follow(leader.state(), group, maintain).await;
+        });
+    }
+    actix_rt::spawn(hub.router.clone().keep_lease());
+    actix_rt::spawn(hub.state.links.clone().connect(vec![Arbiter::current(); 2]));
+}
+
+/// Waits until a condition is true.
+pub async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}

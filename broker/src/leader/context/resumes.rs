@@ -1,0 +1,66 @@
+//! How far the nodes have attached their sessions to the leader of a partition. Only afterwards does the leader know who is
+//! no longer connected.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// The progress of all nodes in one term.
+pub(crate) struct Resumes {
+    started: Instant,
+    nodes: Mutex<BTreeMap<u64, Progress>>,
+    are_awaited: AtomicBool,
+}
+
+#[derive(Clone, Copy)]
+struct Progress {
+    /// When the node last attached a session.
+    at: Instant,
+    /// The number of the link on which it has attached all its sessions. Later links have higher numbers.
+    complete_on: Option<u64>,
+}
+
+impl Resumes {
+    /// Sessions of a former leader `are_awaited` only if they can still exist.
+    pub(super) fn new(are_awaited: bool) -> Self {
+        Self { started: Instant::now(), nodes: Mutex::default(), are_awaited: are_awaited.into() }
+    }
+
+    pub(crate) fn note_session(&self, node: u64) {
+        let at = Instant::now();
+        self.nodes.lock().entry(node).or_insert(Progress { at, complete_on: None }).at = at;
+    }
+
+    pub(crate) fn note_complete(&self, node: u64, link: u64) {
+        self.nodes.lock().insert(node, Progress { at: Instant::now(), complete_on: Some(link) });
+    }
+
+    /// Whether no more sessions can be expected from a node: it has attached all of them on this link or a later one, or none
+    /// for `patience`. That time begins at `since`, or with the term.
+    pub(crate) fn is_over(
+        &self,
+        node: u64,
+        link: u64,
+        since: Option<Instant>,
+        patience: Duration,
+    ) -> bool {
+        let progress = self.nodes.lock().get(&node).copied();
+        let last = progress.map(|it| it.at).max(since).unwrap_or(self.started);
+        progress.is_some_and(|it| it.complete_on >= Some(link)) || last.elapsed() >= patience
+    }
+
+    /// The time since the start of the term.
+    pub(crate) fn age(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    pub(super) fn are_awaited(&self) -> bool {
+        self.are_awaited.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn stop_waiting(&self) {
+        self.are_awaited.store(false, Ordering::Release);
+    }
+}

@@ -1,0 +1,123 @@
+//! The frames of a link. Nodes of different versions exchange them: [`ironhub_api::wire`] explains which changes are
+//! compatible.
+
+use bytes::Bytes;
+use ironhub_api::session::{
+    Control, OpenSession, ResumeSession, SessionEvent, SessionReply, SessionRequest,
+};
+use ironhub_api::{choice, message};
+use ironhub_domain::HubError;
+use ironhub_domain::ids::IdentityId;
+
+/// One of the links to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Lane {
+    pub(crate) number: u16,
+    /// The number of lanes of the node that opens them, at least 2.
+    pub(crate) count: u16,
+}
+
+impl Lane {
+    pub(crate) fn to_label(self) -> u32 {
+        u32::from(self.count) << 16 | u32::from(self.number)
+    }
+
+    pub(crate) fn from_label(label: u32) -> Self {
+        Self { number: label as u16, count: ((label >> 16) as u16).max(2) }
+    }
+
+    /// Whether the requests of a partition use this lane.
+    pub(crate) fn carries(self, group: u32) -> bool {
+        let lane = group.checked_sub(1).map_or(0, |it| 1 + it % u32::from(self.count - 1));
+        lane == u32::from(self.number)
+    }
+}
+
+/// The terms in which a request is valid.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Terms {
+    /// The term of the leader for which it is meant. A node that was paused finds old frames in its sockets.
+    pub(crate) leader: u64,
+    /// If the leader of the system partition sends it in this role, its term, otherwise 0.
+    pub(crate) system: u64,
+}
+
+message!(Terms { 1 leader, 2 system });
+
+/// The ways in which a session reaches the actor of its device.
+#[derive(Clone, Debug)]
+pub(crate) enum Attach {
+    Open(Box<OpenSession>),
+    Resume(Box<ResumeSession>),
+}
+
+choice!(Attach { 1 Open(request), 2 Resume(request) });
+
+impl Attach {
+    pub(crate) fn identity(&self) -> &IdentityId {
+        match self {
+            Self::Open(request) => &request.identity,
+            Self::Resume(request) => &request.identity,
+        }
+    }
+}
+
+/// A frame of the node that has opened the link. Numbers are unique on a link.
+pub(crate) enum ToLeader {
+    /// An encoded request.
+    Call { number: u64, kind: u32, terms: Terms, request: Bytes },
+    /// Nobody waits for the reply to this call any more.
+    Cancel { number: u64 },
+    /// Attaches a session, which this number names from now on. It is answered like a call.
+    Attach { number: u64, term: u64, request: Attach },
+    /// A request of an attached session.
+    Request { session: u64, number: u64, request: SessionRequest },
+    /// Controls of a session. With `end`, its number becomes invalid.
+    Control { session: u64, control: Control },
+    /// The node has attached all its sessions of a partition. It has no others.
+    Resumed { group: u32, term: u64 },
+}
+
+choice!(ToLeader {
+    1 Call { 1 number, 2 kind, 3 terms, 4 request },
+    2 Cancel { 1 number },
+    3 Attach { 1 number, 2 term, 3 request },
+    4 Request { 1 session, 2 number, 3 request },
+    5 Control { 1 session, 2 control },
+    6 Resumed { 1 group, 2 term }
+});
+
+/// A frame of the node that has accepted the link.
+pub(crate) enum ToCaller {
+    /// The node leads a partition in this term, or no longer leads it.
+    Leads { group: u32, term: Option<u64> },
+    /// An encoded `Result`, or `None` if the node has not begun to work on the call.
+    Reply { number: u64, reply: Option<Bytes> },
+    /// The reply to a request of a session.
+    SessionReply { session: u64, number: u64, reply: Result<SessionReply, HubError> },
+    /// A message of the actor to a session.
+    Event { session: u64, event: SessionEvent },
+}
+
+choice!(ToCaller {
+    1 Leads { 1 group, 2 term },
+    2 Reply { 1 number, 2 reply },
+    3 SessionReply { 1 session, 2 number, 3 reply },
+    4 Event { 1 session, 2 event }
+});
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_partition_has_exactly_one_lane() {
+        for (count, group) in (2..6).flat_map(|count| (0..40).map(move |group| (count, group))) {
+            let lanes =
+                (0..count).map(|number| Lane::from_label(Lane { number, count }.to_label()));
+            let lanes: Vec<Lane> = lanes.filter(|lane| lane.carries(group)).collect();
+            assert_eq!(lanes.len(), 1);
+            assert_eq!(lanes[0].number == 0, group == 0);
+        }
+    }
+}

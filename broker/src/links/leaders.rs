@@ -1,0 +1,120 @@
+//! The table of the leaders that this node can reach.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+use super::Link;
+
+/// The leader of a partition.
+#[derive(Clone)]
+pub(crate) struct Target {
+    pub(crate) term: u64,
+    /// `None` if this node leads.
+    pub(crate) link: Option<Arc<Link>>,
+}
+
+impl Target {
+    fn is_behind(&self, link: Option<&Arc<Link>>) -> bool {
+        self.link.as_ref().map(Arc::as_ptr) == link.map(Arc::as_ptr)
+    }
+}
+
+/// The same leader behind a new link is another target, because the old link may have lost frames.
+impl PartialEq for Target {
+    fn eq(&self, other: &Self) -> bool {
+        self.term == other.term && self.is_behind(other.link.as_ref())
+    }
+}
+
+/// The leader of each partition, or the time since which there is none.
+pub(crate) struct Leaders {
+    groups: Vec<watch::Sender<Result<Target, Instant>>>,
+    changes: watch::Sender<()>,
+}
+
+impl Leaders {
+    pub(super) fn new(groups: usize) -> Self {
+        let groups = (0..groups).map(|_| watch::Sender::new(Err(Instant::now()))).collect();
+        Self { groups, changes: watch::Sender::default() }
+    }
+
+    /// Notes that the node behind `link` leads a partition in `term`, or no longer leads it.
+    pub(crate) fn announce(&self, group: u32, term: Option<u64>, link: Option<&Arc<Link>>) {
+        let Some(entry) = self.groups.get(group as usize) else { return };
+        let has_changed = entry.send_if_modified(|known| {
+            *known = match (term, &*known) {
+                // A former leader may not know yet that it was replaced.
+                (Some(term), Ok(known)) if term < known.term => return false,
+                (Some(term), _) => Ok(Target { term, link: link.cloned() }),
+                (None, Ok(known)) if known.is_behind(link) => Err(Instant::now()),
+                (None, _) => return false,
+            };
+            true
+        });
+        if has_changed {
+            self.changes.send_replace(());
+        }
+    }
+
+    /// Forgets the leaders behind a link that has ended.
+    pub(super) fn withdraw(&self, link: &Arc<Link>) {
+        (0..self.groups.len() as u32).for_each(|group| self.announce(group, None, Some(link)));
+    }
+
+    pub(crate) fn get(&self, group: u32) -> Option<Target> {
+        self.groups.get(group as usize)?.borrow().clone().ok()
+    }
+
+    /// Notifies the receiver when the leader of any partition changes.
+    pub(crate) fn watch(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Waits until a partition has a leader. Returns `None` if it has had none for `patience`, also before this call.
+    pub(crate) async fn find(&self, group: u32, patience: Duration) -> Option<Target> {
+        let mut entry = self.groups.get(group as usize)?.subscribe();
+        loop {
+            let since = match &*entry.borrow_and_update() {
+                Ok(target) => return Some(target.clone()),
+                Err(since) => *since,
+            };
+            timeout_at(since + patience, entry.changed()).await.ok()?.ok()?;
+        }
+    }
+
+    /// Waits until the leader of a partition, or its absence, meets a condition.
+    pub(crate) async fn wait_for(&self, group: u32, condition: impl Fn(Option<&Target>) -> bool) {
+        let mut entry = self.groups[group as usize].subscribe();
+        // Cannot fail, because this table has the sender.
+        let _ = entry.wait_for(|entry| condition(entry.as_ref().ok())).await;
+    }
+
+    /// Returns when a partition has had another leader than `former` for `grace`. Until then, `former` may still answer.
+    pub(crate) async fn wait_for_successor(&self, group: u32, former: &Target, grace: Duration) {
+        self.wait_for(group, |target| target.is_some_and(|target| target != former)).await;
+        tokio::time::sleep(grace).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_term_wins_and_only_its_link_withdraws_it() {
+        let leaders = Leaders::new(1);
+        let [old, new] = [(); 2].map(|()| Arc::new(Link::default()));
+        let expected = Some(Target { term: 5, link: Some(new.clone()) });
+        leaders.announce(0, Some(4), Some(&old));
+        leaders.announce(0, Some(5), Some(&new));
+        leaders.announce(0, Some(4), None);
+        leaders.announce(0, None, None);
+        leaders.withdraw(&old);
+        assert!(leaders.get(0) == expected);
+        leaders.withdraw(&new);
+        assert!(leaders.get(0).is_none());
+    }
+}

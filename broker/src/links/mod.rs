@@ -1,0 +1,167 @@
+//! Links: the connections over which a node sends requests and sessions to the leaders on other nodes.
+//!
+//! A node opens several links to each other node, one for each *lane*. Lane 0 is for the system partition and for requests
+//! to a node, and runs on the hub's own thread. The device partitions share one lane for each worker thread, so a request
+//! usually arrives on the thread of its actor. On each link, the other node announces the partitions that it leads.
+//! [`Leaders`] collects these announcements, so finding a leader needs neither a question nor a local replica.
+//!
+//! Nothing is repeated here. When a link breaks, `leader/calls.rs` and `router/route.rs` decide what to send again.
+
+mod frames;
+mod leaders;
+mod link;
+mod stream;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use actix_rt::ArbiterHandle;
+use futures_util::future::BoxFuture;
+use ironhub_api::session::{SessionEvent, SessionReply};
+use ironhub_domain::HubError;
+use ironhub_domain::c2d::LockToken;
+pub(crate) use ironhub_peer::Stream;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+pub(crate) use frames::{Attach, Lane, Terms, ToCaller, ToLeader};
+pub(crate) use leaders::{Leaders, Target};
+pub(crate) use link::{Attempt, Link, RemoteSession};
+pub(crate) use stream::{Outbox, exchange};
+
+/// Interval between checks for new nodes, and between attempts to open a link.
+const CONNECT_EVERY: Duration = Duration::from_millis(200);
+
+/// The other nodes of the hub.
+pub(crate) trait Network: Send + Sync + 'static {
+    /// The id of this node.
+    fn node(&self) -> u64;
+
+    /// The other nodes that serve clients, running or not. Empty while one node leads all partitions.
+    fn others(&self) -> Arc<Vec<u64>>;
+
+    /// Whether a node answers.
+    fn is_connected(&self, node: u64) -> bool;
+
+    /// Opens a connection, which the other node receives together with `label`.
+    fn open(&self, node: u64, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>>;
+}
+
+/// A session, as the actor of its device sees it. Called from any thread, so it must not block.
+pub(crate) trait SessionPort: Send + Sync + 'static {
+    /// Returns `false` if the session has no room for a message, or cannot finish. The actor then closes it.
+    fn send(&self, event: SessionEvent) -> bool;
+
+    /// Answers the request with this number.
+    fn reply(&self, number: u64, reply: Result<SessionReply, HubError>);
+
+    /// Locks of cloud-to-device messages that will not be sent if the session ends now.
+    fn unsent_c2d(&self) -> Vec<LockToken>;
+
+    /// Whether the session is on another node, so that its subscriptions may still be on their way.
+    fn is_remote(&self) -> bool {
+        false
+    }
+}
+
+/// The links of this node, and the leaders that it knows through them.
+pub(crate) struct Links {
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) leaders: Leaders,
+    /// The open links of lane 0.
+    nodes: Mutex<BTreeMap<u64, Arc<Link>>>,
+    /// The newest link that each other node has opened, by node and lane.
+    served: Mutex<BTreeMap<(u64, u16), Arc<Outbox>>>,
+    is_closed: AtomicBool,
+}
+
+impl Links {
+    /// `groups` includes the system partition.
+    pub(crate) fn new(network: Arc<dyn Network>, groups: usize) -> Arc<Self> {
+        let leaders = Leaders::new(groups);
+        Arc::new(Self {
+            network,
+            leaders,
+            nodes: Mutex::default(),
+            served: Mutex::default(),
+            is_closed: false.into(),
+        })
+    }
+
+    /// Whether leaders can be on other nodes.
+    pub(crate) fn has_others(&self) -> bool {
+        !self.network.others().is_empty()
+    }
+
+    /// The link for requests to a node, if it is open.
+    pub(crate) fn to(&self, node: u64) -> Option<Arc<Link>> {
+        self.nodes.lock().get(&node).cloned()
+    }
+
+    /// Whether a link with this node, in either direction, may stay open.
+    pub(crate) fn is_usable(&self, node: u64) -> bool {
+        !self.is_closed.load(Ordering::Relaxed) && self.network.is_connected(node)
+    }
+
+    /// Returns the outbox for a link that another node has opened, and ends the link that it replaces.
+    pub(crate) fn accept(&self, node: u64, lane: Lane) -> Arc<Outbox> {
+        let outbox = Arc::<Outbox>::default();
+        if let Some(former) = self.served.lock().insert((node, lane.number), outbox.clone()) {
+            former.close();
+        }
+        outbox
+    }
+
+    /// Ends all links.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+
+    /// Keeps links to all other nodes open, until dropped. `threads` has one thread for each lane.
+    pub(crate) async fn connect(self: Arc<Self>, threads: Vec<ArbiterHandle>) {
+        let mut known = BTreeSet::new();
+        loop {
+            for node in self.network.others().iter().filter(|node| known.insert(**node)) {
+                for (number, thread) in (0..).zip(&threads) {
+                    let lane = Lane { number, count: threads.len() as u16 };
+                    thread.spawn(self.clone().keep_open(*node, lane));
+                }
+            }
+            sleep(CONNECT_EVERY).await;
+        }
+    }
+
+    async fn keep_open(self: Arc<Self>, node: u64, lane: Lane) {
+        while !self.is_closed.load(Ordering::Relaxed) {
+            if self.is_usable(node) && self.network.others().contains(&node) {
+                let ended = match self.network.open(node, lane.to_label()).await {
+                    Ok(stream) => self.run(node, lane, stream).await,
+                    Err(error) => error,
+                };
+                tracing::debug!(node, lane = lane.number, error = %ended, "no link to a node");
+            }
+            sleep(CONNECT_EVERY).await;
+        }
+    }
+
+    async fn run(&self, node: u64, lane: Lane, stream: Box<dyn Stream>) -> io::Error {
+        let link = Arc::new(Link::default());
+        if lane.number == 0 {
+            self.nodes.lock().insert(node, link.clone());
+        }
+        let receive = |frame| match frame {
+            ToCaller::Leads { group, term } => self.leaders.announce(group, term, Some(&link)),
+            frame => link.receive(frame),
+        };
+        let ended = exchange(stream, link.outbox(), || self.is_usable(node), receive).await;
+        if lane.number == 0 {
+            self.nodes.lock().remove(&node);
+        }
+        self.leaders.withdraw(&link);
+        link.abandon();
+        ended
+    }
+}

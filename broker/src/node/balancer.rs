@@ -1,0 +1,176 @@
+//! Moves leaders between the nodes. It runs on the leader of the system partition, and
+//! [`balance`](ironhub_cluster::placement::balance) has the rules.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ironhub_cluster::partition::GroupStatus;
+use ironhub_cluster::placement::{Lead, Move, NodeCondition, balance};
+use ironhub_cluster::{GroupId, NodeId};
+
+use super::calls::{self, Report, TransferLeader};
+use super::cluster::Cluster;
+use super::membership::Membership;
+use super::status;
+use crate::{clock, metrics};
+
+/// Time for which a node must be fit before it gets leaders only to even out the load: when it is new, when it has returned,
+/// and after trouble with its disk.
+const NEW_TIME: Duration = Duration::from_secs(2);
+const RETURN_TIME: Duration = Duration::from_secs(10);
+const DISK_TIME: Duration = Duration::from_secs(30);
+/// Time in which the hub starts on a node. Until then the node keeps the partitions that have elected it.
+const START_TIME: Duration = Duration::from_secs(2);
+
+/// The history of each node, since this one leads.
+#[derive(Default)]
+pub(super) struct Balancer(BTreeMap<u64, History>);
+
+#[derive(Default)]
+struct History {
+    was_fit: bool,
+    /// When it counts as steady, if it stays fit.
+    steady_at: Option<Instant>,
+    /// Since when it answers without a hub.
+    idle_since: Option<Instant>,
+}
+
+impl Balancer {
+    /// Plans and starts the next moves.
+    pub(super) async fn step(
+        &mut self,
+        cluster: &Cluster,
+        membership: &Membership,
+        reports: &BTreeMap<u64, Report>,
+        partitions: &[(u32, GroupStatus)],
+    ) {
+        let now = Instant::now();
+        let nodes = membership.nodes.iter().filter_map(|(node, entry)| {
+            let history = self.0.entry(*node).or_default();
+            history.observe(*node, reports.get(node), entry.draining, partitions.len(), now)
+        });
+        let nodes: Vec<NodeCondition> = nodes.collect();
+        let leads = partitions.iter().filter_map(|(group, status)| {
+            let (leader, lead) = status::find_lead(reports, *group, status)?;
+            Some(Lead {
+                group: GroupId(*group),
+                leader: NodeId(leader),
+                successors: to_ids(&lead.successors),
+                is_pinned: membership.is_pinned(*group, leader, clock::now()),
+            })
+        });
+        let leads: Vec<Lead> = leads.collect();
+        let mut moves = balance(&nodes, &leads);
+        // Last, because this node plans no more afterwards.
+        moves.sort_by_key(|it| it.group == GroupId(0));
+        for Move { group, from, to, reason } in moves {
+            tracing::debug!(
+                partition = group.0,
+                from = from.0,
+                to = to.0,
+                ?reason,
+                "moving a leader"
+            );
+            match cluster.move_leader(from, &TransferLeader { group: group.0, to: to.0 }).await {
+                Ok(()) => metrics::leaders::count_move(reason),
+                // The next round tries again.
+                Err(error) => return tracing::debug!(error, "the leader has not moved"),
+            }
+        }
+    }
+}
+
+impl History {
+    /// Returns `None` for a node that must neither get nor lose leaders.
+    fn observe(
+        &mut self,
+        node: u64,
+        report: Option<&Report>,
+        is_draining: bool,
+        partitions: usize,
+        now: Instant,
+    ) -> Option<NodeCondition> {
+        let is_willing = report.is_some_and(|it| !is_draining && !it.stopping && !it.is_reluctant);
+        let can_lead = is_willing && report.is_some_and(|it| it.has_hub);
+        let wait = match report {
+            _ if can_lead => self.steady_at.is_none().then_some(NEW_TIME),
+            Some(it) if it.is_reluctant && !is_draining && !it.stopping => Some(DISK_TIME),
+            _ => Some(if self.was_fit { RETURN_TIME } else { NEW_TIME }),
+        };
+        self.steady_at = self.steady_at.max(wait.map(|wait| now + wait));
+        self.was_fit |= can_lead;
+        self.idle_since = (is_willing && !can_lead).then(|| self.idle_since.unwrap_or(now));
+        let report =
+            report.filter(|_| self.idle_since.is_none_or(|since| now - since >= START_TIME))?;
+        let intact = report.replicas.iter().filter(|it| !it.failed && !it.empty && it.is_complete);
+        Some(NodeCondition {
+            node: NodeId(node),
+            can_lead,
+            is_steady: self.steady_at <= Some(now),
+            has_all_replicas: intact.count() == partitions,
+            reachable: to_ids(&report.reachable),
+            unreachable: to_ids(&report.unreachable),
+        })
+    }
+}
+
+fn to_ids(nodes: &[u64]) -> Vec<NodeId> {
+    nodes.iter().copied().map(NodeId).collect()
+}
+
+impl Cluster {
+    /// Tells the node `from` to hand a partition over.
+    pub(super) async fn move_leader(
+        &self,
+        from: NodeId,
+        call: &TransferLeader,
+    ) -> Result<(), String> {
+        match self.peers.get().filter(|_| from != self.node) {
+            Some(peers) => calls::call(peers, from, call).await.map_err(|error| error.to_string()),
+            None => {
+                let partition = self.partition(GroupId(call.group));
+                let moved = partition.and_then(|it| it.transfer_leader(NodeId(call.to)));
+                moved.map_err(|error| error.to_string())
+            }
+        }
+    }
+
+    /// Hands the partitions of this node to the leader of the system partition, because a node cannot work with spread leaders.
+    pub(super) fn gather_leaders(&self, leader: NodeId) {
+        for partition in self.partitions().iter().filter(|it| it.led_term().is_some()) {
+            // The next round tries again.
+            let _ = partition.transfer_leader(leader);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_waits_longer_for_leaders_the_worse_its_trouble_was() {
+        let fit = Report { has_hub: true, ..Report::default() };
+        let bad_disk = Report { is_reluctant: true, ..fit.clone() };
+        let mut history = History::default();
+        let mut now = Instant::now();
+        for (trouble, wait) in [(None, NEW_TIME), (None, RETURN_TIME), (Some(&bad_disk), DISK_TIME)]
+        {
+            assert!(history.observe(1, trouble, false, 0, now).is_none_or(|it| !it.can_lead));
+            let mut is_steady =
+                |at| history.observe(1, Some(&fit), false, 0, at).unwrap().is_steady;
+            assert!(!is_steady(now + wait / 2));
+            now += wait;
+            assert!(is_steady(now));
+        }
+    }
+
+    #[test]
+    fn a_node_keeps_its_leaders_while_its_hub_starts() {
+        let mut history = History::default();
+        let now = Instant::now();
+        let mut observe = |at| history.observe(1, Some(&Report::default()), false, 0, at);
+        assert_eq!(observe(now), None);
+        assert!(!observe(now + START_TIME).unwrap().can_lead);
+    }
+}

@@ -1,0 +1,100 @@
+//! The work of the node that depends on who leads the system partition: the files that all nodes share, and the clock.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Context;
+use futures_util::future::BoxFuture;
+use ironhub_cluster::GroupId;
+use ironhub_domain::clock_history::ClockHistory;
+
+use super::cluster::Cluster;
+use super::membership::Membership;
+use super::secrets;
+use super::shared_files::SharedFiles;
+use crate::frontends::http::HubKey;
+use crate::hub::NodeDuties;
+use crate::{clock, metrics};
+
+/// Interval between checks for changed files.
+const FILES_EVERY: Duration = Duration::from_secs(1);
+
+pub(super) struct Duties {
+    pub(super) cluster: Arc<Cluster>,
+    /// Address and zone of this node.
+    pub(super) place: (String, String),
+}
+
+impl NodeDuties for Duties {
+    fn take_over(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
+        let cluster = &self.cluster;
+        Box::pin(async move {
+            match cluster.membership()? {
+                None => {
+                    let (address, zone) = self.place.clone();
+                    let founded = Membership::of_founder(cluster.node.0, address, zone);
+                    let founded = Membership { spreads_leaders: cluster.can_spread, ..founded };
+                    cluster.save(&founded, None).await?;
+                }
+                // This node may have missed a change while it did not lead.
+                Some((membership, _)) if membership.nodes.len() > 1 => {
+                    cluster.write_shared_files()?
+                }
+                Some(_) => {}
+            }
+            cluster.note_key_ages()?;
+            secrets::separate(&cluster.data_dir)?;
+            let (membership, _) = cluster.membership()?.context("the list of nodes is missing")?;
+            cluster.condition.old_nodes.store(!membership.has_codec, Ordering::Relaxed);
+            // From here on, the hub can have data, and must not be created again.
+            cluster.remember(&membership)?;
+            if clock::history().is_none() {
+                clock::resume(ClockHistory::from_json(&membership.clock), cluster.newest_event());
+            }
+            Ok(membership.nodes.len() == 1)
+        })
+    }
+
+    fn publish_files(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // Only the leader keeps these metrics up to date.
+            let _end = scopeguard::guard((), |()| {
+                HubKey::ALL.iter().for_each(|key| metrics::keys::renewal(key.name(), 0));
+            });
+            let Ok(system) = self.cluster.partition(GroupId(0)) else { return };
+            let system = system.in_term(system.led_term());
+            loop {
+                if let Err(error) = self.cluster.share_files(&system).await {
+                    let error = format!("{error:#}");
+                    tracing::warn!(
+                        error,
+                        "files for the other nodes cannot be stored, will try again"
+                    );
+                }
+                tokio::time::sleep(FILES_EVERY).await;
+            }
+        })
+    }
+
+    fn copy_files(&self) -> anyhow::Result<()> {
+        self.cluster.copy_shared_files()
+    }
+}
+
+impl Cluster {
+    /// Writes the files of the system partition's leader to the data directory, unless this node makes them.
+    pub(super) fn copy_shared_files(&self) -> anyhow::Result<()> {
+        let has_others = self.node_file.lock().has_others();
+        let is_complete = self.partition(GroupId(0)).is_ok_and(|system| system.is_complete());
+        if has_others && is_complete && self.leader() != Some(self.node) {
+            self.write_shared_files()?;
+        }
+        Ok(())
+    }
+
+    fn write_shared_files(&self) -> anyhow::Result<()> {
+        let _copying = self.copying.lock();
+        SharedFiles::load(&*self.store)?.write(&self.data_dir).map(drop)
+    }
+}

@@ -1,0 +1,84 @@
+//! The other nodes, as the hub on this node sees them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
+use ironhub_cluster::NodeId;
+use parking_lot::Mutex;
+
+use super::cluster::Cluster;
+use super::membership::Membership;
+use crate::links::{Network, Stream};
+
+/// A connection counts as up or down after this time. When a node fails, all others have noticed it by then, so it is not
+/// mistaken for a cut link.
+const STEADY_TIME: Duration = Duration::from_millis(1500);
+
+/// Whether all nodes lead, and which of them this one reaches.
+#[derive(Default)]
+pub(super) struct Neighbors {
+    /// The list of members says that one node leads. A node that has no list yet must not pass its clients on: they would
+    /// depend on the other node for as long as they stay connected.
+    is_together: AtomicBool,
+    /// Empty unless leaders are spread.
+    others: ArcSwap<Vec<u64>>,
+    /// Whether each node is connected, and since when.
+    connections: Mutex<BTreeMap<u64, (bool, Instant)>>,
+}
+
+impl Cluster {
+    /// Whether all nodes lead partitions and serve their own clients.
+    pub(super) fn is_spread(&self) -> bool {
+        self.can_spread && !self.neighbors.is_together.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_neighbors(&self, membership: &Membership) {
+        let is_spread = self.can_spread && membership.spreads_leaders;
+        let others =
+            membership.nodes.keys().copied().filter(|node| is_spread && *node != self.node.0);
+        self.neighbors.others.store(Arc::new(others.collect()));
+        self.neighbors.is_together.store(!is_spread, Ordering::Relaxed);
+    }
+
+    /// The other nodes that have been connected for a while, or not. Call it in each round.
+    pub(super) fn list_steady(&self, is_connected: bool) -> Vec<u64> {
+        let mut connections = self.neighbors.connections.lock();
+        let mut others = Vec::clone(&self.others());
+        others.retain(|node| {
+            let now = (self.is_connected(*node), Instant::now());
+            let known = connections.entry(*node).or_insert(now);
+            if known.0 != now.0 {
+                *known = now;
+            }
+            known.0 == is_connected && known.1.elapsed() >= STEADY_TIME
+        });
+        others
+    }
+}
+
+impl Network for Cluster {
+    fn node(&self) -> u64 {
+        self.node.0
+    }
+
+    fn others(&self) -> Arc<Vec<u64>> {
+        self.neighbors.others.load_full()
+    }
+
+    fn is_connected(&self, node: u64) -> bool {
+        self.peers.get().is_some_and(|peers| peers.is_connected(NodeId(node)))
+    }
+
+    fn open(&self, node: u64, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
+        Box::pin(async move {
+            let peers =
+                self.peers.get().ok_or_else(|| io::Error::other("the cluster port is closed"))?;
+            peers.open_stream(NodeId(node), label).await
+        })
+    }
+}

@@ -1,0 +1,300 @@
+//! A session on the node that has its connection. Its frontend, its [`Route`] and its leader share it.
+//!
+//! While it has no leader, its requests and controls wait here. The frontend notices nothing but a pause.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use ironhub_api::session::SessionStart;
+use ironhub_api::session::{
+    CloseReason, Control, OpenSession, ResumeSession, SessionReply, SessionRequest,
+};
+use ironhub_api::views::Connected;
+use ironhub_domain::HubError;
+use ironhub_domain::method::MethodAnswer;
+use parking_lot::Mutex;
+
+use super::attachment::Attachment;
+use super::method_calls::MethodCalls;
+use super::port::Port;
+use super::request::SessionSink;
+use super::requests::{Recipient, Requests};
+use super::route::Route;
+use super::state::SessionState;
+use crate::leader::context::{Admission, counted_bytes};
+use crate::links::{Attach, Target};
+
+pub(super) struct LiveSession {
+    pub(super) route: Arc<Route>,
+    /// Never called while `inner` is locked.
+    pub(super) sink: Arc<dyn SessionSink>,
+    pub(super) inner: Mutex<Inner>,
+}
+
+pub(super) struct Inner {
+    /// `None` until the login has succeeded.
+    pub(super) state: Option<SessionState>,
+    pub(super) requests: Requests,
+    pub(super) methods: MethodCalls,
+    /// Kept until the next one exists, because its leader ends the session when it is dropped.
+    attachment: Option<Attachment>,
+    /// The leader of the attachment or of the login, unless requests must wait.
+    pub(super) target: Option<Target>,
+    /// Counts the attempts to attach. Events for earlier ones are not in the state that the newest leader has received.
+    pub(super) attempt: u32,
+    /// Controls that wait for a leader.
+    missed: Option<Box<Control>>,
+    /// The session is not resumed any more.
+    pub(super) closed: Option<CloseReason>,
+    /// It is no longer in its route.
+    is_released: bool,
+}
+
+/// The outcome of [`LiveSession::resume`].
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Resumed {
+    Yes,
+    Closed,
+    Later,
+}
+
+impl Inner {
+    /// Takes the end of the session if it has waited for the last reply.
+    pub(super) fn take_end(&mut self) -> Option<Box<Control>> {
+        self.missed.take_if(|missed| missed.end && !self.requests.are_settlements())
+    }
+
+    /// The attachment, unless requests must wait.
+    fn sender(&mut self) -> Option<&mut Attachment> {
+        self.attachment.as_mut().filter(|it| self.target.is_some() && it.is_open())
+    }
+}
+
+impl LiveSession {
+    pub(super) fn new(route: Arc<Route>, sink: Arc<dyn SessionSink>) -> Arc<Self> {
+        let inner = Inner {
+            state: None,
+            requests: Requests::default(),
+            methods: MethodCalls::new(Instant::now()),
+            attachment: None,
+            target: None,
+            attempt: 0,
+            missed: None,
+            closed: None,
+            is_released: false,
+        };
+        Arc::new(Self { route, sink, inner: Mutex::new(inner) })
+    }
+
+    /// One attempt to log in at a leader.
+    pub(super) async fn open(
+        self: &Arc<Self>,
+        target: &Target,
+        request: &OpenSession,
+    ) -> Result<Connected, HubError> {
+        let port = {
+            let mut inner = self.inner.lock();
+            inner.target = Some(target.clone());
+            Port::start_attempt(self, &mut inner, target)
+        };
+        let attach = Attach::Open(Box::new(request.clone()));
+        let Route { leader, group, .. } = &*self.route;
+        let (attachment, reply) = Attachment::create(leader, *group, target, attach, port).await?;
+        let SessionReply::Opened { connected, epoch } = reply else {
+            return Err(HubError::Internal(format!("unexpected reply to a login: {reply:?}")));
+        };
+        let mut inner = self.inner.lock();
+        inner.attachment = attachment;
+        inner.methods = MethodCalls::new(Instant::now());
+        inner.state = Some(SessionState::new(ResumeSession {
+            identity: request.identity.clone(),
+            epoch,
+            auth: connected.auth,
+            credential: connected.credential,
+            adapter: request.adapter.as_ref().map(|adapter| adapter.credential),
+            start: request.start,
+            model_id: request.model_id.clone(),
+            client: request.credentials.client,
+            held: Vec::new(),
+            desired_version: None,
+        }));
+        Ok(*connected)
+    }
+
+    /// Makes new requests wait, unless `target` has the session. Returns whether the session must be resumed there.
+    pub(super) fn detach_unless_at(&self, target: &Target) -> bool {
+        let mut inner = self.inner.lock();
+        let is_there = inner.target.as_ref() == Some(target);
+        if !is_there && inner.state.is_some() {
+            inner.target = None;
+        }
+        !is_there
+    }
+
+    /// Whether the former leader may still reply.
+    pub(super) fn awaits_replies(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.requests.are_sent() && inner.attachment.as_ref().is_some_and(Attachment::is_open)
+    }
+
+    /// One attempt to continue at a leader. Afterwards it receives everything that has waited.
+    pub(super) async fn resume(self: &Arc<Self>, target: &Target) -> Resumed {
+        let (request, port) = {
+            let mut inner = self.inner.lock();
+            let Some(state) = &inner.state else { return Resumed::Later };
+            if let Some(reason) = inner.closed {
+                drop(inner);
+                return self.close(reason);
+            }
+            let request = Attach::Resume(Box::new(state.resume.clone()));
+            (request, Port::start_attempt(self, &mut inner, target))
+        };
+        let Route { leader, group, .. } = &*self.route;
+        match Attachment::create(leader, *group, target, request, port).await {
+            Ok((Some(attachment), _)) => self.continue_with(attachment, target),
+            Ok((None, SessionReply::Closed(reason))) => self.close(reason),
+            Ok((None, _)) | Err(_) => Resumed::Later,
+        }
+    }
+
+    fn continue_with(self: &Arc<Self>, mut attachment: Attachment, target: &Target) -> Resumed {
+        let mut inner = self.inner.lock();
+        if inner.is_released {
+            return Resumed::Closed;
+        }
+        inner.requests.send_all(|number, request| attachment.send(number, request));
+        let missed = inner.missed.take().map(|missed| *missed).unwrap_or_default();
+        let has_ended = missed.end;
+        if let Some(state) = &inner.state {
+            attachment.control(state.restore(missed));
+        }
+        inner.attachment = Some(attachment);
+        inner.target = Some(target.clone());
+        drop(inner);
+        if has_ended {
+            self.release(CloseReason::ShuttingDown);
+        }
+        Resumed::Yes
+    }
+
+    /// Ends a session that no leader has any more.
+    pub(super) fn close(self: &Arc<Self>, reason: CloseReason) -> Resumed {
+        self.sink.close(reason.for_client());
+        self.release(reason);
+        Resumed::Closed
+    }
+
+    fn release(self: &Arc<Self>, reason: CloseReason) {
+        let mut inner = self.inner.lock();
+        let reason = *inner.closed.get_or_insert(reason);
+        inner.requests.fail_all(&to_error(reason));
+        inner.attachment = None;
+        inner.is_released = true;
+        inner.target = None;
+        drop(inner);
+        self.route.remove(self);
+    }
+
+    /// Sends a request, or lets it wait for a leader. Returns `Busy` or `StorageFull` if there is no room.
+    pub(super) fn request(
+        &self,
+        mut request: SessionRequest,
+        recipient: Recipient,
+    ) -> Result<(), HubError> {
+        let mut inner = self.inner.lock();
+        let (is_sent, admission) = self.send(&mut inner, &mut request)?;
+        inner.requests.add(request, recipient, is_sent, admission);
+        Ok(())
+    }
+
+    /// Returns whether a leader has the request, and its share of the route's budget.
+    fn send(
+        &self,
+        inner: &mut Inner,
+        request: &mut SessionRequest,
+    ) -> Result<(bool, Option<Admission>), HubError> {
+        if let (Some(reason), None) = (inner.closed, &inner.attachment) {
+            return Err(to_error(reason));
+        }
+        let is_patch = matches!(request, SessionRequest::PatchReported { .. });
+        let state = inner.state.as_ref().filter(|_| is_patch && self.route.may_move());
+        let epoch = state.map(|state| state.resume.epoch);
+        let number = inner.requests.assign_number(request, epoch)?;
+        let sender = inner.sender();
+        if let Some(Attachment::Local(session)) = &sender
+            && self.route.leader.has_facts()
+            // Nobody would send a refused will again.
+            && !matches!(request, SessionRequest::PublishWill { .. })
+        {
+            return session.try_send(number, request).map(|()| (true, None));
+        }
+        let admission = match request {
+            SessionRequest::SendD2c(batch) => Some(
+                self.route.budget.admit(counted_bytes(&batch.messages)).ok_or(HubError::Busy)?,
+            ),
+            _ => None,
+        };
+        let is_sent = sender.map(|sender| sender.send(number, request.clone())).is_some();
+        Ok((is_sent, admission))
+    }
+
+    /// Sends a control, or lets it wait for a leader.
+    pub(super) fn control(self: &Arc<Self>, mut control: Control) {
+        if (control.release || control.end) && self.route.may_move() {
+            control.unsent = self.sink.unsent_c2d();
+        }
+        let mut inner = self.inner.lock();
+        let has_ended = control.end;
+        let is_resumable = inner.state.is_some() && inner.closed.is_none();
+        if let Some(state) = &mut inner.state {
+            state.on_control(&control);
+        }
+        // If the leader has just failed, the next one must get the settlements. Otherwise it would deliver the messages again.
+        let must_wait =
+            has_ended && is_resumable && inner.requests.are_settlements() && self.route.may_move();
+        match inner.sender().filter(|_| !must_wait) {
+            Some(sender) => sender.control(control),
+            None if is_resumable => return inner.missed.get_or_insert_default().merge(control),
+            None => {}
+        }
+        drop(inner);
+        if has_ended {
+            self.release(CloseReason::ShuttingDown);
+        }
+    }
+
+    pub(super) fn answer_method(&self, id: u32, answer: MethodAnswer) {
+        let mut inner = self.inner.lock();
+        let is_sent = inner.sender().is_some();
+        // Without a leader, the caller repeats the call and gets the response then.
+        if let Some(call) = inner.methods.answer(id, &answer, is_sent, Instant::now())
+            && let Some(attachment) = &mut inner.attachment
+        {
+            attachment
+                .control(Control { answers: vec![(call, Some(answer))], ..Control::default() });
+        }
+    }
+
+    pub(super) fn is_mqtt(&self) -> bool {
+        self.inner
+            .lock()
+            .state
+            .as_ref()
+            .is_none_or(|state| state.resume.start != SessionStart::None)
+    }
+
+    /// Asks the session to hand over what it has received and to end, because this node stops.
+    pub(super) fn stop(self: &Arc<Self>) {
+        if !self.sink.finish(CloseReason::ShuttingDown) {
+            self.sink.close(CloseReason::ShuttingDown);
+        }
+        self.control(Control { stop: Some(CloseReason::ShuttingDown), ..Control::default() });
+    }
+}
+
+fn to_error(reason: CloseReason) -> HubError {
+    match reason.for_client() {
+        CloseReason::ShuttingDown => HubError::ShuttingDown,
+        _ => HubError::SessionFenced,
+    }
+}
