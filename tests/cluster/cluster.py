@@ -11,7 +11,7 @@ from balancer import Balancer
 from hub import HubFiles
 from machine import Machine
 from network import Network
-from three_nodes import leader, write_token
+from three_nodes import write_token
 from waiting import until
 
 
@@ -61,14 +61,44 @@ class Cluster(HubFiles):
         self.balancer.stop()
         self.network.close()
 
-    def leader(self):
-        """Returns the leading machine."""
-        return until(lambda: leader(self.machines), lambda: f"a leading node\n{self.tail()}")
+    def others(self, machine):
+        return [other for other in self.machines if other is not machine]
 
-    def follower(self, skip=0):
-        """Returns a machine that does not lead."""
-        leading = self.leader()
-        return [machine for machine in self.machines if machine is not leading][skip]
+    def leaders(self, machines=None):
+        """Returns the leading machine of each partition, or None, as these machines know it. If they disagree, the highest
+        term counts."""
+        statuses = [machine.status() for machine in machines or self.machines if machine.alive() and not machine.paused]
+        views = [[(one["term"], one["leader"] or 0) for one in status["partitions"]] for status in statuses if status]
+        running = {machine.number: machine for machine in self.machines if machine.alive()}
+        return [running.get(max(partition)[1]) for partition in zip(*filter(None, views))]
+
+    def leader(self, partition=0):
+        """Returns the machine that leads a partition, by default the system partition."""
+        return until(lambda: dict(enumerate(self.leaders())).get(partition),
+                     lambda: f"a leader of partition {partition}\n{self.tail()}")
+
+    def follower(self, skip=0, partition=0):
+        """Returns a machine that does not lead this partition. It may lead others."""
+        return self.others(self.leader(partition))[skip]
+
+    def is_replaced(self, machine):
+        """Returns whether the other nodes lead all partitions."""
+        leaders = self.leaders(self.others(machine))
+        return bool(leaders) and None not in leaders and machine not in leaders
+
+    def count_leaders(self):
+        """Returns the number of partitions that each machine leads."""
+        leaders = self.leaders()
+        return [leaders.count(machine) for machine in self.machines]
+
+    def is_balanced(self):
+        leaders = self.leaders()
+        counts = [leaders.count(machine) for machine in self.machines]
+        return bool(leaders) and None not in leaders and max(counts) - min(counts) <= 1
+
+    def until_balanced(self):
+        """Waits until each node leads its share. A node that was away gets leaders only after 10 s."""
+        until(self.is_balanced, lambda: f"balanced leaders instead of {self.count_leaders()}\n{self.tail()}", 120)
 
     def problems(self):
         """Returns the reasons why the cluster is not whole: every node is ready and has its files, every partition has a
@@ -88,6 +118,8 @@ class Cluster(HubFiles):
                 continue
             found += [f"node {machine.number} sees node {node['id']} as {node['state']}"
                       for node in status["nodes"] if node["state"] != "up"]
+            found += [f"node {machine.number} sees that node {node['id']} cannot reach {node['unreachable']}"
+                      for node in status["nodes"] if node.get("unreachable")]
             found += [f"node {machine.number} sees that node {node['id']} has {node[kind]} {kind.replace('_', ' ')}"
                       for node in status["nodes"] for kind in ("missing_files", "lost_files") if node.get(kind)]
             found += [f"node {machine.number}: partition {one['id']} has leader {one['leader']}, replicas "
@@ -120,7 +152,8 @@ class Cluster(HubFiles):
             machine.heal()
 
     def command(self, *arguments, machine=None, check=True, limit=120):
-        """Runs an `ironhub` command with the files of a client and the admin listener of `machine`, by default the leader."""
+        """Runs an `ironhub` command with the files of a client and the admin listener of `machine`, by default the leader of
+        partition 0."""
         admin = f"{(machine or self.leader()).address}:9600"
         done = subprocess.run(
             [os.environ["IRONHUB_BIN"], *map(str, arguments)], capture_output=True, text=True, timeout=limit,
