@@ -14,6 +14,7 @@ from azure.storage.blob import ContainerClient
 
 import eventhub
 from hub import OneNodeHub, ThreeNodeHub
+from measure_load import find_loadtest
 from measurements import directory, show
 from processor import GROUP, Processor, new_container
 from service import Service
@@ -29,8 +30,7 @@ def ironhub(hub, *arguments, text=None):
 
 
 def start_load(hub, *arguments):
-    program = Path(os.environ["IRONHUB_BIN"]).with_name("ironhub-loadtest")
-    command = [program, "d2c", "--tls", "--json", "--data-dir", hub.data, "--devices", "500", *map(str, arguments)]
+    command = [find_loadtest(), "d2c", "--tls", "--json", "--data-dir", hub.data, "--devices", "500", *map(str, arguments)]
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
 

@@ -15,7 +15,8 @@ from blobs import client_options, open_account, sign_url
 from cluster import Cluster
 from content import Stream, find_difference, generate
 from launch import HERE
-from measurements import directory, memory, show
+from measure_load import find_loadtest
+from measurements import directory, limit_cpu, memory, show
 
 MB = 1_000_000
 PARTITIONS = 8
@@ -86,31 +87,9 @@ def files(options):
     return result
 
 
-@contextlib.contextmanager
-def limit_cpu(cores):
-    """Yields a control group with a quota of CPU time, or None if this machine permits none."""
-    period = 100_000
-    quota = int(cores * period)
-    versions = (("/sys/fs/cgroup/cpu", {"cpu.cfs_period_us": period, "cpu.cfs_quota_us": quota}),
-                ("/sys/fs/cgroup", {"cpu.max": f"{quota} {period}"}))
-    with contextlib.ExitStack() as stack:
-        found = None
-        for root, settings in versions:
-            if not found and Path(root, "cgroup.procs").exists():
-                group = Path(root, f"ironhub-firmware-{os.urandom(4).hex()}")
-                with contextlib.suppress(OSError):
-                    group.mkdir()
-                    stack.callback(group.rmdir)
-                    for name, value in settings.items():
-                        (group / name).write_text(str(value))
-                    found = str(group)
-        yield found
-
-
 def start_telemetry(cluster, rate, seconds):
     """Starts 100 devices that send at fixed times, so that the latency includes the time for which a message had to wait."""
-    program = Path(os.environ["IRONHUB_BIN"]).with_name("ironhub-loadtest")
-    command = [program, "d2c", "--tls", "--json", "--create", "--data-dir", cluster.data, "--server-name", cluster.hostname,
+    command = [find_loadtest(), "d2c", "--tls", "--json", "--create", "--data-dir", cluster.data, "--server-name", cluster.hostname,
                "--host", ",".join(machine.address for machine in cluster.machines), "--devices", 100, "--rate", rate,
                "--warmup", WARMUP_SECONDS, "--duration", seconds]
     return subprocess.Popen(list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

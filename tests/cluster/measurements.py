@@ -1,9 +1,8 @@
-"""The measurements of tests/cluster/measure. Each returns its result, with `passed`."""
+"""`tests/cluster/measure absence`, and functions for all measurements. Each returns its result, with `passed`."""
 
+import contextlib
 import json
 import os
-import random
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -12,7 +11,7 @@ import time
 from pathlib import Path
 
 from cluster import Cluster
-from prober import Prober
+from measure_load import find_loadtest
 from waiting import until
 
 
@@ -24,54 +23,32 @@ def show(text):
     print(time.strftime("%H:%M:%S"), text, file=sys.stderr, flush=True)
 
 
-def summarize(seconds, limit):
-    return {"runs": len(seconds), "limit": limit, "median": round(statistics.median(seconds), 3),
-            "maximum": round(max(seconds), 3), "seconds": [round(one, 3) for one in seconds], "passed": max(seconds) <= limit}
-
-
-def failover(options):
-    seconds = []
-    with directory() as place, Cluster(place) as cluster:
-        prober = Prober(cluster)
-        for run in range(1, options.runs + 1):
-            # At a random moment between two heartbeats.
-            time.sleep(random.uniform(1, 1.5))
-            leader = cluster.leader()
-            start = time.monotonic()
-            cluster.network.black_hole(leader.number)
-            others = [machine for machine in cluster.machines if machine is not leader]
-            seconds.append(prober.until_writable(others, start))
-            cluster.heal()
-            whole = cluster.until_whole(f"run {run}")
-            show(f"{run}/{options.runs} node {leader.number}: {seconds[-1]:.2f} s; whole again after {whole:.1f} s")
-    return summarize(seconds, options.limit)
-
-
-def transfer(options):
-    seconds = []
-    with directory() as place, Cluster(place) as cluster:
-        prober = Prober(cluster)
-        for run in range(1, options.runs + 1):
-            target = cluster.follower(run % 2)
-            start = time.monotonic()
-            moving = threading.Thread(
-                target=cluster.command, args=("partition", "transfer", 0, "--to", target.number), daemon=True)
-            moving.start()
-            until(lambda target=target: all(one["leader"] == target.number for one in (target.status() or {}).get(
-                "partitions", [{"leader": None}])), f"node {target.number} leads all partitions")
-            seconds.append(prober.until_writable(cluster.machines, start))
-            moving.join()
-            cluster.until_whole(f"run {run}")
-            show(f"{run}/{options.runs} to node {target.number}: {seconds[-1]:.2f} s")
-    return summarize(seconds, options.limit)
+@contextlib.contextmanager
+def limit_cpu(cores, period_ms=100):
+    """Yields a control group with a quota of CPU time, or None if this machine permits none."""
+    period = period_ms * 1000
+    quota = int(cores * period)
+    versions = (("/sys/fs/cgroup/cpu", {"cpu.cfs_period_us": period, "cpu.cfs_quota_us": quota}),
+                ("/sys/fs/cgroup", {"cpu.max": f"{quota} {period}"}))
+    with contextlib.ExitStack() as stack:
+        found = None
+        for root, settings in versions:
+            if not found and Path(root, "cgroup.procs").exists():
+                group = Path(root, f"ironhub-{os.urandom(4).hex()}")
+                with contextlib.suppress(OSError):
+                    group.mkdir()
+                    stack.callback(group.rmdir)
+                    for name, value in settings.items():
+                        (group / name).write_text(str(value))
+                    found = str(group)
+        yield found
 
 
 def loadtest(cluster, machines, *options, size=256, window=16):
     """Runs ironhub-loadtest against these nodes: 100 devices, each with `window` unacknowledged messages of `size` bytes.
     Returns its report."""
-    program = Path(os.environ["IRONHUB_BIN"]).parent / "ironhub-loadtest"
     done = subprocess.run(
-        [program, "d2c", "--data-dir", cluster.data, "--create", "--json",
+        [find_loadtest(), "d2c", "--data-dir", cluster.data, "--create", "--json",
          "--reconnect", "--host", ",".join(machine.address for machine in machines),
          "--pid", ",".join(str(machine.process.pid) for machine in machines), "--devices", "100", "--window", str(window), "--size", str(size), *map(str, options)],
         capture_output=True, text=True, check=False)
@@ -130,17 +107,3 @@ def absence(options):
         growth = max(largest[number] - before[number] for number in before)
         return {"minutes": options.minutes, "rate": options.rate, "caught_up_after": round(seconds, 1),
                 "memory_growth": growth, "passed": seconds <= options.limit and growth < 512 << 20}
-
-
-def cpu(options):
-    """CPU seconds per million messages, at saturation and at 5,000 messages/s."""
-    result = {"passed": True}
-    for count in options.nodes:
-        with directory() as place, Cluster(place, "--hub-partitions", "32", count=count) as cluster:
-            for name, rate in (("saturation", ()), ("5000/s", ("--rate", "5000"))):
-                report = loadtest(cluster, cluster.machines, "--duration", options.seconds, *rate)
-                show(f"{count} nodes, {name}: {json.dumps(report)}")
-                result[f"{count} nodes, {name}"] = {
-                    "cpu_seconds_per_million": round(report["processes"]["cpu_seconds_per_million"], 1),
-                    "messages_per_second": round(report["acked_per_second"]), "latency_ms": report["latency_ms"]}
-    return result
