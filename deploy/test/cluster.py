@@ -24,7 +24,7 @@ reach the services of the cluster by their names, such as hub.default.svc.
 
   kind load docker-image ironhub && deploy/test/cluster --image ironhub:latest
 
-With commands that switch a Kubernetes node off and on, the test also cuts the power of the leading node. With commands
+With commands that switch a Kubernetes node off and on, the test also cuts the power of the system leader. With commands
 that cut a Kubernetes node off from all others and connect it again, it tests network partitions:
 
   deploy/test/cluster --image ironhub:latest --node-off 'ssh {node} poweroff -f' --node-on 'wake {node}' \\
@@ -80,7 +80,7 @@ class Cluster:
                 time.sleep(1)
 
     def leader(self):
-        """Returns the id of the leading node, and the name of the Kubernetes node on which it runs."""
+        """Returns the id of the node that leads the system partition, and the name of the Kubernetes node on which it runs."""
         leader = self.ready()["partitions"][0]["leader"]
         return leader, self.hosts()[f"hub-{leader}"]
 
@@ -239,19 +239,19 @@ def own_certificate(cluster):
     cluster.certificate(days=1)
     cluster.upgrade("--set", "replicas=3,tls.source=secret,tls.secretName=test-tls,tls.privateAuthority=true")
     yield
-    term, lost = cluster.ready()["partitions"][0]["term"], len(cluster.lost_connections())
+    cluster.ready()
+    lost = len(cluster.lost_connections())
     expiry = cluster.certificate(days=2)
     start = time.monotonic()
-    # Only the leading node reports the present certificate.
-    while expiry not in cluster.metric("ironhub_tls_certificate_expiry_timestamp_seconds"):
-        assert time.monotonic() - start < 120, "the hub still has the old certificate after 2 minutes"
+    # Kubernetes updates the secret of each pod at another time.
+    while cluster.metric("ironhub_tls_certificate_expiry_timestamp_seconds").count(expiry) < 3:
+        assert time.monotonic() - start < 120, "a node still has the old certificate after 2 minutes"
         time.sleep(1)
     print(f"  a new certificate is in use after {time.monotonic() - start:.0f} s", flush=True)
     served = ssl.get_server_certificate((f"hub.{cluster.options.namespace}.svc", 443))
     assert served.split() == (cluster.folder / "tls.crt").read_text().split(), "the hub serves another certificate"
     new = cluster.lost_connections()[lost:]
-    # Devices also connect again when another node takes over.
-    assert not new or cluster.ready()["partitions"][0]["term"] != term, f"devices lost their connections: {new}"
+    assert not new, f"devices lost their connections: {new}"
 
 
 def drain(cluster):
@@ -291,12 +291,12 @@ def cut_power(cluster):
 
 
 def cut_network(seconds, everywhere=False):
-    """Returns a step that cuts the host of the leading node off, or all hosts from each other."""
+    """Returns a step that cuts the host of the system leader off, or all hosts from each other."""
 
     def step(cluster):
-        _, leading = cluster.leader()
+        _, leader = cluster.leader()
         before = cluster.containers()
-        hosts = set(cluster.hosts().values()) if everywhere else {leading}
+        hosts = set(cluster.hosts().values()) if everywhere else {leader}
         try:
             for host in hosts:
                 cluster.command("cut", host)
@@ -313,14 +313,14 @@ def chosen_steps(options):
     """Returns the steps, each with the longest interruption of a device that is acceptable, in seconds."""
     steps = [("grow to three nodes", grow, 30), ("rolling upgrade", roll, 60), ("stuck upgrade", stuck_upgrade, 60),
              ("upgrade twice", upgrade_twice, 10), ("scale down", scale_down, 10),
-             ("own certificate", own_certificate, 60), ("drain the host of the leading node", drain, 60),
+             ("own certificate", own_certificate, 60), ("drain the host of the system leader", drain, 60),
              ("lose a volume", lose_volume, 60), ("kill all nodes at once", kill_all, 60)]
     if options.node_off:
-        steps.append(("cut the power of the leading node", cut_power, 60))
+        steps.append(("cut the power of the system leader", cut_power, 60))
     if options.cut:
         seconds = options.cut_seconds
-        steps += [("cut the leading node off for 1 s", cut_network(1), 30),
-                  (f"cut the leading node off for {seconds} s", cut_network(seconds), 90),
+        steps += [("cut the system leader off for 1 s", cut_network(1), 30),
+                  (f"cut the system leader off for {seconds} s", cut_network(seconds), 90),
                   (f"cut all nodes off for {seconds} s", cut_network(seconds, everywhere=True), seconds + 60)]
     return [step for step in steps if options.steps in step[0]]
 

@@ -114,6 +114,14 @@ FIRING = [
     ("IronhubDown", [("ironhub_build_info", "1x9", "1x60")]),
     ("IronhubNodeDown", [('ironhub_cluster_nodes{state="down"}', "1x60", "0x60")]),
     ("IronhubNoLeader", [("ironhub_partitions_leaderless", "9x60", "0x60")]),
+    # A difference of one is balanced.
+    ("IronhubLeadersUnbalanced", [
+        ("ironhub_partitions_leading", "17x60", "17x60"), ('ironhub_partitions_leading{instance="hub-2"}', "15x60", "16x60"),
+        ('ironhub_connections_open{instance="hub-2"}', "100x60", "100x60")]),
+    # A node that forwards its clients is not meant to lead.
+    ("IronhubLeadersUnbalanced", [
+        ("ironhub_partitions_leading", "33x60", "33x60"), ('ironhub_partitions_leading{instance="hub-2"}', "0x60", "0x60"),
+        ("ironhub_connections_open", "100x60", "200x60"), ('ironhub_connections_open{instance="hub-2"}', "100x60", "0x60")]),
     ("IronhubReplicaBehind", [("ironhub_raft_lag_entries", "20000x60", "5x60")]),
     ("IronhubReplicaFailed", [("ironhub_partitions_failed", "1x60", "0x60")]),
     ("IronhubReplicasDiffer", [("ironhub_partitions_differing_total", "0x9 1x50", "1x60")]),
@@ -128,7 +136,12 @@ FIRING = [
     ("IronhubClockUnconfirmed", [("ironhub_clock_unconfirmed", "1x60", "0x60")]),
     ("IronhubMemoryHigh", [("process_resident_memory_bytes", "95x60", "50x60"), ("ironhub_memory_limit_bytes", "100x60", "100x60")]),
     ("IronhubNodesShareHost", [("ironhub_cluster_nodes_sharing_host", "2x60", "1x60")]),
-    # Only the certificate of the leading node counts.
+    # A drained node leads nothing, but its clients see its certificate.
+    ("IronhubCertificateExpires", [
+        ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa"}', "86400x60", "9000000x60"),
+        ('ironhub_tls_certificate_start_timestamp_seconds{key="rsa"}', "-7776000x60", "0x60"),
+        ("ironhub_partitions_leading", "0x60", "0x60"), ("ironhub_connections_open", "100x60", "100x60")]),
+    # The certificate of a node that forwards its clients does not count.
     ("IronhubCertificateExpires", [
         ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa"}', "86400x60", "9000000x60"),
         ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa", instance="hub-2"}', "9000000x60", "86400x60"),

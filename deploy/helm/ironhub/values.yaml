@@ -9,8 +9,8 @@ partitions: 32
 # Settings of the hub, with the keys of docs/SETTINGS.md, such as `events: {retention_hours: 72}`. A job applies them
 # after each installation and upgrade; nodes do not restart. Settings that you remove here keep their last value
 settings: {}
-# Settings of the nodes, with the keys of docs/SETTINGS.md, such as `limits: {connections: 50000}`. A change restarts
-# the nodes one after another
+# Settings of the nodes, with the keys of docs/SETTINGS.md, such as `limits: {connections: 50000}` or `cluster:
+# {leaders: spread, isolation_seconds: 10}`. A change restarts the nodes one after another
 nodeSettings: {}
 
 log:

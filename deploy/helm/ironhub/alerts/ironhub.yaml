@@ -34,13 +34,25 @@ groups:
           summary: Node {{ $labels.instance }} knows no leader for {{ $value }} partitions
           description: The hub refuses the devices of these partitions. Without partition 0, it refuses all clients of this node.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubNoLeader.md
+      - alert: IronhubLeadersUnbalanced
+        # If one node leads all partitions by design, the others forward their clients and report no open connections.
+        expr: |
+          max by (job) (ironhub_partitions_leading) - on (job) group_right ironhub_partitions_leading > 1
+            and on (job, instance) ironhub_connections_open > 0
+        # A leader stays for 10 minutes where an operator has moved it.
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} leads {{ $value }} partitions fewer than another node
+          description: The other nodes do its share of the work.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubLeadersUnbalanced.md
       - alert: IronhubReplicaBehind
         expr: max by (job) (ironhub_raft_lag_entries) > 10000
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: A node of the hub {{ $labels.job }} is {{ $value }} log entries behind
-          description: The node cannot take over when the leading one stops.
+          description: The node cannot take over the partitions of a node that stops.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubReplicaBehind.md
       - alert: IronhubReplicaFailed
         expr: ironhub_partitions_failed > 0
@@ -102,12 +114,12 @@ groups:
           description: Above the limit, the hub refuses new connections.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubMemoryHigh.md
       - alert: IronhubCertificateExpires
-        # A former leader keeps reporting the certificate that it used last.
+        # A node that only forwards its clients keeps reporting the certificate that it used last.
         expr: |
           min by (job, key) (
             ironhub_tls_certificate_expiry_timestamp_seconds - time() < clamp_max(
               (ironhub_tls_certificate_expiry_timestamp_seconds - ironhub_tls_certificate_start_timestamp_seconds) / 5, 14 * 86400
-            ) and on (job, instance) ironhub_partitions_leading > 0
+            ) and on (job, instance) (ironhub_partitions_leading > 0 or ironhub_connections_open > 0)
           )
         for: 5m
         labels: {severity: critical}

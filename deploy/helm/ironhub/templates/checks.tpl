@@ -67,14 +67,16 @@
 {{- if not (regexMatch "^[a-z]([-a-z0-9]*[a-z0-9])?$" (include "ironhub.name" $)) -}}
 {{- fail (printf "the release name %s is not a valid name of a service; set nameOverride to a name that begins with a letter and contains no dots" (include "ironhub.name" $)) -}}
 {{- end -}}
-{{- range $key := list "cluster" "data_dir" "hostname" "hub" "listen" "tls" -}}
+{{- range $key := list "data_dir" "hostname" "hub" "listen" "tls" -}}
 {{- if hasKey $.Values.nodeSettings $key -}}
 {{- fail (printf "nodeSettings.%s: the chart sets this itself; use its own values" $key) -}}
 {{- end -}}
 {{- end -}}
 {{- $nodeKeys := splitList " " (include "ironhub.nodeKeys" $) -}}
 {{- range $key, $_ := include "ironhub.flat" (list .nodeSettings "" "text") | fromJson -}}
-{{- if not (has $key $nodeKeys) -}}
+{{- if and (hasPrefix "cluster." $key) (not (has $key $nodeKeys)) -}}
+{{- fail (printf "nodeSettings.%s: the chart sets the cluster options itself, except for cluster.leaders and cluster.isolation_seconds" $key) -}}
+{{- else if not (has $key $nodeKeys) -}}
 {{- fail (printf "nodeSettings.%s: not a setting of the nodes; see docs/SETTINGS.md, and use settings for those of the hub" $key) -}}
 {{- end -}}
 {{- end -}}
@@ -99,7 +101,7 @@
 
 {{/* Settings of the nodes that the chart does not set itself. The nodes would ignore variables with other names. */}}
 {{- define "ironhub.nodeKeys" -}}
-workers limits.connections limits.connections_per_device limits.pending_per_address limits.disconnects_per_second limits.handshake_seconds limits.passivate_seconds limits.memory_bytes limits.disk_reserve_bytes upload.storage upload.key_id upload.key outbound.allow outbound.ca_file traces.endpoint traces.per_second
+workers cluster.leaders cluster.isolation_seconds limits.connections limits.connections_per_device limits.pending_per_address limits.disconnects_per_second limits.handshake_seconds limits.passivate_seconds limits.memory_bytes limits.disk_reserve_bytes upload.storage upload.key_id upload.key outbound.allow outbound.ca_file traces.endpoint traces.per_second
 {{- end }}
 
 {{/* Arguments: the root context, and the existing StatefulSet. */}}

@@ -121,7 +121,7 @@ spec:
             httpGet: {path: /health/ready, port: admin}
             periodSeconds: 3
             timeoutSeconds: 5
-            # An upgrade can replace all nodes at once that are not ready, so a change of the leader must not matter.
+            # An upgrade can replace all nodes at once that are not ready, so an election must not matter.
             failureThreshold: 3
           lifecycle:
             preStop:
