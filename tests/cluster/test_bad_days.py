@@ -1,5 +1,7 @@
 """The failures in docs/CLUSTER.md, each with its documented outcome."""
 
+import asyncio
+import contextlib
 import http.client
 import json
 import os
@@ -11,21 +13,27 @@ import time
 import pytest
 
 import eventhub
+import sas
 from faults import DAYS, MINUTES
 from network import CLIENTS
 from test_clocks import delete_old_data
-from three_nodes import LISTENERS, leader
+from test_stopping import connect
+from three_nodes import LISTENERS
 from waiting import until
 
 # A new leader after a failure, and some time for a busy machine.
 TAKEOVER = 10.0
 
 
+def connect_https(hub, address, limit):
+    context = ssl.create_default_context(cafile=hub.ca)
+    context.check_hostname = False
+    return http.client.HTTPSConnection(address, 443, timeout=limit, context=context)
+
+
 def send(device, body=b"x", address="127.0.0.1", limit=3.0):
     """Sends telemetry over HTTPS; returns the status, or 0 without a response."""
-    context = ssl.create_default_context(cafile=device.hub.ca)
-    context.check_hostname = False
-    connection = http.client.HTTPSConnection(address, 443, timeout=limit, context=context)
+    connection = connect_https(device.hub, address, limit)
     try:
         connection.request("POST", f"/devices/{device.id}/messages/events?api-version=2021-04-12", body,
                            {"Authorization": device.token()})
@@ -36,16 +44,27 @@ def send(device, body=b"x", address="127.0.0.1", limit=3.0):
         connection.close()
 
 
+def find_leader(cluster, device):
+    """Returns the machine that leads the partition of a device, which a message with the body -1 reveals."""
+
+    def find_partition():
+        before = eventhub.last_numbers(cluster)
+        is_sent = send(device, b"-1") == 204
+        grown = [partition for partition, number in eventhub.last_numbers(cluster).items() if number > before[partition]]
+        return is_sent and len(grown) == 1 and int(grown[0]) + 1
+
+    return cluster.leader(until(find_partition, f"the partition of {device.id}"))
+
+
 def until_taken_over(cluster, device, former, limit=TAKEOVER):
-    """Waits until another node leads and the hub accepts writes."""
-    others = [machine for machine in cluster.machines if machine is not former]
+    """Waits until the other nodes lead all partitions and accept writes."""
 
     def taken_over():
         # A node notices a bad disk only when it writes.
-        accepted = send(device) == 204
-        return accepted and leader(others) is not None
+        statuses = [send(device, address=machine.address) for machine in cluster.others(former)]
+        return statuses == [204, 204] and cluster.is_replaced(former)
 
-    until(taken_over, lambda: f"another node takes over from node {former.number}\n{cluster.tail()}", limit)
+    until(taken_over, lambda: f"the other nodes take over from node {former.number}\n{cluster.tail()}", limit)
 
 
 def join(cluster, tmp_path, number, token):
@@ -87,41 +106,67 @@ def test_first_node_creates_no_second_hub_after_the_loss_of_its_disk(cluster):
     assert first.admin("/health/ready")[0] == 503
 
 
-def test_hanging_leader_is_replaced_and_does_not_return_as_leader(cluster, device):
-    former = cluster.leader()
+def test_hanging_leader_is_replaced_and_returns_no_stale_twin(cluster, device):
+    former = find_leader(cluster, device)
+    registry = cluster.registry
+    reader = connect_https(cluster, former.address, 30)
+
+    def request_twin():
+        token = sas.token(registry.hostname, registry.key, registry.policy)
+        reader.request("GET", f"/twins/{device.id}?api-version=2021-04-12", headers={"Authorization": token})
+
+    request_twin()
+    assert json.load(reader.getresponse())["tags"] == {}
     former.pause()
     until_taken_over(cluster, device, former)
     # Longer than every timeout between the nodes.
     end = time.monotonic() + float(os.environ.get("IRONHUB_HANG_SECONDS", "60"))
     while time.monotonic() < end:
         # The load balancer takes a moment to notice that the node hangs.
-        until(lambda: send(device) == 204, "the hub stays available", 5)
+        until(lambda: send(device) == 204, "the hub stays available", 10)
         time.sleep(1)
-    current = leader([machine for machine in cluster.machines if machine is not former])
+    registry.update_twin(device, {"tags": {"changed": True}})
+    # The node finds this request when it continues, before it has heard of a new leader.
+    request_twin()
     former.resume()
+    # After so long without the majority, the node may close the connection instead.
+    with contextlib.suppress(ConnectionError, ssl.SSLError):
+        response = reader.getresponse()
+        assert response.status == 503 or json.load(response)["tags"] == {"changed": True}
     cluster.until_whole("the node continues")
-    assert cluster.leader() is current
+    until(lambda: send(device, address=former.address) == 204, "the node serves clients again")
 
 
 @pytest.mark.parametrize("receives, sends", [(False, False), (True, False), (False, True)])
-def test_isolated_leader_refuses_clients(cluster, device, receives, sends):
-    former = cluster.leader()
-    for other in cluster.machines:
-        if other is not former:
+def test_isolated_leader_refuses_and_closes_its_clients(cluster, device, receives, sends):
+    former = find_leader(cluster, device)
+
+    def isolate():
+        for other in cluster.others(former):
             if not receives:
                 cluster.network.cut(other.number, former.number)
             if not sends:
                 cluster.network.cut(former.number, other.number)
-    start = time.monotonic()
-    until_taken_over(cluster, device, former)
-    until(lambda: former.admin("/health/ready")[0] == 503, "the isolated node is not ready", TAKEOVER)
-    assert time.monotonic() - start < TAKEOVER
-    assert send(device, address=former.address) in (0, 503), "a node without a majority must not acknowledge writes"
+        until_taken_over(cluster, device, former)
+        until(lambda: former.admin("/health/ready")[0] == 503, "the isolated node is not ready", TAKEOVER)
+        assert send(device, address=former.address) in (0, 503), "a node without a majority must not acknowledge writes"
+
+    async def run():
+        idle = await connect(cluster.device(f"{device.id}-idle"), former)
+        await asyncio.to_thread(isolate)
+        await idle.until_closed()
+
+    asyncio.run(run())
 
 
 def test_flapping_link_loses_nothing(cluster, device):
-    cluster.network.flap(cluster.leader().number)
-    accepted = [number for number in range(40) if send(device, str(number).encode()) == 204]
+    cluster.network.flap(find_leader(cluster, device).number, down=1.2)
+    accepted = []
+    for number in range(40):
+        if send(device, str(number).encode()) == 204:
+            accepted.append(number)
+        # The messages must span several failures of the link.
+        time.sleep(0.15)
     cluster.heal()
     cluster.until_whole("the link works again")
     assert len(accepted) > 10
@@ -132,16 +177,17 @@ def test_flapping_link_loses_nothing(cluster, device):
 @pytest.mark.parametrize("fail", [
     lambda disk: disk.fill(0), lambda disk: disk.slow_down(0.9), lambda disk: disk.freeze()], ids=["full", "slow", "hanging"])
 def test_node_with_a_bad_disk_hands_over_its_leaders(cluster, device, fail):
-    former = cluster.leader()
+    former = find_leader(cluster, device)
     fail(former.disk)
     until_taken_over(cluster, device, former, 20)
 
 
 def test_nothing_expires_early_when_a_clock_jumps(cluster, device):
+    # The leader of the device's partition decides when its event and its command expire.
+    former = find_leader(cluster, device)
     assert send(device, b"kept") == 204
     answer = cluster.registry.request("POST", f"/devices/{device.id}/messages/deviceBound", b"command")
     assert answer.status < 300, answer
-    former = cluster.leader()
     for hours, seconds in enumerate((MINUTES, -MINUTES, DAYS), 25):
         former.clock.set(seconds)
         time.sleep(2)
@@ -157,7 +203,7 @@ def test_nothing_expires_early_when_a_clock_jumps(cluster, device):
     cluster.until_whole("the clocks are right again")
     assert cluster.registry.queued(device.id) == 1
     stored = eventhub.of_device(eventhub.read_all(cluster), device.id)
-    assert [eventhub.body(event) for event in stored] == [b"kept"]
+    assert [eventhub.body(event) for event in stored][-2:] == [b"-1", b"kept"]
 
 
 def until_good(cluster):
@@ -171,13 +217,12 @@ def test_two_nodes_continue_when_all_lose_power_after_a_change_of_replicas(clust
     replaced.start(wait=False)
     cluster.until_whole("a lost disk")
     until_good(cluster)
-    away = next(machine for machine in cluster.machines if machine is not replaced)
+    away = cluster.others(replaced)[0]
     for machine in cluster.machines:
         machine.cut_power()
-    others = [machine for machine in cluster.machines if machine is not away]
-    for machine in others:
+    for machine in cluster.others(away):
         machine.start(wait=False)
-    until(lambda: leader(others) is not None and send(device) == 204, lambda: f"two nodes continue\n{cluster.tail()}", 30)
+    until(lambda: cluster.is_replaced(away) and send(device) == 204, lambda: f"two nodes continue\n{cluster.tail()}", 30)
 
 
 def test_node_with_an_older_copy_of_its_disk_gets_new_replicas(cluster, device):
@@ -188,10 +233,9 @@ def test_node_with_an_older_copy_of_its_disk_gets_new_replicas(cluster, device):
     old.start(wait=False)
     cluster.until_whole("a restart")
     # The copy is outdated only if it lacks a write that its node has confirmed. Without the third node, a write needs that.
-    leading = cluster.leader()
-    third = next(machine for machine in cluster.machines if machine not in (leading, old))
+    second, third = cluster.others(old)
     third.pause()
-    until(lambda: send(device, address=leading.address) == 204, "two nodes store a message")
+    until(lambda: send(device, address=second.address) == 204, "two nodes store a message")
     third.resume()
     old.kill()
     shutil.rmtree(old.data)
@@ -214,7 +258,7 @@ def recover(machine, *options):
 def test_operator_continues_with_the_last_disk(cluster, device):
     assert send(device, b"before") == 204
     survivor = cluster.follower()
-    lost = [machine for machine in cluster.machines if machine is not survivor]
+    lost = cluster.others(survivor)
     # The survivor may lack the last write. The comparison waits until all replicas have applied it.
     cluster.verify()
     survivor.kill()

@@ -42,6 +42,21 @@ class Files:
         until_served(self, cluster.machines)
         open_account(cluster, cluster.leader().address).create_container(self.name)
 
+    def find_leader(self):
+        """Returns the machine that leads the partition of the container: the one whose log grows with its changes."""
+        container = open_account(self.cluster).get_container_client(self.name)
+
+        def read_indexes():
+            return [one["applied_index"] for one in until(self.cluster.leader().status, "a status")["partitions"]]
+
+        def find_partition():
+            container.set_container_metadata({"change": str(next(names))})
+            growth = [now - then for now, then in zip(read_indexes(), before, strict=True)]
+            return max(growth) >= sorted(growth)[-2] + 8 and growth.index(max(growth))
+
+        before = read_indexes()
+        return self.cluster.leader(until(find_partition, f"the partition of {self.name}"))
+
     def open(self, name, machine=None, **options):
         address = (machine or self.cluster.leader()).address
         return open_account(self.cluster, address, **options).get_blob_client(self.name, name)
@@ -101,18 +116,14 @@ def until_served(files, machines):
     until(lambda: all(map(answers, machines)), lambda: f"the storage answers\n{files.cluster.tail()}")
 
 
-def others(cluster, machine):
-    return [other for other in cluster.machines if other is not machine]
-
-
 def test_files_and_urls_survive_the_loss_of_the_leaders_disk_which_gets_its_copies_again(cluster, files, device):
-    former = cluster.leader()
+    former = files.find_leader()
     device_url = uploads.url(uploads.storage_info(device, "photo"))
     photo = generate("photo", LARGE)
     BlobClient.from_blob_url(device_url, max_single_put_size=100_000, max_block_size=100_000,
                              **client_options(cluster, former.address)).upload_blob(photo)
     files.upload("small", SMALL)
-    files.upload("through-follower", machine=cluster.follower())
+    files.upload("through-follower", machine=cluster.others(former)[0])
     signed = {sign_url(cluster, files.name, "image"): files.generate("image", 20 * MIB), device_url: photo}
     files.upload("image", 20 * MIB)
     former.lose_disk()
@@ -124,7 +135,7 @@ def test_files_and_urls_survive_the_loss_of_the_leaders_disk_which_gets_its_copi
             response = open_session(cluster, machine.address).get(url, timeout=60)
             assert response.status_code == 200 and response.content == content, f"{url} through node {machine.number}"
 
-    check(others(cluster, former))
+    check(cluster.others(former))
     former.start(wait=False)
     cluster.until_whole("a lost disk")
     # A node that reports no missing file has them all, without any download.
@@ -134,8 +145,8 @@ def test_files_and_urls_survive_the_loss_of_the_leaders_disk_which_gets_its_copi
 
 
 def test_blocks_of_an_upload_survive_a_failover(cluster, files):
-    former = cluster.leader()
-    first, second = others(cluster, former)
+    former = files.find_leader()
+    first, second = cluster.others(former)
     blocks = {f"block-{number}": generate(f"block-{number}", size) for number, size in enumerate((LARGE, SMALL, LARGE, SMALL))}
     files.open("blocks", former).stage_block("block-0", blocks["block-0"])
     files.open("blocks", first).stage_block("block-1", blocks["block-1"])
@@ -149,19 +160,8 @@ def test_blocks_of_an_upload_survive_a_failover(cluster, files):
     files.check([first, second])
 
 
-def test_download_replaces_a_damaged_copy_of_the_leader(cluster, files):
-    files.damage(cluster.leader())
-    files.check(cluster.machines)
-    files.until_copied(REPAIR_SECONDS)
-
-
-def test_download_replaces_a_damaged_copy_of_a_follower_that_takes_over(cluster, files):
-    follower = cluster.follower()
-    files.damage(follower)
-    files.check(cluster.machines)
-    cluster.command("partition", "transfer", 0, "--to", follower.number)
-    cluster.until_whole("a transfer")
-    until_served(files, cluster.machines)
+def test_download_replaces_a_damaged_copy_on_the_node_that_serves_it(cluster, files):
+    files.damage(*cluster.machines)
     files.check(cluster.machines)
     files.until_copied(REPAIR_SECONDS)
 
@@ -222,7 +222,7 @@ def test_upload_fails_if_only_one_node_can_store_it(cluster, files, hinder):
     def is_refused():
         name = f"attempt-{next(names)}"
         try:
-            files.upload(name)
+            files.upload(name, machine=cluster.machines[0])
         except HttpResponseError as error:
             assert error.status_code == 507 if hinder is fill else error.status_code >= 500
             assert not files.open(name).exists()
@@ -231,7 +231,7 @@ def test_upload_fails_if_only_one_node_can_store_it(cluster, files, hinder):
         assert sum(bool(files.find(machine, name)) for machine in cluster.machines) >= 2
         return False
 
-    first, second = others(cluster, cluster.leader())
+    first, second = cluster.others(cluster.machines[0])
     with hinder(first), hinder(second):
         until(is_refused, "a refused upload")
     until_accepted(files)
@@ -252,7 +252,8 @@ def until_accepted(files):
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
 def test_almost_full_disk_of_one_node_fails_no_upload(cluster, files, role):
-    full = getattr(cluster, role)()
+    leader = files.find_leader()
+    full = leader if role == "leader" else cluster.others(leader)[0]
 
     def is_left_out():
         name = f"large-{next(names)}"
@@ -269,10 +270,9 @@ def test_almost_full_disk_of_one_node_fails_no_upload(cluster, files, role):
 
 
 def test_full_disk_of_the_leader_fails_no_upload(cluster, files):
-    full = cluster.leader()
-    full.disk.fill(0)
+    files.find_leader().disk.fill(0)
     statuses = []
-    # The node hands over its leaders, and all clients connect again.
+    # Requests may fail while the node hands over its leaders.
     account = open_account(cluster, retry_policy=LinearRetry(backoff=0.5, random_jitter_range=0, retry_total=120),
                            raw_response_hook=lambda response: statuses.append(response.http_response.status_code))
     for name, size in (("large", LARGE), ("small", SMALL), ("later", LARGE)):

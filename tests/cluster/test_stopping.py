@@ -1,4 +1,4 @@
-"""A node that stops, or that hands over the leadership, closes its connections gradually."""
+"""A node that stops closes its connections gradually. A node that only hands over its leaders keeps them."""
 
 import asyncio
 import ssl
@@ -19,10 +19,13 @@ PER_SECOND = 20
 WILL = "the device has failed"
 
 
+def start_cluster(directory, *flags):
+    return Cluster(directory, "--hub-partitions", "4", "--limits-disconnects-per-second", str(PER_SECOND), *flags)
+
+
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    flags = ["--hub-partitions", "4", "--limits-disconnects-per-second", str(PER_SECOND)]
-    with Cluster(tmp_path_factory.mktemp("stopping"), *flags) as cluster:
+    with start_cluster(tmp_path_factory.mktemp("stopping")) as cluster:
         yield cluster
 
 
@@ -81,10 +84,9 @@ def check_rate(times):
     assert times[-1] < 20, times
 
 
-@pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
-def test_stopping_node_closes_idle_connections_gradually(cluster, devices, amqp_devices, leads):
-    cluster.until_whole("the previous test")
-    machine = cluster.leader() if leads else cluster.follower()
+def stop_with_clients(cluster, machine, devices, amqp_devices):
+    """Stops a node, checks how it closes its clients, and starts it again. Returns the number of messages that it acknowledged
+    while it stopped."""
 
     async def run():
         amqp = [await connect_amqp(device, machine) for device in amqp_devices]
@@ -106,8 +108,6 @@ def test_stopping_node_closes_idle_connections_gradually(cluster, devices, amqp_
         return acknowledged
 
     acknowledged = asyncio.run(run())
-    if not leads:
-        assert acknowledged > 0, "a follower serves its clients until their turn"
     with pytest.raises(OSError):
         asyncio.run(connect(devices[0], machine))
     events = eventhub.of_device(eventhub.read_all(cluster), devices[0].id)
@@ -115,6 +115,12 @@ def test_stopping_node_closes_idle_connections_gradually(cluster, devices, amqp_
     until(lambda: not machine.alive(), "the node has stopped", 20)
     assert machine.process.returncode == 0, machine.tail()
     machine.start(wait=False)
+    return acknowledged
+
+
+def test_stopping_node_closes_idle_connections_gradually(cluster, devices, amqp_devices):
+    cluster.until_balanced()
+    assert stop_with_clients(cluster, cluster.leader(), devices, amqp_devices) > 0, "the node serves its clients until their turn"
 
 
 def test_two_nodes_that_stop_at_the_same_time_take_turns(cluster):
@@ -154,16 +160,16 @@ def test_a_node_that_is_drained_as_soon_as_it_is_ready_stays_drained(cluster):
     assert node["draining"] and node["stop_turn"], node
 
 
-def test_drained_leader_closes_idle_connections_gradually(cluster, devices):
+def test_drained_node_leads_nothing_and_keeps_its_clients(cluster, devices):
     cluster.until_whole("the previous test")
     former = cluster.leader()
 
     async def run():
-        # Half of the clients are connected through another node.
-        idle = await connect_all(devices, former, cluster.follower())
-        start = time.monotonic()
+        clients = await connect_all(devices, *cluster.machines)
         await asyncio.to_thread(cluster.command, "node", "drain", former.number, "--wait")
-        for group in (idle[::2], idle[1::2]):
-            check_rate(await closing_times(group, start))
+        assert former not in cluster.leaders()
+        for client, device in zip(clients, devices, strict=True):
+            assert not client.closed.is_set()
+            await client.send_acked(device.topic, "x")
 
     asyncio.run(run())

@@ -55,9 +55,10 @@ def test_a_trace_continues_on_the_next_leader(tmp_path):
     trace = secrets.token_hex(16)
     endpoint = f"http://{CLIENTS}:{collector.server_port}"
     with Cluster(tmp_path, "--hub-partitions", "1", "--traces-endpoint", endpoint) as cluster:
-        former = cluster.leader()
-        # This node passes the connection on to the leader.
-        send(cluster.device("device"), cluster.follower(), trace)
+        cluster.until_balanced()
+        former = cluster.leader(1)
+        # This node passes the message on to the leader of the only event partition.
+        send(cluster.device("device"), cluster.follower(partition=1), trace)
         until(lambda: collector.nodes(trace, b"store") == {former.number}, "the span of the stored message")
         former.kill()
         until(lambda: eventhub.of_device(eventhub.read_all(cluster), "device"), "the message arrives")
