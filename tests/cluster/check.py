@@ -4,19 +4,18 @@ import json
 import os
 import subprocess
 import threading
-from bisect import bisect_left
 from collections import Counter, defaultdict
-from statistics import median
 
 from azure.core.exceptions import AzureError
 
 import eventhub
 import processor
 from blobs import CONTAINER, WrongBytes, open_account, read_version
+from check_sessions import (Sessions, check_connections, check_deliveries, check_desired, check_methods, check_presence,
+                            check_reported, measure_waits)
 from check_storage import SHOWN, check_checkpoints, check_files, check_leases
 from history import OK, REFUSED, UNKNOWN, read
 from load_leases import read_checkpoint
-from load_services import METHOD_SECONDS
 from waiting import until
 
 
@@ -44,7 +43,7 @@ def stored_events(hub):
     return {partition: sorted(set(events)) for partition, events in found.items()}
 
 
-def check_telemetry(hub, requests):
+def check_telemetry(requests, events):
     """Acknowledged messages are stored, and the first copies of a device's messages are in order."""
     problems = []
     sent, acknowledged, stored = defaultdict(set), defaultdict(set), defaultdict(list)
@@ -53,13 +52,14 @@ def check_telemetry(hub, requests):
             sent[request["key"]].add(request["value"])
             if request["outcome"] == OK:
                 acknowledged[request["key"]].add(request["value"])
-    events = stored_events(hub)
     for partition, found in events.items():
         numbers = [number for number, _, _ in found]
         if numbers != list(range(len(numbers))):
             problems.append(f"partition {partition} has gaps or repeated sequence numbers")
         for _, device, body in found:
-            stored[device].append(int(body))
+            # The other events say that a device has disconnected.
+            if body.isdigit():
+                stored[device].append(int(body))
     for device, numbers in acknowledged.items():
         lost = numbers - set(stored[device])
         if lost:
@@ -127,17 +127,6 @@ def read_storage(cluster, requests):
                       for op, key, result in results]
 
 
-def check_methods(requests, faults):
-    """No call arrives after its caller has given up, if the hub stood still when the call began. After a cut, TCP may deliver
-    old data."""
-    pauses = [(fault["start"], fault["end"]) for fault in faults if fault["kind"] == "pause"]
-    begun = {(request["key"], request["value"]): request["t"] for request in requests if request["op"] == "method"}
-    arrived = {(request["key"], request["value"]): request["t"] for request in requests if request["op"] == "called"}
-    late = [call for call, time in arrived.items() if any(start < begun[call] < end for start, end in pauses)
-            and time - begun[call] > (METHOD_SECONDS + 1) * 1e9]
-    return [f"{device}: method call {number} arrived late" for device, number in late[:SHOWN]], {"arrived": len(arrived)}
-
-
 def check_order(directory):
     """Twins, registry entries and queues are linearizable."""
     done = subprocess.run([os.environ["IRONHUB_CHECKER"], str(directory)], capture_output=True, text=True, check=False)
@@ -158,33 +147,24 @@ def count(requests):
     return {op: dict(count) for op, count in counts.items()}, definite / max(1, definite + total[UNKNOWN])
 
 
-def pauses(requests, faults):
-    """Returns the longest time without an acknowledged message after the faults of each kind, in seconds. It includes the
-    time that clients take to connect again."""
-    times = sorted(request["end"] for request in requests if request["op"] == "telemetry" and request["outcome"] == OK)
-    longest = defaultdict(list)
-    for fault in faults:
-        within = times[bisect_left(times, fault["start"]):bisect_left(times, fault["end"])]
-        moments = [fault["start"], *within, fault["end"]]
-        gaps = [later - earlier for earlier, later in zip(moments, moments[1:], strict=False)]
-        longest[fault["kind"]].append(round(max(gaps) / 1e9, 1))
-    return {kind: {"median": median(seconds), "maximum": max(seconds)} for kind, seconds in sorted(longest.items())}
-
-
-def check_all(cluster, faults=()):
+def check_all(cluster, faults):
     """Returns (problems, details) for all rules."""
     histories = cluster.directory / "history"
     requests = list(read(histories))
     counts, definite = count(requests)
-    problems, details = [], {"requests": counts, "definite": round(definite, 4), "pauses": pauses(requests, faults)}
+    sessions, events = Sessions(requests, faults), stored_events(cluster)
+    problems, details = [], {"requests": counts, "definite": round(definite, 4), "waits": measure_waits(sessions, requests)}
     if definite < 0.95:
         problems.append(f"only {definite:.1%} of the requests have a definite outcome")
     unreadable, last_reads = read_storage(cluster, requests)
     problems += unreadable
     requests += last_reads
     for name, (found, detail) in {
-        "telemetry": check_telemetry(cluster, requests), "commands": check_commands(cluster, requests),
-        "consumers": check_consumers(requests), "methods": check_methods(requests, faults), "linearizable": check_order(histories),
+        "telemetry": check_telemetry(requests, events), "commands": check_commands(cluster, requests),
+        "consumers": check_consumers(requests), "linearizable": check_order(histories),
+        "connections": check_connections(sessions), "presence": check_presence(sessions, requests, events),
+        "reported": check_reported(sessions, requests), "desired": check_desired(sessions, requests),
+        "deliveries": check_deliveries(sessions, requests), "methods": check_methods(sessions, requests),
         "files": check_files(requests), "checkpoints": check_checkpoints(requests), "leases": check_leases(requests),
     }.items():
         problems += found

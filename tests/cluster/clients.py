@@ -10,20 +10,25 @@ from pathlib import Path
 
 from history import last_time
 from launch import HERE, SDK
+from routing import route
 
-# The devices of each program by name. Those with `_send_` in their name send telemetry. With a scale of 1 there are 312
-# devices, of which 196 send.
+# The devices of each program by name. Those with `_send_` in their name send telemetry. With a scale of 1 there are 1,308
+# devices. The fleet connects directly to the nodes, and all others through the load balancer.
+FLEET = "load_fleet.py"
 DEVICES = {
+    FLEET: {"fleet_idle_": 952, "fleet_busy_": 36, "fleet_roaming_": 12},
     "load_plain.py": {"mqtt_send_": 40, "amqp_send_": 25, "amqp-ws_send_": 15, "http_send_": 30},
     "load_paho.py": {"paho_send_": 20, "paho-ws_send_": 20, "paho_listen_": 60, "paho-ws_listen_": 40},
     "load_node.mjs": {"node_mqtt_send_": 10, "node_mqtt-ws_send_": 8, "node_amqp_send_": 10, "node_amqp-ws_send_": 8,
                       "node_http_send_": 6},
     "load_python.py": {"python_mqtt_send_": 2, "python_ws_send_": 2},
-    "load_services.py": {"twin_": 6, "method_": 4},
+    "load_services.py": {"twin_": 6},
     "load_consumers.py": {},
     "load_files.py": {"uploader_": 2},
     "load_leases.py": {},
 }
+DISCONNECTS = route("disconnects", "DeviceConnectionStateEvents", "events",
+                    condition="opType = 'deviceDisconnected' AND STARTS_WITH(deviceId, 'fleet_')")
 
 
 class Clients:
@@ -41,7 +46,7 @@ class Clients:
                                 for number in range(max(1, round(count * scale)))] for program, kinds in DEVICES.items()}
         # The service of the Python SDK sends commands to the listening devices.
         self.names["load_python.py"] += [name for name in self.names["load_paho.py"] if "_listen_" in name]
-        self.processes = []
+        self.processes = {}
         # Times continue after those of previous runs, also if the machine has restarted since.
         self.base = max(0, last_time(self.histories) - time.monotonic_ns() + 1)
 
@@ -50,12 +55,15 @@ class Clients:
         return time.monotonic_ns() + self.base
 
     def register(self):
-        """Creates the devices that do not exist yet."""
+        """Creates the devices that do not exist yet, and the route that stores when the hub regards one as disconnected."""
+        registry = self.cluster.registry.reuse_connections()
+        answer = registry.request("PUT", "/routing/routes/disconnects", DISCONNECTS)
+        assert answer.status < 300, answer
         file = self.directory / "devices.json"
         records = json.loads(file.read_text()) if file.exists() else {}
         new = sorted({name for names in self.names.values() for name in names} - records.keys())
         with ThreadPoolExecutor(16) as pool:
-            records.update(zip(new, pool.map(self.cluster.registry.create, new), strict=True))
+            records.update(zip(new, pool.map(registry.create, new), strict=True))
         file.write_text(json.dumps(records))
 
     def start(self):
@@ -67,24 +75,34 @@ class Clients:
                         "addresses": list(self.cluster.network.addresses.values()), "largest_file": self.largest_file,
                         "history": str(self.histories / f"{self.run:03}-{Path(program).stem}.jsonl")}
             with open(self.directory / f"{program}.log", "ab") as log:
-                self.processes.append((program, subprocess.Popen(
-                    [*command, str(HERE / program), json.dumps(settings)], stdin=subprocess.PIPE, stdout=log, stderr=log,
-                    env=environment, cwd=SDK)))
+                self.processes[program] = subprocess.Popen(
+                    [*command, str(HERE / program), json.dumps(settings)], stdin=subprocess.PIPE, stderr=log,
+                    stdout=subprocess.PIPE if program == FLEET else log, bufsize=0, env=environment, cwd=SDK)
+
+    def until_served(self, after):
+        """Waits until each device of the fleet is connected, has read its twin, and has received all that was sent to it."""
+        self.check()
+        fleet = self.processes[FLEET]
+        fleet.stdin.write(b"\n")
+        answer = fleet.stdout.readline()
+        assert answer, f"{FLEET} ended; see {self.directory / FLEET}.log"
+        missing = json.loads(answer)
+        assert not missing, f"the hub does not serve {len(missing)} devices after: {after}\n{', '.join(missing[:20])}"
 
     def check(self):
         """Fails if a program of the load has ended."""
-        for program, process in self.processes:
+        for program, process in self.processes.items():
             assert process.poll() is None, (
                 f"{program} ended with {process.returncode}; see {self.directory / program}.log")
 
     def stop(self):
         """Lets all programs finish their requests."""
-        for _, process in self.processes:
+        for process in self.processes.values():
             process.stdin.close()
-        for _, process in self.processes:
+        for process in self.processes.values():
             try:
                 process.wait(60)
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
-        self.processes = []
+        self.processes = {}

@@ -1,7 +1,6 @@
 """Fixtures: a cluster that the tests of a file share."""
 
 import itertools
-import time
 
 import pytest
 
@@ -17,14 +16,13 @@ def campaign(tmp_path_factory):
     campaign = Campaign(tmp_path_factory.mktemp("campaign"), seed=1, scale=0.33)
     with campaign.cluster:
         campaign.start_clients()
-        time.sleep(5)
         yield campaign
         campaign.stop_clients()
 
 
 @pytest.fixture(scope="module")
 def shared_cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("cluster"), "--hub-partitions", "4") as cluster:
+    with Cluster(tmp_path_factory.mktemp("cluster"), "--hub-partitions", "4", "--cluster-isolation-seconds", "5") as cluster:
         yield cluster
 
 

@@ -1,4 +1,5 @@
-"""The faults of the campaign. Each function injects one and returns its description. `Cluster.heal` ends all of them."""
+"""The faults of the campaign. Each function injects one at `machine`, and returns its description. `Cluster.heal` ends all of
+them."""
 
 import time
 from dataclasses import dataclass
@@ -9,156 +10,191 @@ from waiting import until
 
 MIB = 1 << 20
 MINUTES, HOURS, DAYS = 5 * 60, 5 * 3600, 2 * 24 * 3600
+# The node may lose its contact with the majority; the node stops; any node may stop.
+CONTACT, NODE, HUB = "contact", "node", "hub"
 
 
 @dataclass(frozen=True)
 class Fault:
-    """`seconds` is the shortest and longest time until the fault ends."""
+    """The fault lasts until `recovery` returns, and then for the first or, now and then, for the second of `seconds`. Only an
+    `outage` permits a node to disconnect devices. A campaign injects each kind in proportion to its `weight`."""
 
     name: str
     about: str
     inject: Callable
     seconds: tuple
+    outage: str | None = None
+    recovery: Callable | None = None
+    weight: int = 1
 
 
 FAULTS = {}
 
 
-def fault(name, about, shortest, longest):
+def fault(name, about, short, long, **options):
     def register(inject):
-        FAULTS[name] = Fault(name, about, inject, (shortest, longest))
+        FAULTS[name] = Fault(name, about, inject, (short, long), **options)
         return inject
 
     return register
 
 
+def until_replaced(clients, machine, description):
+    until(lambda: clients.cluster.is_replaced(machine), f"the other nodes lead all partitions after: {description}")
+
+
+def until_served(clients, _machine, description):
+    clients.until_served(description)
+
+
 def choose(cluster, random):
-    """Returns the leading node, or one time in three another one."""
-    leader = cluster.leader()
-    followers = [machine for machine in cluster.machines if machine is not leader]
-    return random.choice(followers) if followers and random.random() < 1 / 3 else leader
+    """Returns the leader of a random partition, or one time in five any node."""
+    return random.choice(cluster.machines) if random.random() < 1 / 5 else cluster.leader(random.randrange(len(cluster.leaders())))
 
 
-@fault("kill", "kill -9 of a node", 2, 6)
-def kill(cluster, random):
-    machine = choose(cluster, random)
+@fault("kill", "kill -9 of a node", 0.2, 12, outage=NODE, recovery=until_replaced, weight=6)
+def kill(cluster, machine, random):
     machine.kill()
     return f"kill -9 of node {machine.number}"
 
 
-@fault("stop", "SIGTERM to a node", 2, 4)
-def stop(cluster, random):
-    machine = choose(cluster, random)
+@fault("restart", "kill -9 of a node that starts again at once", 0, 0, outage=NODE, weight=3)
+def restart(cluster, machine, random):
+    machine.kill()
+    return f"restart of node {machine.number} after kill -9"
+
+
+@fault("stop", "SIGTERM to a node", 0, 4, outage=NODE, weight=2)
+def stop(cluster, machine, random):
     code = machine.terminate()
     assert code == 0, f"node {machine.number} ended with {code} after SIGTERM\n{machine.tail()}"
     return f"SIGTERM to node {machine.number}"
 
 
-@fault("transfer", "planned transfer of the leaders", 1, 2)
-def transfer(cluster, random):
-    leader = cluster.leader()
-    target = random.choice([machine for machine in cluster.machines if machine is not leader])
-    # Clients of the previous leader are just connecting again, and so is this command.
-    until(lambda: cluster.command("partition", "transfer", 0, "--to", target.number, check=False).returncode == 0,
-          f"a transfer to node {target.number}")
-    return f"transfer to node {target.number}"
+@fault("transfer", "planned transfer of the leader of one partition", 0, 0, weight=24)
+def transfer(cluster, machine, random):
+    # The balancer leaves a transferred partition where it is. With more than a third of them, it could not balance the others.
+    partition = random.randrange(max(1, len(cluster.leaders()) // 3))
+    target = random.choice(cluster.others(cluster.leader(partition)))
+    # A node that has not caught up yet is refused.
+    until(lambda: cluster.command("partition", "transfer", partition, "--to", target.number, check=False).returncode == 0,
+          f"a transfer of partition {partition} to node {target.number}")
+    return f"transfer of partition {partition} to node {target.number}"
 
 
-@fault("pause", "a node stands still, with open connections", 3, 8)
-def pause(cluster, random):
-    machine = choose(cluster, random)
+@fault("drain", "planned transfer of all leaders of a node", 0, 0, weight=4)
+def drain(cluster, machine, random):
+    cluster.command("node", "drain", machine.number, "--wait")
+    cluster.command("node", "undrain", machine.number)
+    return f"node {machine.number} is drained"
+
+
+def cut_link(cluster, machine, random):
+    """Cuts the link to another node, in one direction or in both."""
+    first, second = random.sample([machine.number, random.choice(cluster.others(machine)).number], 2)
+    cluster.network.cut(first, second)
+    if random.random() < 1 / 3:
+        return f"node {second} receives nothing from node {first}"
+    cluster.network.cut(second, first)
+    return f"the link between nodes {first} and {second} is cut"
+
+
+fault("link", "two nodes reach only the third, until all devices are served again", 0, 12, recovery=until_served, weight=4)(cut_link)
+fault("link-brief", "two nodes reach only the third for a moment", 0.7, 2.5, weight=12)(cut_link)
+
+
+@fault("link-reset", "the connections between two nodes are reset", 0.2, 2, weight=16)
+def link_reset(cluster, machine, random):
+    other = random.choice(cluster.others(machine))
+    cluster.network.reset(machine.number, other.number)
+    return f"the connections between nodes {machine.number} and {other.number} are reset"
+
+
+@fault("pause", "a node stands still, with open connections", 0.2, 13, outage=CONTACT, recovery=until_replaced, weight=5)
+def pause(cluster, machine, random):
     machine.pause()
     return f"node {machine.number} stands still"
 
 
-@fault("partition", "a node is cut from the other nodes, but not from its clients", 4, 12)
-def partition(cluster, random):
-    machine = choose(cluster, random)
+@fault("partition", "a node is cut from the other nodes, but not from its clients",
+       0.2, 13, outage=CONTACT, recovery=until_replaced, weight=4)
+def partition(cluster, machine, random):
     cluster.network.isolate(machine.number)
     return f"node {machine.number} is cut from the other nodes, but not from its clients"
 
 
-@fault("one-way", "a node receives nothing from the other nodes, or they receive nothing from it", 4, 10)
-def one_way(cluster, random):
-    machine = choose(cluster, random)
+@fault("one-way", "a node receives nothing from the other nodes, or they receive nothing from it",
+       0.2, 13, outage=CONTACT, recovery=until_replaced, weight=3)
+def one_way(cluster, machine, random):
     sends = random.random() < 0.5
-    for other in cluster.machines:
-        if other is not machine:
-            pair = (machine.number, other.number)
-            cluster.network.cut(*(pair if sends else reversed(pair)))
+    for other in cluster.others(machine):
+        pair = (machine.number, other.number)
+        cluster.network.cut(*(pair if sends else reversed(pair)))
     return f"the other nodes {'receive' if sends else 'send'} nothing {'from' if sends else 'to'} node {machine.number}"
 
 
-@fault("black-hole", "all packets of the leading node are dropped", 4, 8)
-def black_hole(cluster, _random):
-    machine = cluster.leader()
+@fault("black-hole", "all packets of a node are dropped", 0.2, 13, outage=CONTACT, recovery=until_replaced, weight=3)
+def black_hole(cluster, machine, random):
     cluster.network.black_hole(machine.number)
-    return f"all packets of leading node {machine.number} are dropped"
+    return f"all packets of node {machine.number} are dropped"
 
 
-@fault("flapping", "the link of a node fails again and again", 5, 10)
-def flapping(cluster, random):
-    machine = choose(cluster, random)
+@fault("flapping", "the link of a node fails again and again", 4, 10, outage=CONTACT)
+def flapping(cluster, machine, random):
     cluster.network.flap(machine.number, random.uniform(0.3, 1.5), random.uniform(0.3, 1.5))
     return f"the link of node {machine.number} fails again and again"
 
 
-@fault("loss", "a node loses 5 to 40 % of its packets", 5, 10)
-def loss(cluster, random):
-    machine = choose(cluster, random)
+@fault("loss", "a node loses 5 to 40 % of its packets", 3, 10, outage=CONTACT)
+def loss(cluster, machine, random):
     share = random.choice([0.05, 0.2, 0.4])
     cluster.network.lose(machine.number, share)
     return f"node {machine.number} loses {share:.0%} of its packets"
 
 
-@fault("power-cut", "kill -9 of a node, and loss of all data that was not synced", 2, 5)
-def power_cut(cluster, random):
-    machine = choose(cluster, random)
+@fault("power-cut", "kill -9 of a node, and loss of all data that was not synced",
+       0.2, 5, outage=NODE, recovery=until_replaced, weight=2)
+def power_cut(cluster, machine, random):
     machine.cut_power()
     return f"power cut of node {machine.number}"
 
 
-@fault("power-cut-all", "the same for all nodes at once", 1, 3)
-def power_cut_all(cluster, _random):
+@fault("power-cut-all", "the same for all nodes at once", 0, 3, outage=HUB)
+def power_cut_all(cluster, machine, random):
     # All stand still first: no node may acknowledge anything after another one has lost its data.
-    for machine in cluster.machines:
-        machine.pause()
-    for machine in cluster.machines:
-        machine.cut_power()
+    for one in cluster.machines:
+        one.pause()
+    for one in cluster.machines:
+        one.cut_power()
     return "power cut of all nodes"
 
 
-@fault("full-disk", "no space on a node's disk", 5, 10)
-def full_disk(cluster, random):
-    machine = choose(cluster, random)
+@fault("full-disk", "no space on a node's disk", 4, 10)
+def full_disk(cluster, machine, random):
     machine.disk.fill(leave=random.choice([0, 4 * MIB]))
     return f"the disk of node {machine.number} is full"
 
 
 @fault("slow-disk", "each write of a node takes up to 0.8 s", 5, 10)
-def slow_disk(cluster, random):
-    machine = choose(cluster, random)
+def slow_disk(cluster, machine, random):
     machine.disk.slow_down(random.uniform(0.1, 0.8))
     return f"the disk of node {machine.number} is slow"
 
 
-@fault("hanging-disk", "a node's disk does not respond", 4, 8)
-def hanging_disk(cluster, random):
-    machine = choose(cluster, random)
+@fault("hanging-disk", "a node's disk does not respond", 5, 10)
+def hanging_disk(cluster, machine, random):
     machine.disk.freeze()
     return f"the disk of node {machine.number} does not respond"
 
 
-@fault("lost-disk", "a node continues with an empty disk", 1, 4)
-def lost_disk(cluster, random):
-    machine = choose(cluster, random)
+@fault("lost-disk", "a node continues with an empty disk", 0, 4, outage=NODE)
+def lost_disk(cluster, machine, random):
     machine.lose_disk()
     return f"the disk of node {machine.number} is replaced by an empty one"
 
 
-@fault("flipped-bit", "one bit changes in a file of a node that is down", 1, 4)
-def flipped_bit(cluster, random):
-    machine = choose(cluster, random)
+@fault("flipped-bit", "one bit changes in a file of a node that is down", 0, 4, outage=NODE)
+def flipped_bit(cluster, machine, random):
     machine.kill()
     files = sorted(file for folder in ("log", "state") for file in (machine.data / folder).iterdir())
     file = random.choice([file for file in files if file.is_file() and file.stat().st_size])
@@ -172,8 +208,7 @@ def flipped_bit(cluster, random):
 
 
 @fault("damaged-file", "one byte changes in the copy of an uploaded file on a running node", 0.5, 2)
-def damaged_file(cluster, random):
-    machine = choose(cluster, random)
+def damaged_file(cluster, machine, random):
 
     def damage():
         try:
@@ -187,35 +222,32 @@ def damaged_file(cluster, random):
     return until(damage, f"node {machine.number} stores an uploaded file")
 
 
-@fault("lost-files", "a node continues without some of its files", 1, 4)
-def lost_files(cluster, random):
-    machine = choose(cluster, random)
+@fault("lost-files", "a node continues without some of its files", 0, 4, outage=NODE)
+def lost_files(cluster, machine, random):
     names = sorted(path.name for path in machine.data.iterdir())
     lost = random.sample(names, random.randint(1, len(names)))
     machine.lose_files(lost)
     return f"node {machine.number} loses {', '.join(lost)}"
 
 
-@fault("clock-minutes", "a node's clock is five minutes off", 4, 8)
-def clock_minutes(cluster, random):
-    machine = choose(cluster, random)
+@fault("clock-minutes", "a node's clock is five minutes off", 2, 8)
+def clock_minutes(cluster, machine, random):
     seconds = random.choice([-MINUTES, MINUTES])
     machine.clock.set(seconds)
     return f"the clock of node {machine.number} is off by {seconds} s"
 
 
-@fault("clock-days", "a node's clock jumps by two days", 4, 8)
-def clock_days(cluster, random):
-    machine = choose(cluster, random)
+@fault("clock-days", "a node's clock jumps by two days", 2, 8)
+def clock_days(cluster, machine, random):
     seconds = random.choice([-DAYS, DAYS])
     machine.clock.set(seconds)
     return f"the clock of node {machine.number} jumps by {seconds} s"
 
 
 @fault("changed-replicas", "all nodes are killed when the replicas of a new disk are complete; one returns late, or with an empty disk",
-       2, 5)
-def changed_replicas(cluster, random):
-    machine, last = random.sample(cluster.machines, 2)
+       1, 5, outage=HUB)
+def changed_replicas(cluster, machine, random):
+    last = random.choice(cluster.others(machine))
     machine.lose_disk()
     machine.start(wait=False)
     cluster.until_whole(f"an empty disk of node {machine.number}")
@@ -224,34 +256,32 @@ def changed_replicas(cluster, random):
     is_lost = random.random() < 0.5
     if is_lost:
         last.lose_disk()
-    for other in cluster.machines:
-        if other is not last:
-            other.start(wait=False)
+    for other in cluster.others(last):
+        other.start(wait=False)
     # Any two of three nodes carry on.
-    cluster.leader()
+    until(lambda: cluster.is_replaced(last), "two nodes lead all partitions")
     return f"kill -9 of all nodes after new replicas on node {machine.number}; node {last.number} returns {'empty' if is_lost else 'late'}"
 
 
-@fault("old-disk", "a node's disk is set back to an older copy", 1, 4)
-def old_disk(cluster, random):
-    machine = choose(cluster, random)
+@fault("old-disk", "a node's disk is set back to an older copy", 0, 4, outage=NODE)
+def old_disk(cluster, machine, random):
     machine.kill()
     machine.disk.copy()
     machine.start(wait=False)
     cluster.until_whole(f"a copy of the disk of node {machine.number}")
-    time.sleep(random.uniform(2, 10))
+    time.sleep(random.uniform(2, 4))
     machine.kill()
     machine.disk.set_back()
     return f"the disk of node {machine.number} is set back to an older copy"
 
 
-@fault("clocks-at-start", "nodes start with a wrong clock", 4, 8)
-def clocks_at_start(cluster, random):
-    machines = random.sample(cluster.machines, random.randint(1, len(cluster.machines)))
+@fault("clocks-at-start", "nodes start with a wrong clock", 3, 8, outage=HUB)
+def clocks_at_start(cluster, machine, random):
+    machines = [machine, *random.sample(cluster.others(machine), random.randint(0, 2))]
     seconds = random.choice([-HOURS, HOURS, -DAYS, DAYS, 60 - time.time()])
-    for machine in machines:
-        machine.kill()
-        machine.clock.set(seconds)
-    for machine in machines:
-        machine.start(wait=False)
-    return f"nodes {[machine.number for machine in machines]} start with clocks that are off by {seconds:.0f} s"
+    for one in machines:
+        one.kill()
+        one.clock.set(seconds)
+    for one in machines:
+        one.start(wait=False)
+    return f"nodes {[one.number for one in machines]} start with clocks that are off by {seconds:.0f} s"

@@ -55,4 +55,4 @@ def describe_faults():
     from faults import FAULTS
 
     for name, fault in FAULTS.items():
-        print(f"{name:15} {fault.about}")
+        print(f"{name:17} {fault.about}")

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import queue
 import random
 import sys
 import threading
@@ -13,7 +14,7 @@ from hub import Device, HubFiles
 
 
 class Load(HubFiles):
-    """Reads the settings that `Program` in programs.py passes: the directory of the campaign, the names of the devices, and
+    """Reads the settings that `Clients` in clients.py passes: the directory of the campaign, the names of the devices, and
     the history file. The load ends when the campaign closes the standard input."""
 
     def __init__(self):
@@ -27,10 +28,14 @@ class Load(HubFiles):
         self.addresses = settings["addresses"]
         self.largest_file = settings["largest_file"]
         self.ended = threading.Event()
+        # The lines of the standard input, then None.
+        self.lines = queue.Queue()
         threading.Thread(target=self.wait_for_end, daemon=True).start()
 
     def wait_for_end(self):
-        sys.stdin.read()
+        for line in sys.stdin:
+            self.lines.put(line)
+        self.lines.put(None)
         self.ended.set()
 
     async def pause(self, seconds):

@@ -22,6 +22,12 @@ class Unsent(Exception):
     """The hub answered, but did not accept the message."""
 
 
+def check_open(connection):
+    """A message on a closed connection would wait for its whole timeout."""
+    if connection.closed.is_set():
+        raise ConnectionError("closed")
+
+
 class MqttSender:
     burst = 4
 
@@ -34,6 +40,7 @@ class MqttSender:
         return cls(await Mqtt.connect(device), device)
 
     def send(self, numbers):
+        check_open(self.client)
         return [self.client.publish(self.device.topic, str(number)) for number in numbers]
 
     def close(self):
@@ -54,6 +61,7 @@ class AmqpSender:
         return cls(client, await client.telemetry())
 
     def send(self, numbers):
+        check_open(self.client.connection)
         return [self.transfer(number) for number in numbers]
 
     async def transfer(self, number):

@@ -18,7 +18,6 @@ from raw_http import API, Http
 
 INTERVAL = 0.5
 TWINS, ENTRIES, QUEUES = 6, 4, 4
-METHOD_SECONDS = 5
 
 
 class Caller:
@@ -201,46 +200,11 @@ async def receive_commands(load, device, key, name, path, current):
             await device.record(key, name, "complete", answer.body.decode(), lambda _: None, "DELETE", f"{path}/{lock}")
 
 
-async def call_methods(load, device, values):
-    """Calls a method of a device, over and over."""
-    caller = Caller(load)
-    while not load.ended.is_set():
-        await load.pause(INTERVAL)
-        await caller.connect()
-        value = next(values)
-        number = load.history.begin("method", device.id, value)
-        body = {"methodName": "reboot", "payload": value, "responseTimeoutInSeconds": METHOD_SECONDS}
-        answer = await caller.call("POST", f"/twins/{device.id}/methods", body)
-        load.history.end(number, UNKNOWN if answer is None else OK if answer.status == 200 else REFUSED)
-
-
-async def answer_methods(load, device):
-    """Notes each call that arrives at the device."""
-    while not load.ended.is_set():
-        await load.pause(INTERVAL)
-        try:
-            client = await Mqtt.connect(device)
-
-            def answer(topic, payload, *_, client=client):
-                load.history.note("called", device.id, json.loads(payload))
-                client.publish(f"$iothub/methods/res/200/?$rid={topic.split('$rid=')[1]}", b"{}", qos=0)
-
-            client.on_publish = answer
-            await client.subscribe("$iothub/methods/POST/#")
-            while not client.closed.is_set() and not load.ended.is_set():
-                await load.pause(INTERVAL)
-        except FAILURES:
-            pass
-
-
 def main():
     load = Load()
     values = itertools.count(load.first_number())
     tasks = []
-    called = [device for name, device in load.devices.items() if name.startswith("method_")]
-    tasks += [call_methods(load, device, values) for device in called]
-    tasks += [answer_methods(load, device) for device in called]
-    for number, device in enumerate(device for device in load.devices.values() if device not in called):
+    for number, device in enumerate(load.devices.values()):
         key = Key(load, "twin", number)
         tasks += [use_twin(load, device, key, values), use_twin(load, device, key, values),
                   read_twin_as_device(load, device, key)]

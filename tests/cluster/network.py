@@ -61,6 +61,12 @@ class Network:
     def drop(self, *conditions):
         run("iptables", "-w", "-A", "FAULTS", *conditions, "-j", "DROP")
 
+    def reset(self, first, second):
+        """Answers each TCP packet between two nodes with a reset, as a firewall does that has forgotten the connections."""
+        for source, target in ((first, second), (second, first)):
+            run("iptables", "-w", "-A", "FAULTS", "-s", self.addresses[source], "-d", self.addresses[target], "-p", "tcp",
+                "-j", "REJECT", "--reject-with", "tcp-reset")
+
     def isolate(self, number, clients=False):
         """Cuts a node from the other nodes and, with `clients`, from the clients."""
         for other in [*self.addresses, *([None] if clients else [])]:

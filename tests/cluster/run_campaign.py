@@ -1,5 +1,6 @@
 """The course of a fault campaign: load, faults, checks and report."""
 
+import contextlib
 import json
 import random
 import signal
@@ -10,17 +11,18 @@ from collections import Counter
 from check import check_all
 from clients import Clients
 from cluster import Cluster
-from faults import FAULTS
+from faults import CONTACT, FAULTS, HUB, NODE, choose
+from shares import check_balance, check_shares, is_spread, take_sample
 from waiting import until
 
-# The load between two faults.
-QUIET_SECONDS = 3
+# The share of the faults that last long, for example until a node without a majority closes its clients.
+LONG_SHARE = 0.06
 
 
 class Campaign:
-    """Its state is in `directory`, so that it can continue."""
+    """Its state is in `directory`, so that it can continue. With `balanced`, each fault waits for balanced leaders."""
 
-    def __init__(self, directory, seed=None, scale=1.0, partitions=8, largest_file=0):
+    def __init__(self, directory, seed=None, scale=1.0, partitions=8, largest_file=0, balanced=False):
         self.cluster = Cluster(directory, "--hub-partitions", str(partitions))
         self.file = self.cluster.directory / "campaign.json"
         self.state = json.loads(self.file.read_text()) if self.file.exists() else {"runs": 0, "faults": []}
@@ -28,6 +30,7 @@ class Campaign:
         self.random = random.Random(seed)
         self.scale = scale
         self.largest_file = largest_file
+        self.balanced = balanced
         self.clients = None
         self.interrupted = False
 
@@ -52,27 +55,25 @@ class Campaign:
             if len(self.state["faults"]) < faults:
                 problems += self.inject_all(kinds, faults)
             show("checking the requests")
-            found, details = check_all(self.cluster, self.state["faults"])
+            found, details = self.check()
         return self.report(problems + found, details)
 
     def inject_all(self, kinds, faults):
         """Returns the problems."""
-        self.start_clients()
-        # The first fault hits a hub with all clients connected.
-        time.sleep(10)
         try:
+            self.start_clients()
             while len(self.state["faults"]) < faults and not self.interrupted:
-                self.inject(self.next_kind(kinds), faults)
+                self.inject(self.next_kind(kinds), self.random.random() < LONG_SHARE, faults)
         except AssertionError as error:
             return [str(error)]
         finally:
-            self.cluster.heal()
             self.stop_clients()
         return []
 
     def start_clients(self):
         self.clients = Clients(self.cluster, self.state["runs"], self.scale, self.largest_file)
         self.clients.start()
+        self.clients.until_served("the start")
 
     def stop_clients(self):
         """Lets all clients finish their requests."""
@@ -81,35 +82,70 @@ class Campaign:
             self.clients = None
 
     def next_kind(self, kinds):
-        """Returns one of the kinds that were injected least often."""
+        """Returns one of the kinds that were injected least often for their weight. Each kind comes once before any repeats."""
         counts = Counter(fault["kind"] for fault in self.state["faults"])
-        fewest = min(counts[kind] for kind in kinds)
-        return FAULTS[self.random.choice([kind for kind in kinds if counts[kind] == fewest])]
+        turns = {kind: counts[kind] and (counts[kind] + self.random.random()) / FAULTS[kind].weight for kind in kinds}
+        return FAULTS[min(self.random.sample(kinds, len(kinds)), key=turns.get)]
 
-    def inject(self, fault, faults=0, quiet=QUIET_SECONDS):
-        """Injects a fault, ends it after some seconds, and waits until the cluster is whole. `faults` is the total for the
+    def wait_for_shares(self):
+        """Returns the leaders and connections of the nodes. A node that was away gets leaders only after 10 s, so this waits
+        for the balancer only if a node would otherwise lead less than a quarter of the partitions on average."""
+        def sample():
+            found = take_sample(self.cluster)
+            is_enough = not self.balanced and is_spread([*self.state["faults"], found])
+            return (is_enough or not check_balance(found["leaders"])) and found
+
+        return until(sample, lambda: f"balanced leaders instead of {self.cluster.count_leaders()}", 120)
+
+    def inject(self, fault, is_long=False, faults=0):
+        """Injects a fault, ends it, and waits until the cluster is whole and serves all devices. `faults` is the total for the
         progress bar."""
-        record = {"kind": fault.name, "run": self.state["runs"], "start": self.clients.now()}
-        record["description"] = fault.inject(self.cluster, self.random)
-        show(record["description"], len(self.state["faults"]) + 1, faults)
-        time.sleep(self.random.uniform(*fault.seconds))
-        self.cluster.heal()
-        record["whole_after"] = round(self.cluster.until_whole(record["description"]), 1)
-        if fault.name in ("flipped-bit", "damaged-file"):
-            # The hub may find the damage hours later. Until then, the loss of another disk would be a second fault.
-            until(lambda: self.cluster.verify(check=False).returncode == 0, "all replicas are equal", 300)
-            self.cluster.until_whole("the comparison of all replicas")
-        self.clients.check()
-        time.sleep(quiet)
-        record["end"] = self.clients.now()
-        self.state["faults"].append(record)
-        self.save()
+        shares = self.wait_for_shares()
+        machine = choose(self.cluster, self.random)
+        stopped = {NODE: [machine], HUB: self.cluster.machines}.get(fault.outage, [])
+        record = {"kind": fault.name, "description": fault.name, "run": self.state["runs"], "start": self.clients.now(), **shares,
+                  "stopped": [one.number for one in stopped], "isolated": [machine.number] if fault.outage == CONTACT else []}
+        try:
+            description = record["description"] = fault.inject(self.cluster, machine, self.random)
+            show(description, len(self.state["faults"]) + 1, faults)
+            if fault.recovery:
+                fault.recovery(self.clients, machine, description)
+            time.sleep(fault.seconds[is_long] * self.random.uniform(0.8, 1.2))
+            self.cluster.heal()
+            self.cluster.until_whole(description)
+            record["whole"] = self.clients.now()
+            if fault.name in ("flipped-bit", "damaged-file"):
+                # The hub may find the damage hours later. Until then, the loss of another disk would be a second fault.
+                until(lambda: self.cluster.verify(check=False).returncode == 0, "all replicas are equal", 300)
+                self.cluster.until_whole("the comparison of all replicas")
+            self.clients.until_served(description)
+        except AssertionError as error:
+            record["problem"] = str(error)
+            self.cluster.heal()
+            raise
+        finally:
+            record["end"] = self.clients.now()
+            record.setdefault("whole", record["end"])
+            self.state["faults"].append(record)
+            self.save()
+
+    def check(self):
+        """Returns (problems, details) for the faults and requests of all runs."""
+        faults = self.state["faults"]
+        problems, details = check_all(self.cluster, faults)
+        found, details["shares"] = check_shares(faults)
+        with contextlib.suppress(AssertionError):
+            self.cluster.until_balanced()
+        details["leaders"] = self.cluster.count_leaders()
+        problems += [fault["problem"] for fault in faults if "problem" in fault] + found + check_balance(details["leaders"])
+        return problems, details
 
     def report(self, problems, details):
         faults = self.state["faults"]
+        problems = list(dict.fromkeys(problems))
         report = {
             "passed": not problems, "problems": problems, "runs": self.state["runs"], "total": len(faults),
-            "faults": dict(Counter(fault["kind"] for fault in faults)), **details}
+            "faults": dict(Counter(fault["kind"] for fault in faults).most_common()), **details}
         (self.cluster.directory / "report.json").write_text(json.dumps(report, indent=1))
         return report
 

@@ -2,18 +2,20 @@
 
 import pytest
 
-from check import check_all
 from faults import FAULTS
 
 
 @pytest.mark.parametrize("kind", FAULTS)
 def test_hub_recovers(campaign, kind):
-    campaign.inject(FAULTS[kind], quiet=1)
+    # One node is cut off until it closes its clients.
+    campaign.inject(FAULTS[kind], is_long=kind == "partition")
 
 
 def test_no_promise_was_broken(campaign):
     campaign.stop_clients()
-    problems, details = check_all(campaign.cluster)
+    problems, details = campaign.check()
     assert not problems, "\n".join(problems)
     assert details["telemetry"]["acknowledged"] > 500
     assert details["files"]["upload"] and details["checkpoints"]["resume"] and details["leases"]["acquire"]
+    assert details["connections"]["closed_by_lost_nodes"] and details["presence"]["events"] and details["presence"]["queries"]
+    assert details["reported"]["acknowledged"] and details["desired"]["notifications"] and details["methods"]["arrived"]
