@@ -69,14 +69,22 @@ def free_disk_space(request, tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def hub(request, tmp_path_factory):
-    """A hub that all tests of a file share, each with its own device ids. A file can set HUB to a subclass of Hub."""
+    """A hub that all tests of a file share, each with its own device ids. A file can set HUB to another class, and
+    HUB_PARTITIONS."""
     root = tmp_path_factory.mktemp("hub")
-    running = getattr(request.module, "HUB", Hub)(root / "data", root / "hub.log", "--hub-partitions", "4")
+    partitions = getattr(request.module, "HUB_PARTITIONS", 4)
+    running = getattr(request.module, "HUB", Hub)(root / "data", root / "hub.log", "--hub-partitions", str(partitions))
     running.start()
     yield running
     exited = not running.alive()
     running.stop()
     assert not exited, f"the hub exited with {running.process.returncode}:\n{running.tail()}"
+
+
+@pytest.fixture(scope="module")
+def one_process(hub):
+    """Connects all clients of the shared hub to the process that the tests measure."""
+    hub.use_one_node()
 
 
 @pytest.fixture

@@ -23,10 +23,11 @@ BURST = 50
 
 @pytest.fixture(scope="module")
 def crashing(tmp_path_factory):
-    """A hub that each test kills."""
+    """A hub that each test kills. With three nodes, the kill hits the leader of the only partition with devices."""
     root = tmp_path_factory.mktemp("crashing")
-    hub = Hub(root / "data", root / "hub.log", "--hub-partitions", "4").start()
-    yield hub
+    hub = Hub(root / "data", root / "hub.log", "--hub-partitions", "1")
+    hub.partition = 1
+    yield hub.start()
     hub.stop()
 
 

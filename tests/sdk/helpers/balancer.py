@@ -1,17 +1,18 @@
 """A TCP load balancer in front of several nodes."""
 
+import csv
 import shutil
 import socket
 import subprocess
 from pathlib import Path
 
-from hub_process import admin
-from waiting import until
+from waiting import LIMIT, until
 
+ADMIN = 9600
 # The ports of the clients and adapters, and of the admin listener.
-PORTS = (443, 1883, 5671, 7443, 8883, 9600)
-# The port on which haproxy answers whether it is ready itself.
-HEALTH = 9699
+PORTS = (443, 1883, 5671, 7443, 8883, ADMIN)
+# The port of haproxy's runtime API.
+CONTROL = 9699
 
 # A node that is not ready loses its clients, so that they connect to another one. On a busy machine, a node takes up to a
 # second to answer.
@@ -31,19 +32,17 @@ defaults
 
 
 class Balancer:
-    """Runs haproxy on `listen`, in front of the nodes with these addresses."""
+    """Runs haproxy on `listen`, in front of the nodes with these addresses. They get the connections of each port in turn."""
 
     def __init__(self, directory, addresses, listen="127.0.0.1"):
         assert shutil.which("haproxy"), "haproxy not found; install it with scripts/setup --tests"
         self.file = Path(directory) / "haproxy.cfg"
         self.log = Path(directory) / "haproxy.log"
         self.listen = listen
-        parts = [HEAD]
+        parts = [f"global\n    stats socket ipv4@{listen}:{CONTROL} level admin\n", HEAD]
         for port in PORTS:
             parts.append(f"listen port{port}\n    bind {listen}:{port}\n")
             parts += [f"    server node{number} {address}:{port}\n" for number, address in enumerate(addresses, 1)]
-        parts.append(f"frontend health\n    mode http\n    bind {listen}:{HEALTH}\n    monitor-uri /ready\n")
-        parts += [f"    monitor fail if {{ nbsrv(port{port}) eq 0 }}\n" for port in PORTS]
         self.file.write_text("".join(parts))
         self.process = None
 
@@ -58,9 +57,31 @@ class Balancer:
         with socket.socket() as probe:
             return probe.connect_ex((self.listen, PORTS[0])) == 0
 
+    def run(self, *commands):
+        """Runs commands of the runtime API, and returns their output."""
+        with socket.create_connection((self.listen, CONTROL), LIMIT) as control, control.makefile() as output:
+            control.sendall(f"{';'.join(commands)}\n".encode())
+            return output.read()
+
+    def servers(self):
+        """Returns haproxy's statistics of each node on each port."""
+        rows = csv.DictReader(self.run("show stat").removeprefix("# ").splitlines())
+        return [row for row in rows if row["svname"].startswith("node")]
+
     def ready(self):
-        """Whether all ports have a node. haproxy notices up to 500 ms late that a node is ready, and closes connections until then."""
-        return admin("/ready", self.listen, port=HEALTH)[0] == 200
+        """Whether all ports use all nodes. haproxy notices up to 500 ms late that a node is ready."""
+        return all(row["status"] == "UP" for row in self.servers())
+
+    def count_connections(self, number):
+        """Returns the number of clients that a node got since the start."""
+        return sum(int(row["stot"]) for row in self.servers() if row["svname"] == f"node{number}" and row["pxname"] != f"port{ADMIN}")
+
+    def close_connections(self):
+        self.run(*(f"shutdown sessions server {row['pxname']}/{row['svname']}" for row in self.servers()))
+
+    def exclude(self, number):
+        """Gives a node no new connections."""
+        self.run(*(f"set weight port{port}/node{number} 0" for port in PORTS))
 
     def stop(self):
         if self.process is not None:

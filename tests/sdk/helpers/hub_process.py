@@ -33,6 +33,9 @@ class HubProcess:
         """The node that ended last."""
         return self
 
+    def use_one_node(self):
+        """All clients already connect to this process."""
+
     def start(self, wait=True):
         """Starts the process and, with `wait`, waits until the node is ready."""
         assert not self.alive(), "already running"
@@ -86,10 +89,10 @@ class HubProcess:
         return admin(path, self.address, limit)
 
 
-def admin(path, address="127.0.0.1", limit=5, port=9600):
+def admin(path, address="127.0.0.1", limit=5):
     """Returns (status, text) from an admin listener. The status is 0 while nothing listens."""
     try:
-        with urllib.request.urlopen(f"http://{address}:{port}{path}", timeout=limit) as response:
+        with urllib.request.urlopen(f"http://{address}:9600{path}", timeout=limit) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()

@@ -1,6 +1,7 @@
 """A hub of three nodes behind a load balancer, with the interface of a single process."""
 
 import json
+import os
 import secrets
 from pathlib import Path
 
@@ -31,11 +32,11 @@ class Node(HubProcess):
         return json.loads(text) if code == 200 else None
 
 
-def leader(nodes):
-    """Returns the node that leads the hub. If the nodes disagree, the highest term counts."""
-    views = [(status["partitions"][0]["term"], status["partitions"][0]["leader"])
-             for status in (node.status() for node in nodes if node.alive()) if status and status["partitions"]]
-    views = [view for view in views if view[1] is not None]
+def leader(nodes, partition=0):
+    """Returns the node that leads a partition. If the nodes disagree, the highest term counts."""
+    statuses = [node.status() for node in nodes if node.alive()]
+    views = [(one["term"], one["leader"]) for status in statuses if status for one in status["partitions"]
+             if one["id"] == partition and one["leader"] is not None]
     return next((node for node in nodes if views and node.number == max(views)[1] and node.alive()), None)
 
 
@@ -49,9 +50,11 @@ def write_token(directory):
 
 
 class ThreeNodes:
-    """Each method that ends the process of a hub ends only the leading node."""
+    """`kill` and `terminate` end only the leader of `partition`. Tests of one process expect that all connections end with it,
+    so the load balancer then closes those to the other nodes."""
 
     hostname = "localhost"
+    partition = 0
 
     def __init__(self, data, log, *flags, env=None):
         self.data = Path(data)
@@ -73,6 +76,8 @@ class ThreeNodes:
     def start(self, wait=True):
         """Starts all nodes that do not run. With `wait`, any one node may fail or take the lead afterwards."""
         self.ended = None
+        # A node that returns gets leaders only after 10 s, which is too long for tests with many kills.
+        is_first_start = not any(node.alive() for node in self.nodes)
         for node in self.nodes:
             if not node.alive():
                 node.start(wait=False)
@@ -80,6 +85,8 @@ class ThreeNodes:
         if wait:
             until(self.ready, lambda: f"three nodes are ready; their logs:\n{self.tail()}")
             self.until_replicated()
+            if is_first_start and os.environ.get("IRONHUB_CLUSTER_LEADERS") != "together":
+                self.until_spread()
         return self
 
     def ready(self):
@@ -94,6 +101,26 @@ class ThreeNodes:
         return (status and all(node["state"] != "down" for node in status["nodes"])
                 and all(len(one["replicas"]) == 3 and not one["changing"] for one in status["partitions"]))
 
+    def until_spread(self):
+        until(self.is_spread, lambda: f"spread leaders: {self.leading().status()}")
+
+    def is_spread(self):
+        counts = self.count_leaders()
+        return counts and max(counts) - min(counts) <= 1
+
+    def count_leaders(self, first=0):
+        """Returns the number of partitions from `first` on that each node leads, or None while a partition has no leader."""
+        status = next((node.status() for node in self.nodes if node.alive()), None)
+        leaders = [one["leader"] for one in status["partitions"][first:]] if status else []
+        return [leaders.count(node.number) for node in self.nodes] if leaders and None not in leaders else None
+
+    def use_one_node(self):
+        """Sends all new connections to the node of `process`, for tests of the limits that each node has."""
+        leading = self.leading()
+        for node in self.nodes:
+            if node is not leading:
+                self.balancer.exclude(node.number)
+
     def alive(self):
         return self.ended is None and all(node.alive() for node in self.nodes)
 
@@ -103,17 +130,29 @@ class ThreeNodes:
         return (self.ended or self.leading()).process
 
     def leading(self):
-        return until(lambda: leader(self.nodes), lambda: f"a leading node; the logs:\n{self.tail()}")
+        return until(lambda: leader(self.nodes, self.partition), lambda: f"a leader of partition {self.partition}; the logs:\n{self.tail()}")
 
     def kill(self):
         self.ended = self.leading()
         self.ended.kill()
+        self.balancer.close_connections()
 
     def terminate(self):
         self.ended = self.leading()
-        return self.ended.terminate()
+        code = self.ended.terminate()
+        self.balancer.close_connections()
+        return code
+
+    def record_shares(self):
+        """Writes the led device partitions and the connections of each node to the file from which tests/sdk/run computes their shares."""
+        path = os.environ.get("IRONHUB_SDK_SHARES")
+        if path and self.balancer.process:
+            with open(path, "a", encoding="utf-8") as file:
+                for node, leaders in zip(self.nodes, self.count_leaders(first=1) or [0, 0, 0]):
+                    file.write(f"{node.number} {leaders} {self.balancer.count_connections(node.number)}\n")
 
     def stop(self):
+        self.record_shares()
         self.balancer.stop()
         for node in self.nodes:
             if node.alive():

@@ -20,6 +20,8 @@ from raw_http2 import DATA, END_STREAM, Http2
 from raw_websocket import WebSocket
 from test_memory import ignore_answers, incomplete_messages, long_addresses, resident
 
+pytestmark = pytest.mark.usefixtures("one_process")
+
 MB = 1024 * 1024
 MEMORY = 512 * MB
 # All clients together may use a quarter of the limit, as the hub counts it. The process needs more for the same data.

@@ -47,6 +47,7 @@ async def hold_connection(hub, held):
 
 async def test_connections_without_login_make_room_for_devices(new_hub):
     hub = new_hub("--limits-connections", "60", "--limits-handshake-seconds", "10").start()
+    hub.use_one_node()
     device = hub.device("latecomer")
     held = []
     anonymous = [asyncio.create_task(hold_connection(hub, held)) for _ in range(80)]
@@ -70,6 +71,7 @@ async def test_connections_without_login_make_room_for_devices(new_hub):
 
 async def test_connections_per_device_are_limited_across_protocols(new_hub):
     hub = new_hub("--limits-connections-per-device", "2").start()
+    hub.use_one_node()
     device, other = hub.device("greedy"), hub.device("modest")
 
     async def begin(sender):

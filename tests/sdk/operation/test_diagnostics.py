@@ -1,6 +1,5 @@
 """Tests `ironhub connection`, `ironhub log-level`, `ironhub device log --follow` and the filters of `ironhub events`."""
 
-import http.client
 import json
 import os
 import subprocess
@@ -106,14 +105,7 @@ def test_events_are_filtered_by_device_words_and_endpoint(hub):
 def test_entries_remain_when_another_node_leads(hub, device):
     mosquitto(device, P=device.token(WRONG_KEY))
     [entry] = problems(hub, device.id)
-    cli(hub, "partition", "transfer", "0", "--to", str(entry["node"] % 3 + 1))
-    until(lambda: hub.leading().number != entry["node"] and hub.ready(), "another leader")
-
-    def has_entry():
-        try:
-            return hub.registry.request("GET", f"/devices/{device.id}/log").json.get("entries") == [entry]
-        except (OSError, http.client.HTTPException):
-            # The former leader may still close connections.
-            return False
-
-    until(has_entry, "the entry")
+    for node in hub.nodes:
+        cli(hub, "node", "drain", str(node.number), "--wait")
+        assert log(hub, device.id) == [entry]
+        cli(hub, "node", "undrain", str(node.number))

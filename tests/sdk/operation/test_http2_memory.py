@@ -7,6 +7,8 @@ import pytest
 from raw_http2 import CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, Http2, field, frame
 from test_memory import GROWTH_MAX, MB, SENT_MAX, resident
 
+pytestmark = pytest.mark.usefixtures("one_process")
+
 # The largest frame, and headers below the limit of the hub.
 FRAME = 16_384
 HEADER = "x" * 8000

@@ -33,7 +33,7 @@ def keys(document, prefix=""):
 
 
 def test_settings_are_shown_changed_and_applied(new_hub, tmp_path):
-    hub = new_hub("--events-retention-hours", "48", "--events-consumer-groups", "first").start()
+    hub = new_hub("--hub-partitions", "4", "--events-retention-hours", "48", "--events-consumer-groups", "first").start()
     settings = shown(hub)
     assert (settings["hostname"], settings["hub.partitions"], settings["events.retention_hours"]) == ("localhost", "4", "48")
     document = json.loads(ironhub(hub, "hub", "show", "--json"))
@@ -95,7 +95,7 @@ async def test_changes_take_effect_without_a_restart(new_hub):
     put(hub, "events.retention_bytes=1048576", "query.indexed_tags=floor", "limits.profile=classic", "c2d.max_delivery_count=1")
     changed = time.monotonic()
     until(lambda: partition(hub)["beginning_sequence_number"] > 0, "the deletion of old events", limit=IN_FORCE + 8)
-    until(lambda: 'paths=["floor"]' in hub.log.read_text(), "the new index", limit=IN_FORCE + 8)
+    until(lambda: 'paths=["floor"]' in hub.tail(5000), "the new index", limit=IN_FORCE + 8)
     assert time.monotonic() - changed < 20, "the regular check of the retention would have been as fast"
     assert rows(hub, "SELECT deviceId FROM devices WHERE tags.floor = 3") == [{"deviceId": device.id}]
 

@@ -61,6 +61,7 @@ def test_sighup_reloads_certificates(new_hub):
 
 def test_sigterm_processes_received_messages_and_exits_with_0(new_hub):
     hub = new_hub().start()
+    hub.use_one_node()
     device = hub.device("drained")
     acked = []
 
@@ -95,8 +96,9 @@ def test_sigterm_processes_received_messages_and_exits_with_0(new_hub):
 
 def test_sigint_exits_with_0(new_hub):
     hub = new_hub().start()
-    hub.process.send_signal(2)
-    assert hub.process.wait(LIMIT) == 0, hub.tail()
+    process = hub.process
+    process.send_signal(signal.SIGINT)
+    assert process.wait(LIMIT) == 0, hub.tail()
 
 
 def test_data_directory_in_use_is_refused(new_hub):

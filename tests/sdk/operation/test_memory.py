@@ -13,6 +13,8 @@ from raw_link import ACCEPTED, TRANSFER
 from raw_message import message
 from raw_websocket import tls
 
+pytestmark = pytest.mark.usefixtures("one_process")
+
 MB = 1024 * 1024
 LARGE = 60_000
 # Much more than the memory limit of an authenticated connection plus the hub's other needs. Each attack sends more than
