@@ -9,12 +9,11 @@ from certificates import Certificate
 from feedback import Feedback
 from https_device import HttpsDevice
 from hub import Hub
-from programs import KINDS
+from programs import BY_NAME, KINDS
 from python_program import PythonProgram, storage
 from service import Service
 from waiting import until
 
-BY_NAME = {kind.name: kind for kind in KINDS}
 PYTHON = next(kind for kind in KINDS if kind.make is PythonProgram)
 
 

@@ -5,10 +5,8 @@ import itertools
 import time
 
 from agent import Agent
-from programs import KINDS
+from programs import BY_NAME
 from test_matrix_sessions import wait_for_disconnect
-
-BY_NAME = {kind.name: kind for kind in KINDS}
 
 
 def test_connection_is_closed_when_its_token_expires(new_hub):

@@ -7,10 +7,9 @@ import pytest
 
 import eventhub
 from each_client import each_client, outcomes, result
-from programs import KINDS, NODE, with_features
+from programs import BY_NAME, NODE, with_features
 from waiting import until
 
-BY_NAME = {kind.name: kind for kind in KINDS}
 # The Python SDK renews a token this many seconds before it expires.
 PYTHON_MARGIN = 120
 RENEWALS = 2

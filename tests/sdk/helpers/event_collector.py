@@ -1,6 +1,6 @@
 """Collects all events of a hub while the tests of one file run."""
 
-from eventhub import Receiver, last_numbers
+from eventhub import Receiver, client, close_all
 from waiting import until
 
 
@@ -8,7 +8,8 @@ class EventCollector:
     """Receives from the beginning of every partition."""
 
     def __init__(self, hub):
-        self.receivers = [Receiver(hub, partition) for partition in last_numbers(hub)]
+        with client(hub) as reader:
+            self.receivers = [Receiver(hub, partition) for partition in reader.get_partition_ids()]
 
     def wait_for(self, device_id, count):
         """Waits until a device has `count` events; returns them in log order."""
@@ -25,5 +26,4 @@ class EventCollector:
         return events
 
     def close(self):
-        for receiver in self.receivers:
-            receiver.close()
+        close_all(self.receivers)

@@ -4,6 +4,7 @@ import asyncio
 import base64
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from azure.eventhub import EventHubConsumerClient, TransportType
@@ -100,6 +101,18 @@ class Receiver:
         self.thread.join(LIMIT)
 
 
+def close_all(receivers):
+    """Closes receivers at the same time, because each needs up to a second."""
+    with ThreadPoolExecutor(len(receivers) + 1) as pool:
+        list(pool.map(Receiver.close, receivers))
+
+
+def try_to_receive(receiver):
+    """Returns a receiver once it has an event. Closes it and returns None if the hub refuses it."""
+    until(lambda: receiver.events or receiver.errors, f"an event or an error of partition {receiver.partition}")
+    return receiver.close() if receiver.errors else receiver
+
+
 @contextmanager
 def receiving(*arguments, **options):
     receiver = Receiver(*arguments, **options)
@@ -151,8 +164,7 @@ def read_all(hub, positions=None):
             assert not receiver.errors, receiver.errors
             found[partition] = [event for event in receiver.events if event["sequence"] <= end]
     finally:
-        for receiver in waiting.values():
-            receiver.close()
+        close_all(waiting.values())
     return found
 
 

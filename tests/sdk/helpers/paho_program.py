@@ -37,6 +37,7 @@ class PahoProgram:
         self.hub = identity.hub
         self.id = identity.id
         self.qos = qos
+        self.acknowledges = acknowledge
         self.rids = itertools.count(1)
         self.answers = queue.Queue()
         self.raw = Inbox(f"C2D message of {kind.name}")
@@ -54,7 +55,7 @@ class PahoProgram:
         if websocket:
             self.client.ws_set_options(path="/$iothub/websocket")
         if not acknowledge:
-            # paho sends a PUBACK when `on_message` returns. Suppress it.
+            # paho sends a PUBACK when `on_message` returns. Leave it to `settle`.
             self.client._send_puback = lambda mid: paho.MQTT_ERR_SUCCESS
         self.client.tls_set(self.hub.ca)
         self.client.username_pw_set(identity.user, identity.token())
@@ -62,7 +63,7 @@ class PahoProgram:
         self.client.on_disconnect = lambda *_: self.gone.set()
         self.client.on_subscribe = lambda _client, _data, _mid, granted: self.subscribed.put(list(granted))
         self.client.on_message = self.on_message
-        self.client.connect("localhost", 443 if websocket else 8883, keep_alive)
+        self.client.connect(self.hub.hostname, 443 if websocket else 8883, keep_alive)
         self.client.loop_start()
         assert self.connected.wait(LIMIT), "no CONNACK"
         if self.code:
@@ -126,8 +127,9 @@ class PahoProgram:
         return self.raw.empty()
 
     def settle(self, message, outcome="complete"):
-        # paho acknowledges messages automatically.
         assert outcome == "complete"
+        if not self.acknowledges:
+            paho.Client._send_puback(self.client, message["mid"])
 
     def request(self, topic, payload):
         """Sends a twin request; returns (status, version or None, body)."""

@@ -13,7 +13,7 @@ from messages import sendable
 from paho_program import PahoProgram
 from python_program import PythonProgram
 
-__all__ = ["KINDS", "Kind", "NodeError", "NodeProgram", "with_features"]
+__all__ = ["BY_NAME", "KINDS", "Kind", "NodeError", "NodeProgram", "with_features"]
 
 
 class NodeProgram:
@@ -77,6 +77,10 @@ class NodeProgram:
     def answer_methods(self):
         self.ask("methods", names=["echo", "silent", "reboot"])
 
+    def respond(self, payload):
+        """Answers the oldest call of the method `silent`."""
+        self.ask("respond", payload=payload)
+
     def upload(self, name, content):
         self.ask("upload", name=name, body=base64.b64encode(content).decode())
 
@@ -133,6 +137,7 @@ KINDS = [
     kind("paho-mqtt", PAHO, "MQTT", PahoProgram, "d2c", "c2d", "twin", "methods"),
     kind("paho-mqtt-ws", PAHO, "MQTT-WS", PahoProgram, "d2c", "c2d", "twin", "methods"),
 ]
+BY_NAME = {kind.name: kind for kind in KINDS}
 
 
 def with_features(*features):

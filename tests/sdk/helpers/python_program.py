@@ -42,6 +42,7 @@ class PythonProgram:
         self.raw = Inbox(f"C2D message of {kind.name}")
         self.desired = Inbox(f"desired notification of {kind.name}")
         self.calls = Inbox(f"method call of {kind.name}")
+        self.unanswered = []
         with open(self.hub.ca, encoding="ascii") as file:
             options = {
                 "server_verification_cert": file.read(), "websockets": kind.sdk_transport.endswith("-ws"),
@@ -96,12 +97,18 @@ class PythonProgram:
 
     def answer_methods(self):
         def on_call(request):
-            self.calls.put({"name": request.name, "payload": request.payload})
             answer = method_answer(request.name, request.payload)
+            if not answer:
+                self.unanswered.append(request)
+            self.calls.put({"name": request.name, "payload": request.payload})
             if answer:
                 self.client.send_method_response(MethodResponse(request.request_id, *answer))
 
         self.client.on_method_request_received = on_call
+
+    def respond(self, payload):
+        """Answers the oldest call of the method `silent`."""
+        self.client.send_method_response(MethodResponse(self.unanswered.pop(0).request_id, 200, payload))
 
     def upload(self, name, content):
         """Uploads a file as in the samples of the SDK; returns the client of the storage SDK."""

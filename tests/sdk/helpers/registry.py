@@ -44,10 +44,13 @@ class Registry:
         self.reused = threading.local()
         return self
 
+    def token(self):
+        return sas.token(self.hostname, self.key, self.policy)
+
     def request(self, method, path, body=None, headers=None, authorization=None):
         """Sends one request. `authorization` replaces the policy's token; "" omits the header."""
         if authorization is None:
-            authorization = sas.token(self.hostname, self.key, self.policy)
+            authorization = self.token()
         headers = {"Accept": "application/json", **(headers or {})}
         if authorization:
             headers["Authorization"] = authorization
@@ -56,7 +59,7 @@ class Registry:
             headers.setdefault("Content-Type", "application/json; charset=utf-8")
         separator = "&" if "?" in path else "?"
         connection = getattr(self.reused, "connection", None)
-        connection = connection or http.client.HTTPSConnection("localhost", 443, timeout=60, context=self.context)
+        connection = connection or http.client.HTTPSConnection(self.hostname, 443, timeout=60, context=self.context)
         if self.reused:
             self.reused.connection = connection
         try:

@@ -60,7 +60,7 @@ export function devices(emit) {
       if (options || transport === 'http') await client.setOptions({ ...options, ...polling });
       client.on('disconnect', () => emit({ event: 'disconnect', client: name }));
       client.on('error', (error) => emit({ event: 'error', client: name, message: `${error?.message ?? error}` }));
-      clients.set(name, { client, transport, tokens: new Map() });
+      clients.set(name, { client, transport, tokens: new Map(), unanswered: [] });
       await client.open();
     },
     async send(request) {
@@ -103,17 +103,20 @@ export function devices(emit) {
       twin.on(`properties.desired.${request.name}`, (value) => emit({ event: 'property', client: request.client, value }));
     },
     async methods(request) {
-      const { client } = find(request);
+      const { client, unanswered } = find(request);
       const listen = client instanceof ModuleClient ? client.onMethod.bind(client) : client.onDeviceMethod.bind(client);
       for (const name of request.names) {
         listen(name, async (call, response) => {
           emit({ event: 'method', client: request.client, name: call.methodName, payload: call.payload ?? null });
-          if (name === 'silent') return;
+          if (name === 'silent') return void unanswered.push(response);
           const payload = name === 'echo' ? call.payload : { method: call.methodName, got: call.payload ?? null };
           await response.send(call.payload?.status ?? 200, payload).catch((error) =>
             emit({ event: 'error', client: request.client, message: `${error}` }));
         });
       }
+    },
+    async respond(request) {
+      await find(request).unanswered.shift().send(200, request.payload);
     },
     async upload(request) {
       const bytes = Buffer.from(request.body, 'base64');

@@ -46,7 +46,7 @@ class Mqtt:
     async def open(cls, hub):
         """Opens a TLS connection to port 8883 without sending anything."""
         context = ssl.create_default_context(cafile=hub.ca)
-        return cls(*await asyncio.wait_for(asyncio.open_connection("localhost", 8883, ssl=context), LIMIT))
+        return cls(*await asyncio.wait_for(asyncio.open_connection(hub.hostname, 8883, ssl=context), LIMIT))
 
     @classmethod
     async def connect(cls, device, password=None, expect=0, client_id=None, user=None, will=None, **options):

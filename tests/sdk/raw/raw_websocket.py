@@ -16,7 +16,7 @@ async def tls(hub, port, certificate=None):
     context = ssl.create_default_context(cafile=hub.ca)
     if certificate:
         context.load_cert_chain(*certificate)
-    return await asyncio.wait_for(asyncio.open_connection("localhost", port, ssl=context), LIMIT)
+    return await asyncio.wait_for(asyncio.open_connection(hub.hostname, port, ssl=context), LIMIT)
 
 
 class WebSocket:
