@@ -52,11 +52,9 @@ class Cluster(HubFiles):
         self.network.heal()
         for machine in self.machines:
             machine.disk.heal()
-            machine.resume()
+            # After SIGTERM, each node would wait some seconds for another one to take its leaders.
             if machine.alive():
-                machine.process.terminate()
-        for machine in self.machines:
-            machine.stop()
+                machine.kill()
             machine.disk.unmount()
         self.balancer.stop()
         self.network.close()

@@ -26,9 +26,10 @@ IDLE_INTERVAL, BUSY_INTERVAL, SERVICE_INTERVAL = 40, 0.5, 0.7
 # Devices hold messages and method calls for a while, so that leaders move while these are open.
 HOLD_SECONDS = 0.8
 METHOD_SECONDS = 5
-CONNECT_SECONDS, ROAM_SECONDS, ROLL_CALL_SECONDS = 8, 3, 90
-# The devices that try to connect to one node at the same time. More would only cost processor time while it is down.
-HANDSHAKES = 20
+CONNECT_SECONDS, ROAM_SECONDS, ROLL_CALL_SECONDS = 30, 3, 90
+# The devices that try to connect to one node at the same time. On a busy machine, more would slow each other down until
+# all of them time out.
+HANDSHAKES = 5
 # The clock of a node may be days ahead.
 EXPIRY = 2_000_000_000
 COUNT = "SELECT connectionState, COUNT() AS devices FROM devices WHERE STARTSWITH(deviceId, 'fleet_') GROUP BY connectionState"

@@ -9,6 +9,7 @@ import shutil
 import ssl
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -161,12 +162,13 @@ def test_isolated_leader_refuses_and_closes_its_clients(cluster, device, receive
 
 def test_flapping_link_loses_nothing(cluster, device):
     cluster.network.flap(find_leader(cluster, device).number, down=1.2)
-    accepted = []
-    for number in range(40):
-        if send(device, str(number).encode()) == 204:
-            accepted.append(number)
-        # The messages must span several failures of the link.
-        time.sleep(0.15)
+    statuses = []
+    with ThreadPoolExecutor(40) as threads:
+        # The messages go to all nodes, and span several failures of the link.
+        for number in range(40):
+            statuses.append(threads.submit(send, device, str(number).encode(), cluster.machines[number % 3].address))
+            time.sleep(0.15)
+    accepted = [number for number, status in enumerate(statuses) if status.result() == 204]
     cluster.heal()
     cluster.until_whole("the link works again")
     assert len(accepted) > 10
