@@ -38,6 +38,8 @@ class Registry:
         self.policy = policy
         self.key = key
         self.hostname = hostname
+        # Single nodes have loopback addresses. Other names of a hub do not resolve.
+        self.address = hostname if hostname.startswith("127.") else "localhost"
 
     def reuse_connections(self):
         """Lets each thread keep its connection, which saves time in tests with thousands of requests."""
@@ -59,7 +61,7 @@ class Registry:
             headers.setdefault("Content-Type", "application/json; charset=utf-8")
         separator = "&" if "?" in path else "?"
         connection = getattr(self.reused, "connection", None)
-        connection = connection or http.client.HTTPSConnection(self.hostname, 443, timeout=60, context=self.context)
+        connection = connection or http.client.HTTPSConnection(self.address, 443, timeout=60, context=self.context)
         if self.reused:
             self.reused.connection = connection
         try:
