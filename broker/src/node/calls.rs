@@ -141,8 +141,8 @@ messages! {
         2 time: u64,
         /// The id of the newest running backup, which may need the files of deleted blobs.
         3 backup: Option<u64>,
-        /// The history of the hub's clock, or null.
-        4 clock_history: serde_json::Value,
+        /// The history of the hub's clock, while the hub runs on the leader.
+        4 clock_history: Option<serde_json::Value>,
         /// The keys of TLS session tickets, in hexadecimal.
         5 ticket_keys: Vec<String>,
     }
@@ -301,4 +301,16 @@ pub(super) fn read<C: Call>(body: Bytes) -> Result<C, String> {
 /// Encodes the answer to a call.
 pub(super) fn answer<C: Call>(answer: &C::Answer) -> Result<Bytes, String> {
     Ok(wire::encode(answer).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_of_older_nodes_need_only_their_first_fields() {
+        let status = wire::encode(&(serde_json::json!({}), 5_u64));
+        assert_eq!(wire::decode::<HubStatus>(status.into()).unwrap().time, 5);
+        assert_eq!(wire::decode::<Report>(Bytes::new()).unwrap(), Report::default());
+    }
 }

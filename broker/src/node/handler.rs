@@ -35,7 +35,7 @@ impl Handler for Cluster {
                 cluster: Value::clone(&self.status.load()),
                 time: clock::now().0,
                 backup: self.backups.ids().pop(),
-                clock_history: clock::history().map_or(Value::Null, |history| history.to_json()),
+                clock_history: clock::history().map(|history| history.to_json()),
                 ticket_keys: self.tickets.current().iter().map(hex::encode).collect(),
             }),
             Announce::METHOD => {

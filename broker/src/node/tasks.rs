@@ -306,8 +306,8 @@ async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::V
     cluster.keep_files_for_backup(status.backup);
     // This node may lead next.
     clock::follow(&[NodeClock { time: UnixMs(status.time), is_synchronized: false }]);
-    if cluster.is_spread() && !status.clock_history.is_null() {
-        clock::adopt(ClockHistory::from_json(&status.clock_history));
+    if let Some(history) = status.clock_history.filter(|_| cluster.is_spread()) {
+        clock::adopt(ClockHistory::from_json(&history));
     }
     let keys = status.ticket_keys.iter().filter_map(|key| hex::decode(key).ok()?.try_into().ok());
     cluster.tickets.adopt(keys.collect());
