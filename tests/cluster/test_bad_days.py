@@ -160,6 +160,20 @@ def test_isolated_leader_refuses_and_closes_its_clients(cluster, device, receive
     asyncio.run(run())
 
 
+def test_nodes_stay_ready_when_a_link_of_the_system_leader_is_cut(cluster):
+    former = cluster.leader()
+    cut_off, middle = cluster.others(former)
+    cluster.network.cut(former.number, cut_off.number)
+    cluster.network.cut(cut_off.number, former.number)
+
+    def is_repaired():
+        assert [machine.admin("/health/ready")[0] for machine in (former, cut_off, middle)] == [200] * 3
+        return set(cluster.leaders([cut_off, middle])) == {middle}
+
+    until(is_repaired, f"node {middle.number} leads all partitions")
+    assert cluster.command("node", "can-stop", middle.number, machine=middle, check=False).returncode == 1
+
+
 def test_flapping_link_loses_nothing(cluster, device):
     cluster.network.flap(find_leader(cluster, device).number, down=1.2)
     statuses = []

@@ -81,7 +81,7 @@ pub struct PartitionArgs {
 /// Subcommands of `partition`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum PartitionCommand {
-    /// Make a node the leader of a partition. The hub leaves it there for 10 minutes, and moves others to stay balanced
+    /// Make a node the leader of a partition. The hub leaves it there for at least 30 s, and moves others to stay balanced
     Transfer(TransferArgs),
 }
 

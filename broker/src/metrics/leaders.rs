@@ -16,7 +16,7 @@ pub(super) fn describe() {
     for outcome in ["resumed", "closed", "timeout"] {
         counter!(RESUMED, "outcome" => outcome).increment(0);
     }
-    for reason in ["unfit", "unreachable", "balance"] {
+    for reason in ["unfit", "unreachable", "operator", "balance"] {
         counter!(MOVES, "reason" => reason).increment(0);
     }
     count_sent(0);
@@ -32,6 +32,7 @@ pub(crate) fn count_move(reason: MoveReason) {
     let reason = match reason {
         MoveReason::Unfit => "unfit",
         MoveReason::Unreachable => "unreachable",
+        MoveReason::Operator => "operator",
         MoveReason::Balance => "balance",
     };
     counter!(MOVES, "reason" => reason).increment(1);

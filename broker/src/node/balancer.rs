@@ -29,6 +29,8 @@ pub(super) struct Balancer(BTreeMap<u64, History>);
 #[derive(Default)]
 struct History {
     was_fit: bool,
+    /// A node learns of the end of its draining a moment later. That must not look like a bad disk.
+    was_draining: bool,
     /// When it counts as steady, if it stays fit.
     steady_at: Option<Instant>,
     /// Since when it answers without a hub.
@@ -56,7 +58,7 @@ impl Balancer {
                 group: GroupId(*group),
                 leader: NodeId(leader),
                 successors: to_ids(&lead.successors),
-                is_pinned: membership.is_pinned(*group, leader, clock::now()),
+                pin: membership.find_pin(*group, clock::now()),
             })
         });
         let leads: Vec<Lead> = leads.collect();
@@ -92,9 +94,10 @@ impl History {
     ) -> Option<NodeCondition> {
         let is_willing = report.is_some_and(|it| !is_draining && !it.stopping && !it.is_reluctant);
         let can_lead = is_willing && report.is_some_and(|it| it.has_hub);
+        let is_drained = std::mem::replace(&mut self.was_draining, is_draining) || is_draining;
         let wait = match report {
             _ if can_lead => self.steady_at.is_none().then_some(NEW_TIME),
-            Some(it) if it.is_reluctant && !is_draining && !it.stopping => Some(DISK_TIME),
+            Some(it) if it.is_reluctant && !is_drained && !it.stopping => Some(DISK_TIME),
             _ => Some(if self.was_fit { RETURN_TIME } else { NEW_TIME }),
         };
         self.steady_at = self.steady_at.max(wait.map(|wait| now + wait));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -23,6 +23,9 @@ use crate::frontends::http::{ClusterCommand, ClusterControl, ClusterReply};
 
 /// Time for the response before the system partition moves to another node.
 const RESPONSE_TIME: Duration = Duration::from_millis(100);
+/// Time for which a transfer waits for a leader and for its successor. A leader that has just taken over knows none yet.
+const SUCCESSOR_TIME: Duration = Duration::from_secs(2);
+const SUCCESSOR_CHECK: Duration = Duration::from_millis(100);
 
 /// The nodes of the hub, for the HTTPS frontend.
 pub(super) struct Control(pub(super) Arc<Cluster>);
@@ -97,9 +100,11 @@ async fn drain(
     if draining && node == cluster.node && !cluster.has_successor() {
         return refuse(format!("node {} is the only one that can lead", node.0));
     }
+    let does_answer = cluster.report_of(node).await.is_some();
     cluster
         .change(|membership| match membership.drain(node, draining, stops) {
-            Some(changed) => Ok(changed),
+            Some(changed) if does_answer => Ok(changed),
+            Some(_) => refuse(format!("node {} does not answer", node.0)),
             None => refuse(format!("the hub has no node {}", node.0)),
         })
         .await?;
@@ -112,9 +117,9 @@ async fn drain(
             }
         });
     } else if let Some(peers) = cluster.peers.get()
-        && let Err(error) = calls::call(peers, node, &SetDraining { draining }).await
+        && calls::call(peers, node, &SetDraining { draining }).await.is_err()
     {
-        return refuse(format!("node {} does not answer: {error}", node.0));
+        return Err(HubError::OutcomeUnknown);
     }
     Ok(json!({}))
 }
@@ -128,24 +133,23 @@ fn check_partition(cluster: &Cluster, partition: u32) -> Result<(), HubError> {
 
 async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<Value, HubError> {
     check_partition(cluster, partition)?;
-    let (membership, _) = cluster.membership().map_err(internal_error)?.ok_or(HubError::Busy)?;
-    let reports = cluster.reports(&membership).await;
-    let statuses = cluster.statuses();
-    // With leaders together, all partitions follow the system partition.
-    let moving =
-        if cluster.is_spread() { &statuses[partition as usize..][..1] } else { &statuses[..] };
-    check_successor(&membership, &reports, moving, to)?;
-    let (group, status) = &moving[0];
-    let lead = status::find_lead(&reports, *group, status);
-    let from = NodeId(lead.ok_or(HubError::NoLeader { partition })?.0);
-    if *group > 0 {
+    let started = Instant::now();
+    let (group, from) = loop {
+        match prepare_transfer(cluster, partition, to).await {
+            Err(_) if started.elapsed() < SUCCESSOR_TIME => {
+                tokio::time::sleep(SUCCESSOR_CHECK).await
+            }
+            prepared => break prepared?,
+        }
+    };
+    if group > 0 {
         let pin = cluster.change(|hub: &mut Membership| {
             hub.pin(partition, to.0, clock::now());
             Ok::<_, HubError>(true)
         });
         pin.await?;
     }
-    let call = TransferLeader { group: *group, to: to.0 };
+    let call = TransferLeader { group, to: to.0 };
     let cluster = cluster.clone();
     tokio::spawn(async move {
         if call.group == 0 {
@@ -158,6 +162,24 @@ async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<
         }
     });
     Ok(json!({}))
+}
+
+/// Returns the partition that must move, and its leader.
+async fn prepare_transfer(
+    cluster: &Cluster,
+    partition: u32,
+    to: NodeId,
+) -> Result<(u32, NodeId), HubError> {
+    let (membership, _) = cluster.membership().map_err(internal_error)?.ok_or(HubError::Busy)?;
+    let reports = cluster.reports(&membership).await;
+    let statuses = cluster.statuses();
+    // With leaders together, all partitions follow the system partition.
+    let moving =
+        if cluster.is_spread() { &statuses[partition as usize..][..1] } else { &statuses[..] };
+    check_successor(&membership, &reports, moving, to)?;
+    let (group, status) = &moving[0];
+    let lead = status::find_lead(&reports, *group, status);
+    Ok((*group, NodeId(lead.ok_or(HubError::NoLeader { partition })?.0)))
 }
 
 /// Refuses a node that cannot take over these partitions at once.

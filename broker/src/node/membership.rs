@@ -24,7 +24,7 @@ pub(super) const NODES_MAX: usize = 3;
 const SERIALS_LOST_MAX: u32 = 10_000;
 
 /// Time for which a leader stays where an operator has moved it.
-const PIN_MS: u64 = 10 * 60_000;
+const PIN_MS: u64 = 30_000;
 /// Id of the only document of its kind.
 pub(super) const DOCUMENT: &str = "cluster";
 
@@ -134,7 +134,9 @@ impl Membership {
     /// Takes over the address and the zone with which a node started. Returns whether the document changed.
     pub(super) fn announce(&mut self, node: NodeId, address: &str, zone: &str) -> bool {
         let Some(entry) = self.nodes.get_mut(&node.0) else { return false };
-        let changed = entry.address != address || entry.zone != zone || entry.draining;
+        // The node must get its share of the leaders again.
+        let had_pins = !std::mem::take(&mut self.pins).is_empty();
+        let changed = entry.address != address || entry.zone != zone || entry.draining || had_pins;
         entry.address = address.to_owned();
         entry.zone = zone.to_owned();
         // A restart ends the draining.
@@ -169,8 +171,8 @@ impl Membership {
         self.pins.insert(partition, (node, now.0 + PIN_MS));
     }
 
-    pub(super) fn is_pinned(&self, partition: u32, leader: u64, now: UnixMs) -> bool {
-        self.pins.get(&partition).is_some_and(|(node, until)| *node == leader && *until > now.0)
+    pub(super) fn find_pin(&self, partition: u32, now: UnixMs) -> Option<NodeId> {
+        self.pins.get(&partition).filter(|(_, until)| *until > now.0).map(|(node, _)| NodeId(*node))
     }
 
     /// Hands out a serial number, which is never used again.

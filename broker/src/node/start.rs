@@ -43,6 +43,8 @@ use crate::partition::{PartitionMachine, Watermarks};
 
 /// Time after the end of its lease for which a node stays ready, so that an election does not take all nodes out of service.
 const ELECTION_TIME: Duration = Duration::from_secs(1);
+/// The same while the node hears other leaders. If its link to the system leader is cut, that leader moves within this time.
+const REPAIR_TIME: Duration = Duration::from_secs(4);
 
 /// A node after its start.
 pub(super) struct Started {
@@ -87,13 +89,15 @@ impl Admin {
         if is_served {
             self.was_served.store(true, Ordering::Relaxed);
         }
+        let knows_leader = partitions.iter().any(|(_, it)| it.leadership.leader.is_some());
+        let patience = if knows_leader { REPAIR_TIME } else { ELECTION_TIME };
         status::not_ready(
             &partitions,
             self.has_caught_up.load(Ordering::Relaxed),
             self.may_be_ready.load(Ordering::Relaxed)
                 && (is_served || !is_here && self.was_served.load(Ordering::Relaxed)),
             cluster.is_stopping.load(Ordering::Relaxed),
-            cluster.is_spread() && is_served && cluster.condition.lease.overdue() < ELECTION_TIME,
+            cluster.is_spread() && is_served && cluster.condition.lease.overdue() < patience,
         )
     }
 

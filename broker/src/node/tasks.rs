@@ -205,7 +205,8 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
             None => None,
         };
         let is_waiting = current.is_none() || cluster.is_spread() && !cluster.link_entry.is_open();
-        if let Some(current) = current.or_else(|| local_status(&cluster)) {
+        let current = if current.is_some() { current } else { local_status(&cluster).await };
+        if let Some(current) = current {
             cluster.status.store(Arc::new(current));
         }
         tokio::time::sleep(if is_waiting { ROUND / 5 } else { ROUND }).await;
@@ -284,6 +285,10 @@ async fn reconcile(
 /// node leads.
 async fn follow(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
     let current = fetch_status(cluster, leader).await;
+    if let Some(current) = &current {
+        // At once, because the reports take a second while a node is paused.
+        cluster.status.store(Arc::new(current.clone()));
+    }
     let Ok(Some((membership, _))) = cluster.membership() else { return current };
     let leads = cluster.partitions().iter().any(|partition| partition.led_term().is_some());
     if !leads && !cluster.is_spread() {
@@ -314,9 +319,9 @@ async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::V
     status.cluster.is_object().then_some(status.cluster)
 }
 
-/// The state of the cluster without the reports of other nodes.
-fn local_status(cluster: &Cluster) -> Option<serde_json::Value> {
+/// The state of the cluster while the system leader does not tell it.
+async fn local_status(cluster: &Cluster) -> Option<serde_json::Value> {
     let (membership, _) = cluster.membership().ok()??;
-    let reports = [(cluster.node.0, cluster.report())].into();
+    let reports = cluster.reports(&membership).await;
     Some(status::cluster(false, &membership, &reports, &cluster.statuses()))
 }

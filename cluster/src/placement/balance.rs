@@ -33,8 +33,8 @@ pub struct Lead {
     pub leader: NodeId,
     /// Other nodes whose replicas vote and have nearly all entries.
     pub successors: Vec<NodeId>,
-    /// An operator has chosen this leader. It moves only if its node must not lead.
-    pub is_pinned: bool,
+    /// The leader that an operator has chosen. The partition goes there and stays, unless that node must not lead.
+    pub pin: Option<NodeId>,
 }
 
 /// Why a leader moves.
@@ -44,6 +44,8 @@ pub enum MoveReason {
     Unfit,
     /// Its node and another running node cannot reach each other.
     Unreachable,
+    /// An operator has chosen another node.
+    Operator,
     /// Its node leads more partitions than another one.
     Balance,
 }
@@ -74,6 +76,10 @@ pub fn balance(nodes: &[NodeCondition], leads: &[Lead]) -> Vec<Move> {
             && let Some(to) = plan.choose_successor(lead, |_| true)
         {
             plan.add(lead, to, reason);
+        } else if let Some(to) =
+            plan.choose_successor(lead, |node| node.is_steady && lead.pin == Some(node.node))
+        {
+            plan.add(lead, to, MoveReason::Operator);
         }
     }
     if plan.moves.is_empty() {
@@ -134,7 +140,7 @@ impl Plan<'_> {
     fn find_balancing_move<'l>(&self, leads: &'l [Lead]) -> Option<(&'l Lead, NodeId)> {
         let movable = leads.iter().filter(|lead| {
             lead.group != GroupId(0)
-                && !lead.is_pinned
+                && lead.pin != Some(lead.leader)
                 && self.condition(lead.leader).is_some()
                 && self.moves.iter().all(|it| it.group != lead.group)
         });

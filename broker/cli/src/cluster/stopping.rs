@@ -120,6 +120,11 @@ pub(super) fn obstacle(status: &Value, node: u64) -> Option<String> {
         return None;
     }
     let staying = nodes_that_stay(status, node);
+    let mut others = list(&status["nodes"]).filter(|it| it["id"] != node);
+    let stays = |other: &u64| *other != node && staying.contains(other);
+    if others.any(|it| ids(&it["unreachable"]).iter().any(stays)) {
+        return Some("the other nodes cannot reach each other".into());
+    }
     let without_majority = list(&status["partitions"]).find_map(|partition| {
         let voters = ids(&partition["replicas"]);
         let behind = ids(&partition["behind"]);
@@ -182,6 +187,14 @@ mod tests {
         ] {
             assert_eq!(obstacle(&status, node).is_none(), can, "{node} of {status}");
         }
+    }
+
+    #[test]
+    fn the_node_between_the_ends_of_a_cut_link_cannot_stop() {
+        let mut status = hub(&[UP, UP, UP], &[1, 2, 3], &[]);
+        status["nodes"][0]["unreachable"] = json!([2]);
+        status["nodes"][1]["unreachable"] = json!([1]);
+        assert_eq!([1, 2, 3].map(|node| obstacle(&status, node).is_none()), [true, true, false]);
     }
 
     #[test]

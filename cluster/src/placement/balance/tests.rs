@@ -23,7 +23,7 @@ fn leads(leaders: &[u64]) -> Vec<Lead> {
         group: GroupId(group),
         leader: NodeId(*leader),
         successors: others(*leader),
-        is_pinned: false,
+        pin: None,
     });
     leads.collect()
 }
@@ -95,7 +95,7 @@ fn leaders_leave_both_ends_of_a_cut_link() {
     cut(&mut nodes, 1, 2);
     cut(&mut nodes, 2, 1);
     let mut leads = leads(&[1, 1, 2, 2, 3, 3]);
-    leads[2].is_pinned = true;
+    leads[2].pin = Some(NodeId(2));
     // Node 1 plans, and has no report of node 2.
     assert_eq!(settle(&[nodes[0].clone(), nodes[2].clone()], &mut leads).0, [0, 2, 4]);
     assert_eq!(settle(&nodes, &mut leads).0, [0, 0, 6]);
@@ -113,10 +113,18 @@ fn a_dead_node_is_no_cut_link() {
 #[test]
 fn pinned_leaders_stay_and_others_make_room() {
     let mut leads = leads(&[1, 2, 2, 2, 3, 1]);
-    leads[2].is_pinned = true;
-    leads[3].is_pinned = true;
+    leads[2].pin = Some(NodeId(2));
+    leads[3].pin = Some(NodeId(2));
     assert_eq!(settle(&nodes(), &mut leads), ([2, 2, 2], 1));
     assert_eq!(leads[1].leader, NodeId(3));
+}
+
+#[test]
+fn a_leader_that_has_missed_its_pin_goes_there() {
+    let mut leads = leads(&[1, 1, 2, 2, 3, 3]);
+    leads[2].pin = Some(NodeId(3));
+    assert_eq!(settle(&nodes(), &mut leads), ([2, 2, 2], 2));
+    assert_eq!(leads[2].leader, NodeId(3));
 }
 
 #[test]

@@ -39,7 +39,7 @@ groups:
         expr: |
           max by (job) (ironhub_partitions_leading) - on (job) group_right ironhub_partitions_leading > 1
             and on (job, instance) ironhub_connections_open > 0
-        # A leader stays for 10 minutes where an operator has moved it.
+        # Longer than a rolling upgrade usually takes.
         for: 20m
         labels: {severity: warning}
         annotations:
