@@ -83,3 +83,18 @@ def test_job_updates_each_twin_once(hub, move):
         return is_interrupted
 
     repeat_until_interrupted(move, attempt)
+
+
+def test_import_updates_each_twin_once(hub, move):
+    def attempt(run, count):
+        client, uri = container(hub.at(3))
+        import_lines(hub.at(3), [{"id": f"{run}-{n}", "tags": {"run": run}} for n in range(count)])
+        lines = [{"id": f"{run}-{n}", "importMode": "updateTwin", "tags": {"run": run}, "properties": {"desired": {"on": 1}}} for n in range(count)]
+        client.upload_blob("devices.txt", "\n".join(map(json.dumps, lines)).encode())
+        job_id = create(hub.at(2), type="import", inputBlobContainerUri=uri, outputBlobContainerUri=uri)["jobId"]
+        job, is_interrupted = interrupt(move, f"/jobs/{job_id}", lambda job: job["progress"])
+        assert (job["status"], job["failedCount"]) == ("completed", 0), job
+        assert [line["properties"]["desired"]["$version"] for line in export(hub.at(2), client, uri, run)] == [2] * count
+        return is_interrupted
+
+    repeat_until_interrupted(move, attempt)

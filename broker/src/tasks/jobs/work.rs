@@ -29,7 +29,7 @@ const TWINS_UNDER_WAY_MAX: usize = 256;
 const METHODS_UNDER_WAY_MAX: usize = 1024;
 /// Delay before a job retries targets that were refused because the hub was busy.
 const RETRY: Duration = Duration::from_secs(1);
-/// Maximum attempts to store the result of a method. After that, its outcome is unknown.
+/// Maximum attempts to store the start or the result of a method. After that, its outcome is unknown.
 const UPDATE_ATTEMPTS_MAX: u32 = 10;
 
 /// Processes a job from its current state to its end. If the node stops, the state of the job does not change.
@@ -213,7 +213,7 @@ async fn pass(router: &Router, job: &Job, partition: u32, stopped: &watch::Recei
                     router.call(UpdateTwinOfJob { job, identity, twin }).await
                 }
                 JobAction::DeviceMethod(call) => {
-                    call_method(router, &job.id, &identity, call).await
+                    call_method(router, &job.id, &identity, call, stopped).await
                 }
             };
             if let Err(error) = done {
@@ -234,14 +234,37 @@ async fn open_rows(
     router.call(ListUnfinished { partition, job, after, max: JOB_ROWS_AT_ONCE }).await
 }
 
+/// Returns whether this runner has started the row. If the outcome stayed unknown, the next pass would fail a device that was
+/// never called.
+async fn start_row(
+    router: &Router,
+    id: &JobId,
+    identity: &IdentityId,
+    stopped: &watch::Receiver<bool>,
+) -> Result<bool, HubError> {
+    let mut may_have_started = false;
+    for _ in 0..UPDATE_ATTEMPTS_MAX {
+        match update_row(router, id, identity, DeviceJobUpdate::Start).await {
+            // Only a cancellation can have changed the row instead.
+            Ok(has_changed) => return Ok(has_changed || may_have_started && !*stopped.borrow()),
+            Err(HubError::OutcomeUnknown) => may_have_started = true,
+            Err(HubError::NoLeader { .. } | HubError::Busy) if may_have_started => {}
+            Err(error) => return Err(error),
+        }
+        tokio::time::sleep(RETRY / 4).await;
+    }
+    Err(HubError::OutcomeUnknown)
+}
+
 /// The start of the call is stored before the device receives it, so no method is called twice.
 async fn call_method(
     router: &Router,
     id: &JobId,
     identity: &IdentityId,
     call: &MethodCall,
+    stopped: &watch::Receiver<bool>,
 ) -> Result<(), HubError> {
-    if !update_row(router, id, identity, DeviceJobUpdate::Start).await? {
+    if !start_row(router, id, identity, stopped).await? {
         return Ok(());
     }
     let answer =

@@ -148,16 +148,15 @@ async fn carry_out_one(
 ) -> Result<Option<HubError>, Stop> {
     loop {
         let operation = item.operation.clone();
+        if may_be_done && work.router.call(IsImported { operation: operation.clone() }).await? {
+            return Ok(None);
+        }
         match work.router.call(ImportIdentity { operation }).await {
             Ok(()) => return Ok(None),
             Err(HubError::ShuttingDown) => return Err(Stop::Interrupted),
             Err(HubError::OutcomeUnknown) => may_be_done = true,
             Err(error) if is_temporary(&error) => {}
-            Err(error) => {
-                let operation = item.operation.clone();
-                let is_applied = may_be_done && work.router.call(IsImported { operation }).await?;
-                return Ok((!is_applied).then_some(error));
-            }
+            Err(error) => return Ok(Some(error)),
         }
         work.wait().await?;
     }

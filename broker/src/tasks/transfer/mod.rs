@@ -215,7 +215,8 @@ fn blob_name(name: &str) -> Result<BlobName, Stop> {
 
 fn of_blob(name: &str) -> impl Fn(BlobError) -> Stop + '_ {
     move |error| {
-        let stop = if matches!(error, BlobError::Busy) { Stop::Unavailable } else { Stop::Failed };
+        let may_return = matches!(error, BlobError::Busy | BlobError::Unavailable(_));
+        let stop = if may_return { Stop::Unavailable } else { Stop::Failed };
         stop(format!("the blob {name:?}: {error}"))
     }
 }

@@ -1,8 +1,7 @@
 //! Detects items that have already been applied.
 //!
-//! After a restart of its node, an import cannot know whether its last items were applied, so it applies them again. If
-//! an item fails now, for example because the device exists, the import checks whether the registry already is in the
-//! requested state.
+//! After the loss of a leader, an import cannot know whether its last items were applied. It skips those for which the
+//! registry already is in the requested state.
 
 use super::{RegistryOperation, TwinImport};
 use crate::auth::SymmetricKeys;

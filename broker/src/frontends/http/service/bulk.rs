@@ -4,6 +4,7 @@
 use hyper::StatusCode;
 use hyper::header::{HeaderName, HeaderValue};
 use ironhub_api::requests::registry::{ChangeRegistry, RegenerateKeys};
+use ironhub_domain::HubError;
 use ironhub_domain::limits::{BULK_JSON_BYTES_MAX, REGENERATE_JSON_BYTES_MAX};
 use ironhub_domain::registry::{RegenerateRequest, bulk};
 
@@ -49,6 +50,10 @@ async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply,
     let items = bulk::parse(&text)?;
     drop(text);
     let faults = context.router.call(ChangeRegistry { items }).await?;
+    // Status 400 would claim that these items are wrong, and have changed nothing.
+    if let Some(fault) = faults.iter().find(|it| is_caused_by_leader(&it.error)) {
+        return Err(fault.error.clone().into());
+    }
     let mut reply = json_reply(&bulk::result_json(&faults));
     if !faults.is_empty() {
         *reply.status_mut() = StatusCode::BAD_REQUEST;
@@ -56,6 +61,10 @@ async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply,
         reply.headers_mut().insert(BULK_ERROR_CODE, BULK_FAILED);
     }
     Ok(reply)
+}
+
+fn is_caused_by_leader(error: &HubError) -> bool {
+    matches!(error, HubError::OutcomeUnknown | HubError::NoLeader { .. } | HubError::ShuttingDown)
 }
 
 /// `POST /devices/keys/regenerate`: always returns 200. The body contains the devices with new keys, and the errors.
