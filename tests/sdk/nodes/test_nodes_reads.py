@@ -10,12 +10,17 @@ from pathlib import Path
 import pytest
 
 import eventhub
+import sas
 from chosen_nodes import NUMBERS, ChosenNodesHub, on_node
 from mqtt import Mqtt, packet, text
+from raw_amqp import Amqp
+from raw_device import Cbs
 from raw_events import Consumer
+from raw_message import message
 from registry import Registry
 from routing import health, put, route, send, webhook_routing
 from test_query import Identity
+from three_nodes import leader
 from waiting import LIMIT, until
 
 HUB = ChosenNodesHub
@@ -222,3 +227,22 @@ def test_all_nodes_present_the_certificate_of_a_new_authority(hub, device):
             return False
 
     until(lambda: all(map(is_trusted, NUMBERS)), "the new certificate on all nodes")
+
+
+async def test_paused_node_accepts_no_message_of_a_policy_that_was_deleted_meanwhile(hub, device):
+    number = until(lambda: leader(hub.nodes, 0), "a leader of partition 0").number
+    paused, registry = number % 3 + 1, hub.at(number).registry
+    key = registry.request("PUT", "/policies/paused", {"rights": "ServiceConnect"}).json["primaryKey"]
+    connection = await Amqp.connect(hub.at(paused))
+    session = await connection.begin()
+    host = hub.at(paused).hostname
+    assert await (await Cbs.open(session)).put(host, sas.token(host, key, "paused")) == 200
+    sender = await session.sender("/messages/devicebound")
+    await sender.send(message(b"before", to=f"/devices/{device.id}/messages/devicebound"))
+    with hub.pause(paused):
+        assert registry.request("DELETE", "/policies/paused").status == 204
+        sent = sender.transfer(message(b"after", to=f"/devices/{device.id}/messages/devicebound"))
+    await asyncio.wait_for(asyncio.gather(sent, return_exceptions=True), LIMIT)
+    # Ordered behind everything that this node has accepted for the device.
+    assert hub.at(paused).registry.request("POST", f"/devices/{device.id}/messages/deviceBound", b"last").status == 204
+    assert registry.queued(device.id) == 2

@@ -79,6 +79,8 @@ pub(super) struct ClientConnection<S> {
     pub(super) review_due: Option<Instant>,
     /// When to detach redirected receivers that have not granted credit.
     pub(super) redirect_due: Option<Instant>,
+    /// Set while input waits for the facts of the hub: when to look again.
+    pub(super) facts_due: Option<Instant>,
     /// When the next token expires.
     pub(super) tokens_end: Option<UnixMs>,
     /// Exists after the first token of a policy.
@@ -119,6 +121,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             token_due: None,
             review_due: None,
             redirect_due: None,
+            facts_due: None,
             tokens_end: None,
             revocations: None,
             close_reason: None,
@@ -226,7 +229,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let flushed = self.connection.output().is_empty() && self.socket.is_flushed();
         self.devices.confirm_desired(flushed, self.raw_socket);
         let now = self.now();
-        while let Some(event) = self.connection.poll(&mut self.socket.input, now) {
+        let may_read = self.check_facts();
+        while may_read && let Some(event) = self.connection.poll(&mut self.socket.input, now) {
             self.on_event(event);
         }
         self.check_deadlines();
@@ -318,7 +322,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             || self.devices.is_full()
             || self.services.as_ref().is_some_and(|services| services.is_full());
         self.devices.reading = false;
-        if !full && !self.connection.is_closed() {
+        if !full && self.facts_due.is_none() && !self.connection.is_closed() {
             self.devices.reading = self.socket.poll_read(cx)?;
             moved |= self.devices.reading;
             // There may be more data.
@@ -375,7 +379,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         }
         let services = self.services.as_ref().and_then(|services| services.due());
         let devices = self.devices.deadline();
-        let own = [self.review_due, self.redirect_due];
+        let own = [self.review_due, self.redirect_due, self.facts_due];
         let dues = [self.socket.stalls_at(), devices, services].into_iter().chain(own);
         for due in dues.flatten() {
             deadline = deadline.min(due);

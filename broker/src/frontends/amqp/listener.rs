@@ -27,8 +27,9 @@ where
     let peer = peer.into();
     let mut connection = Box::new(ClientConnection::new(stream, peer.clone(), context));
     async move {
-        // Without contact to the majority, requests fail later with their own errors.
-        let _ = connection.context.options.router.wait_for_facts().await;
+        if connection.context.options.router.wait_for_facts().await.is_err() {
+            return tracing::debug!(%peer, "AMQP connection closed: no contact with the majority");
+        }
         let ended = connection.run().await;
         tracing::debug!(%peer, reason = %ended, "AMQP connection closed");
         connection.record_end(&ended);

@@ -26,6 +26,8 @@ use crate::router::request::Credentials;
 
 /// Interval for checking the tokens of devices without links.
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
+/// Interval for checking whether the node has the facts of the hub again.
+const FACTS_CHECK: Duration = Duration::from_millis(50);
 
 /// Resolves when shared access policies have changed, and returns the receiver for the next change.
 pub(super) type Revocations = Pin<Box<dyn Future<Output = Option<watch::Receiver<u64>>>>>;
@@ -200,6 +202,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
             }
         }
+    }
+
+    /// Returns whether input may be processed. This node authorizes services itself, and its policies may be outdated after
+    /// a pause, or without contact to the majority. Devices are authorized by their leaders.
+    pub(super) fn check_facts(&mut self) -> bool {
+        let must_wait = !self.context.options.router.leader().has_facts()
+            && self.connection.is_open()
+            && (self.services.is_some() || !self.devices.any_open());
+        self.facts_due = must_wait.then(|| Instant::now() + FACTS_CHECK);
+        !must_wait
     }
 
     /// Whether there is a valid token, or an open device that does not need one.

@@ -25,6 +25,8 @@ use crate::router::request::{Connected, Credentials};
 
 /// Interval for checking the credentials of a running request again.
 pub const REVIEW_EVERY: Duration = Duration::from_secs(1);
+/// Time until the first check. A request may delete the key of its own token, and then waits up to 1.6 s for a failed node.
+const FIRST_REVIEW_AFTER: Duration = Duration::from_millis(1900);
 
 /// Checks that the request may access `path` with `permission`: its token must be signed with the key of a shared
 /// access policy, be valid for the hub, and have a scope that includes the path. Tokens of devices are refused.
@@ -122,16 +124,15 @@ pub fn policy(headers: &HeaderMap, router: &Router, now: UnixMs) -> Option<Strin
 }
 
 /// Returns when the policy of the token has lost the key or a permission. `before` are the policies at the time
-/// `began`. Requests that take less than [`REVIEW_EVERY`] are not affected, because a request may delete the key of its
-/// own token.
+/// `began`. Requests that take less than [`FIRST_REVIEW_AFTER`] are not affected.
 pub async fn wait_for_revocation(
     headers: &HeaderMap,
     router: &Router,
     mut before: Arc<PolicySet>,
     began: UnixMs,
 ) {
+    tokio::time::sleep(FIRST_REVIEW_AFTER).await;
     loop {
-        tokio::time::sleep(REVIEW_EVERY).await;
         let policies = router.policies();
         if !Arc::ptr_eq(&before, &policies)
             && let Ok(principal) = principal(headers, router.hub_host(), &before, began)
@@ -140,6 +141,7 @@ pub async fn wait_for_revocation(
             return;
         }
         before = policies;
+        tokio::time::sleep(REVIEW_EVERY).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides which receivers can read a partition in the same consumer group at the same time (service-protocols.md 4.6).
 //!
 //! The table is in the memory of the partition's leader. A new leader starts with an empty one, and the nodes register their
-//! receivers again. The order of their first admission decides, so a late registration never evicts a newer receiver.
+//! receivers again. The order of their first admission decides, so a late registration never replaces a newer epoch.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -14,12 +14,12 @@ use tokio::sync::oneshot;
 
 use crate::defects::Defect;
 use crate::leader::Leader;
-use crate::leader::calls::HANDOVER_TIME;
+use crate::leader::calls::{HANDOVER_TIME, LEADER_TIME};
 
 /// Time for which the place of a new receiver is kept until its node holds it.
 const RESERVATION_TIME: Duration = Duration::from_secs(2);
 
-/// Time in which the leader learns that a receiver on another node has just closed.
+/// Time in which the leader learns that a receiver on another node has just closed, or that node learns of its eviction.
 const RELEASE_TIME: Duration = Duration::from_millis(100);
 
 /// The receivers of one partition.
@@ -125,6 +125,20 @@ fn add(seats: &mut Vec<Seat>, new: Seat) -> Result<(), Box<(Seat, ReceiverError)
 }
 
 impl Leader {
+    /// Whether this node would learn of the eviction of a receiver of this partition.
+    pub(crate) fn has_contact(&self, partition: u32) -> bool {
+        let links = &self.state.links;
+        self.has_facts() && (!links.has_others() || links.leaders.get(partition + 1).is_some())
+    }
+
+    /// Waits a while for [contact](Self::has_contact), and then for evictions that this node has missed.
+    pub(crate) async fn wait_for_contact(&self, partition: u32) -> Result<(), HubError> {
+        self.wait_for_facts().await?;
+        self.state.links.leaders.find(partition + 1, LEADER_TIME).await;
+        tokio::time::sleep(RELEASE_TIME).await;
+        Ok(())
+    }
+
     pub(in crate::leader) async fn admit_receiver(
         &self,
         key: ReceiverKey,

@@ -310,9 +310,11 @@ impl Receiver {
     /// Reads events from memory immediately, and from disk in another thread. The leader helps out if this replica fails.
     fn read(&mut self) {
         // A node without contact does not learn that this receiver was evicted.
-        if !self.router.leader().has_facts() {
-            let router = self.router.clone();
-            let contact = async move { router.wait_for_facts().await.map(|()| Vec::new()) };
+        if !self.router.leader().has_contact(self.partition) {
+            let leader = self.router.leader().clone();
+            let partition = self.partition;
+            let contact =
+                async move { leader.wait_for_contact(partition).await.map(|()| Vec::new()) };
             self.state = State::Tail(Box::pin(contact));
             return;
         }
