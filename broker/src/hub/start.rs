@@ -43,6 +43,8 @@ use ironhub_domain::partition::HubInfo;
 
 /// Time after which the hub starts without the partitions that have no leader yet. Elections take about a second.
 const GATHER_TIME: Duration = Duration::from_secs(10);
+/// Time in which the system leader has shared new certificates, also if another node must take over first.
+const CERTIFICATE_TIME: Duration = Duration::from_secs(30);
 /// Interval between checks while the hub starts or stops.
 const CHECK: Duration = Duration::from_millis(10);
 
@@ -141,8 +143,7 @@ impl Parts {
         self.state.load_facts()?;
         self.join_other_nodes();
         self.wait_for_leaders().await;
-        self.environment.duties.copy_files()?;
-        let certificates = self.open_certificates()?;
+        let certificates = self.wait_for_certificates().await?;
         let blob = self.open_storage().await?;
         let frontends = self.create_frontends(&initial.info, &certificates, &blob)?;
         self.offer_services(certificates, &blob, &frontends)?;
@@ -189,6 +190,22 @@ impl Parts {
                 return;
             }
             tokio::time::sleep(CHECK).await;
+        }
+    }
+
+    /// The system leader may be replacing them. Its keys and certificates then arrive one by one, and do not belong together.
+    async fn wait_for_certificates(&self) -> anyhow::Result<Arc<tls::Certificates>> {
+        let Environment { config, duties, .. } = &self.environment;
+        let may_change = config.tls.is_none() && self.state.links.has_others();
+        let began = Instant::now();
+        loop {
+            duties.copy_files()?;
+            match self.open_certificates() {
+                Err(_) if may_change && began.elapsed() < CERTIFICATE_TIME => {
+                    tokio::time::sleep(10 * CHECK).await
+                }
+                opened => return opened,
+            }
         }
     }
 

@@ -10,7 +10,7 @@ from chosen_nodes import NUMBERS, ChosenNodesHub, on_node
 from eventhub import Receiver
 from mqtt import Mqtt
 from raw_http import Http
-from three_nodes import leader
+from three_nodes import NODES, leader
 from waiting import until
 
 # The default is 10.
@@ -100,10 +100,13 @@ async def test_node_without_the_majority_acknowledges_nothing_and_closes_its_cli
     with hub.pause(*others):
         sent = client.publish(device.topic, "alone")
         write = asyncio.create_task(asyncio.to_thread(read_status, registry, "PATCH", f"/twins/{device.id}", {"tags": {"alone": 1}}))
+        items = [{"id": "created-alone", "importMode": "create"}]
+        bulk = asyncio.create_task(asyncio.to_thread(read_status, registry, "POST", "/devices", items))
         # With the default, the connection would stay open for longer.
         await client.until_closed(3 * ISOLATION_SECONDS)
         assert isinstance(sent.exception(), ConnectionError), "the message got a PUBACK"
         assert await write in (500, 503)
+        assert await bulk in (500, 503)
         assert read_status(registry, "GET", f"/twins/{device.id}") == 503
         assert hub.nodes[number - 1].admin("/health/ready")[0] == 503
 
@@ -136,3 +139,12 @@ async def test_clients_of_a_dead_node_are_released_and_it_gets_leaders_again(hub
         assert not any(receiver.errors for receiver in receivers[4:])
     finally:
         eventhub.close_all(receivers)
+
+
+def test_all_nodes_start_while_the_system_leader_replaces_the_certificates(hub, device):
+    for node in hub.nodes:
+        node.kill()
+        node.flags = tuple(flag + ",new.example" if flag == ",".join(NODES) else flag for flag in node.flags)
+    hub.start()
+    for number in NUMBERS:
+        assert hub.at(number).registry.get(device.id).status == 200
