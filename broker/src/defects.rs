@@ -4,6 +4,7 @@
 pub(crate) enum Defect {
     PatchAppliedTwice,
     OlderEpochAccepted,
+    EpochReused,
     HeldLockReleased,
     UnlistedLockKept,
     CreditDoubled,
@@ -13,6 +14,7 @@ pub(crate) enum Defect {
     RevokedSessionResumed,
     NewerReceiverEvicted,
     FactsNotSpread,
+    ReadBarrierSkipped,
     ReplicaNotCaughtUp,
     FormerLeaderCalls,
     TaskOutlivesTerm,

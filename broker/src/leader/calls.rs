@@ -26,8 +26,9 @@ pub(crate) const LEADER_TIME: Duration = Duration::from_secs(6);
 /// Time for the last replies of a leader that has a successor. It usually needs milliseconds.
 pub(crate) const HANDOVER_TIME: Duration = Duration::from_millis(200);
 
-/// The same for a change, which cannot be repeated. A former leader learns the outcomes of its entries within this time.
-const OUTCOME_TIME: Duration = Duration::from_secs(4);
+/// The same for a change, which cannot be repeated. A former leader that runs learns the outcomes of its entries
+/// from its successor at once. Later changes may wait behind this one, so a paused node must not hold it up for long.
+const OUTCOME_TIME: Duration = Duration::from_secs(1);
 
 /// Pause before a request is sent again to the leader that has refused it.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -326,7 +327,8 @@ impl Leader {
 
 /// Waits until a quorum has confirmed that this node leads. With a single node there is nothing to wait for.
 pub(super) async fn confirm_lead(partition: &Partition) -> Result<(), HubError> {
-    if partition.has_peers() { partition.read_barrier().await } else { Ok(()) }
+    let needs_quorum = partition.has_peers() && !Defect::ReadBarrierSkipped.is_seeded();
+    if needs_quorum { partition.read_barrier().await } else { Ok(()) }
 }
 
 /// Whether a former leader could return this error only because its records are old.

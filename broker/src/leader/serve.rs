@@ -230,4 +230,8 @@ impl SessionPort for RemotePort {
     fn is_remote(&self) -> bool {
         true
     }
+
+    fn is_reachable(&self) -> bool {
+        !self.outbox.is_closed()
+    }
 }

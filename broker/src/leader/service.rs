@@ -13,11 +13,14 @@ use ironhub_domain::registry::{IfMatch, ModuleRequest, PutMode, PutModule};
 use ironhub_domain::twin::TwinUpdate;
 
 use super::actor::Invocation;
-use super::calls::confirm_lead;
+use super::calls::{HANDOVER_TIME, confirm_lead};
 use super::{Leader, random_values};
 use crate::clock;
 use crate::partition::records;
 use ironhub_api::views::{ModuleView, TwinView};
+
+/// Interval between checks whether a session has attached.
+const SESSION_CHECK: Duration = Duration::from_millis(10);
 
 impl RegisteredIds for Leader {
     fn has_other(&self, space: IdSpace<'_>, text: &str, except: &str) -> Result<bool, HubError> {
@@ -62,6 +65,7 @@ impl Leader {
         update: TwinUpdate,
         if_match: IfMatch,
     ) -> Result<TwinView, HubError> {
+        self.wait_for_session(identity).await?;
         let device = self.existing_actor(&identity.device)?;
         let module = identity.module.clone();
         device
@@ -69,6 +73,23 @@ impl Leader {
                 actor.update_twin(module, update, if_match, reply, ctx);
             })
             .await
+    }
+
+    /// Gives a connected device a moment to attach to this leader, so that it gets each patch, and not only their result.
+    async fn wait_for_session(&self, identity: &IdentityId) -> Result<(), HubError> {
+        let context = self.state.context(&identity.device);
+        while context.awaits_sessions() && context.resumes().age() < 2 * HANDOVER_TIME {
+            let module = identity.module.clone();
+            let device = self.existing_actor(&identity.device)?;
+            let is_awaited = device.ask(move |actor, reply, _| {
+                drop(reply.send(Ok(actor.is_awaited(module.as_ref()))))
+            });
+            if !is_awaited.await? {
+                break;
+            }
+            tokio::time::sleep(SESSION_CHECK).await;
+        }
+        Ok(())
     }
 
     /// Sends one attempt of a direct method to the session. First confirms that this node leads: after a pause of the whole

@@ -156,7 +156,8 @@ impl Leader {
         }
         let gateway = is_gateway.then(|| Box::new((self.clone(), identity)));
         let connected = Box::new(admitted.connected);
-        let reply = SessionReply::Opened { connected, epoch: admitted.epoch };
+        let reply =
+            SessionReply::Opened { connected, epoch: admitted.epoch, absence: admitted.absence };
         Ok((Some(LocalSession { handle: session, gateway }), reply))
     }
 

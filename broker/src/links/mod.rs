@@ -65,6 +65,11 @@ pub(crate) trait SessionPort: Send + Sync + 'static {
     fn is_remote(&self) -> bool {
         false
     }
+
+    /// Whether events still reach the session. Otherwise its link is broken.
+    fn is_reachable(&self) -> bool {
+        true
+    }
 }
 
 /// The links of this node, and the leaders that it knows through them.

@@ -3,11 +3,10 @@
 //! While it has no leader, its requests and controls wait here. The frontend notices nothing but a pause.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use ironhub_api::session::SessionStart;
 use ironhub_api::session::{
-    CloseReason, Control, OpenSession, ResumeSession, SessionReply, SessionRequest,
+    Batch, CloseReason, Control, OpenSession, ResumeSession, SessionReply, SessionRequest,
 };
 use ironhub_api::views::Connected;
 use ironhub_domain::HubError;
@@ -24,10 +23,15 @@ use super::state::SessionState;
 use crate::leader::context::{Admission, counted_bytes};
 use crate::links::{Attach, Target};
 
+/// Largest batch that needs no share of the route's budget.
+const FREE_BATCH_BYTES_MAX: usize = 16 << 10;
+
 pub(super) struct LiveSession {
     pub(super) route: Arc<Route>,
     /// Never called while `inner` is locked.
     pub(super) sink: Arc<dyn SessionSink>,
+    /// At a shutdown, AMQP ends its sessions itself, together with their connection.
+    pub(super) is_amqp: bool,
     pub(super) inner: Mutex<Inner>,
 }
 
@@ -71,11 +75,11 @@ impl Inner {
 }
 
 impl LiveSession {
-    pub(super) fn new(route: Arc<Route>, sink: Arc<dyn SessionSink>) -> Arc<Self> {
+    pub(super) fn new(route: Arc<Route>, sink: Arc<dyn SessionSink>, is_amqp: bool) -> Arc<Self> {
         let inner = Inner {
             state: None,
             requests: Requests::default(),
-            methods: MethodCalls::new(Instant::now()),
+            methods: MethodCalls::new(Instant::now(), Duration::ZERO),
             attachment: None,
             target: None,
             attempt: 0,
@@ -83,7 +87,7 @@ impl LiveSession {
             closed: None,
             is_released: false,
         };
-        Arc::new(Self { route, sink, inner: Mutex::new(inner) })
+        Arc::new(Self { route, sink, is_amqp, inner: Mutex::new(inner) })
     }
 
     /// One attempt to log in at a leader.
@@ -100,12 +104,12 @@ impl LiveSession {
         let attach = Attach::Open(Box::new(request.clone()));
         let Route { leader, group, .. } = &*self.route;
         let (attachment, reply) = Attachment::create(leader, *group, target, attach, port).await?;
-        let SessionReply::Opened { connected, epoch } = reply else {
+        let SessionReply::Opened { connected, epoch, absence } = reply else {
             return Err(HubError::Internal(format!("unexpected reply to a login: {reply:?}")));
         };
         let mut inner = self.inner.lock();
         inner.attachment = attachment;
-        inner.methods = MethodCalls::new(Instant::now());
+        inner.methods = MethodCalls::new(Instant::now(), absence);
         inner.state = Some(SessionState::new(ResumeSession {
             identity: request.identity.clone(),
             epoch,
@@ -220,6 +224,7 @@ impl LiveSession {
         let state = inner.state.as_ref().filter(|_| is_patch && self.route.may_move());
         let epoch = state.map(|state| state.resume.epoch);
         let number = inner.requests.assign_number(request, epoch)?;
+        let is_idle = inner.requests.is_empty();
         let sender = inner.sender();
         if let Some(Attachment::Local(session)) = &sender
             && self.route.leader.has_facts()
@@ -229,13 +234,20 @@ impl LiveSession {
             return session.try_send(number, request).map(|()| (true, None));
         }
         let admission = match request {
-            SessionRequest::SendD2c(batch) => Some(
-                self.route.budget.admit(counted_bytes(&batch.messages)).ok_or(HubError::Busy)?,
-            ),
+            SessionRequest::SendD2c(batch) => self.admit(batch, is_idle)?,
             _ => None,
         };
         let is_sent = sender.map(|sender| sender.send(number, request.clone())).is_some();
         Ok((is_sent, admission))
+    }
+
+    /// Throttled devices can use up the budget of the route, so each idle session may send one small batch without it.
+    fn admit(&self, batch: &Batch, is_idle: bool) -> Result<Option<Admission>, HubError> {
+        let bytes = counted_bytes(&batch.messages);
+        match self.route.budget.admit(bytes) {
+            None if !is_idle || bytes > FREE_BATCH_BYTES_MAX => Err(HubError::Busy),
+            admission => Ok(admission),
+        }
     }
 
     /// Sends a control, or lets it wait for a leader.
@@ -273,14 +285,6 @@ impl LiveSession {
             attachment
                 .control(Control { answers: vec![(call, Some(answer))], ..Control::default() });
         }
-    }
-
-    pub(super) fn is_mqtt(&self) -> bool {
-        self.inner
-            .lock()
-            .state
-            .as_ref()
-            .is_none_or(|state| state.resume.start != SessionStart::None)
     }
 
     /// Asks the session to hand over what it has received and to end, because this node stops.

@@ -49,8 +49,10 @@ pub(super) enum Arrival {
 }
 
 impl MethodCalls {
-    pub(super) fn new(now: Instant) -> Self {
-        Self { calls: VecDeque::new(), last_id: 0, complete_since: now }
+    /// During the `absence` before this session, no other one can have received a call.
+    pub(super) fn new(now: Instant, absence: Duration) -> Self {
+        let complete_since = now.checked_sub(absence.min(TRANSIT_TIME)).unwrap_or(now);
+        Self { calls: VecDeque::new(), last_id: 0, complete_since }
     }
 
     /// Decides about an attempt, and remembers a new call.
@@ -133,7 +135,7 @@ mod tests {
     fn a_repeated_call_runs_only_if_no_session_can_have_received_it() {
         let opened = Instant::now();
         let now = opened + 5 * SECOND;
-        let mut calls = MethodCalls::new(opened);
+        let mut calls = MethodCalls::new(opened, Duration::ZERO);
         assert_eq!(calls.receive(1, None, SECOND, now), Arrival::New(1));
         assert_eq!(calls.receive(1, Some(SECOND), SECOND, now), Arrival::Running);
         assert_eq!(calls.answer(2, &answer(1), true, now), None);
@@ -147,10 +149,19 @@ mod tests {
     }
 
     #[test]
+    fn a_call_right_after_the_login_is_repeated_unless_another_session_has_just_ended() {
+        for (absence, arrival) in [(60, Arrival::New(1)), (0, Arrival::Answered(None))] {
+            let opened = Instant::now();
+            let mut calls = MethodCalls::new(opened, absence * SECOND);
+            assert_eq!(calls.receive(1, Some(SECOND), SECOND, opened + 2 * SECOND), arrival);
+        }
+    }
+
+    #[test]
     fn memory_is_bounded_and_a_forgotten_call_does_not_run_again() {
         let opened = Instant::now();
         let now = opened + 60 * SECOND;
-        let mut calls = MethodCalls::new(opened);
+        let mut calls = MethodCalls::new(opened, Duration::ZERO);
         for id in 1..3 * CALLS_MAX as u32 {
             assert_eq!(calls.receive(id.into(), None, SECOND, now), Arrival::New(id));
             calls.answer(id, &answer(ANSWER_BYTES_MAX + id as usize % 2), true, now);

@@ -134,12 +134,12 @@ impl Router {
         &self.leader
     }
 
-    /// Asks all sessions of this node to end, because it stops. With `pace`, each MQTT session works until its turn.
-    /// The other frontends end their sessions themselves then, together with their connections.
+    /// Asks all sessions of this node to end, because it stops. With `pace`, each session works until its turn.
+    /// AMQP ends its sessions itself then.
     pub async fn close_sessions(&self, pace: Option<&GradualClose>) {
         let sessions = self.routes.iter().flat_map(|route| route.sessions());
         let Some(pace) = pace else { return sessions.for_each(|session| session.stop()) };
-        let turns = sessions.filter(|session| session.is_mqtt()).map(|session| async move {
+        let turns = sessions.filter(|session| !session.is_amqp).map(|session| async move {
             pace.turn().await;
             session.stop();
         });

@@ -127,6 +127,10 @@ impl Requests {
             && requests.all(|it| matches!(it, SessionRequest::SettleC2d { .. }))
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
     /// Whether a leader may still reply.
     pub(super) fn are_sent(&self) -> bool {
         self.open.iter().any(|open| open.is_sent)

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ironhub_api::requests::device::SendD2c;
-use ironhub_api::session::ResumeSession;
-use ironhub_api::session::{Batch, Control, OpenSession, SessionRequest};
+use ironhub_api::session::{
+    Batch, CloseReason, Control, OpenSession, ResumeSession, SessionRequest,
+};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
@@ -40,7 +41,10 @@ struct Ending(Arc<LiveSession>);
 
 impl Drop for Ending {
     fn drop(&mut self) {
-        self.0.control(Control { end: true, ..Control::default() });
+        let LiveSession { route, is_amqp, .. } = &*self.0;
+        let is_stopped = *is_amqp && route.may_move() && route.leader.is_stopping();
+        let stop = is_stopped.then_some(CloseReason::ShuttingDown);
+        self.0.control(Control { stop, end: true, ..Control::default() });
     }
 }
 
@@ -58,7 +62,7 @@ impl DeviceSession {
     ) -> Result<Self, HubError> {
         let ConnectRequest { identity, credentials, start, model_id, protocol, sink } = request;
         let request = OpenSession { identity, credentials, start, model_id, adapter };
-        let live = Ending(LiveSession::new(route.clone(), sink));
+        let live = Ending(LiveSession::new(route.clone(), sink, protocol == "amqp"));
         let opened = async {
             if let Err(error) = route.leader.check_admits_sessions() {
                 let OpenSession { identity, credentials, .. } = &request;
@@ -215,8 +219,9 @@ impl DeviceSession {
             self.request(will, Recipient::Done)?.await.map_err(|_| HubError::ShuttingDown)?
         };
         match published.await {
-            // The leader has moved, and the next one knows only the newer session.
-            Err(HubError::SessionFenced) => {
+            // The leader has moved, and the next one knows only the newer session. A node that stops may have been away
+            // for long, so its wills would be outdated.
+            Err(HubError::SessionFenced) if !session.route.leader.is_stopping() => {
                 session.route.leader.call(SendD2c { identity, auth, messages: vec![message] }).await
             }
             published => published,

@@ -42,6 +42,10 @@ impl SessionState {
     }
 
     pub(super) fn on_c2d(&mut self, deliveries: &[Delivery]) {
+        // They have crossed the end of the subscription, which releases them.
+        if !self.features.c2d {
+            return;
+        }
         if !Defect::CreditDoubled.is_seeded() {
             self.credit = self.credit.saturating_sub(deliveries.len() as u32);
         }

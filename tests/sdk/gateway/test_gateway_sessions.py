@@ -184,3 +184,12 @@ async def test_half_a_batch_has_no_effect(hub, device):
     # The events that the hub creates have a type.
     events = await asyncio.to_thread(eventhub.wait_for, hub, device.id, 3)
     assert [eventhub.body(event) for event in events if "opType" not in event["app"]] == [b"whole"]
+
+
+def test_requests_before_a_detach_get_their_results(device, adapter):
+    adapter.attach(device)
+    requests = [adapter.request(device.id, telemetry=proto.Telemetry(messages=[proto.TelemetryMessage(body=b"last")])),
+                adapter.request(device.id, update_reported=proto.UpdateReported(json=b'{"last":true}')),
+                adapter.request(device.id, detach=proto.Detach())]
+    adapter.post(*requests)
+    assert [adapter.response(request).error.code for request in requests] == [0, 0, 0]

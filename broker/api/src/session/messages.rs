@@ -161,6 +161,8 @@ pub enum SessionReply {
         connected: Box<Connected>,
         /// The sequence number of the connect in the presence record. A later session has a higher one.
         epoch: u64,
+        /// For how long the identity has had no session.
+        absence: Duration,
     },
     /// The session cannot be resumed.
     Closed(CloseReason),
@@ -168,7 +170,7 @@ pub enum SessionReply {
 
 choice!(SessionReply {
     1 Done, 2 Twin(twin), 3 Version(version), 4 Renewed(connected),
-    5 Opened { 1 connected, 2 epoch }, 6 Closed(reason)
+    5 Opened { 1 connected, 2 epoch, 3 absence }, 6 Closed(reason)
 });
 
 /// A message of the actor to a session.

@@ -5,15 +5,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, stream};
 use ironhub_domain::HubError;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::time::UnixMs;
 use ironhub_gateway_proto::v1::{self, event, response};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::AdapterContext;
 use super::c2d_window::C2dWindow;
@@ -35,6 +35,8 @@ const PENDING_MAX: usize = 16;
 const COMBINED_BYTES_MAX: usize = 64 * 1024;
 /// Time for which a request is repeated before the adapter receives `Busy`.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(20);
+/// Time for which a detached device waits for the results of its last requests. Longer than an election.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A request and its share of the memory limits.
 pub(super) struct Queued {
@@ -122,9 +124,12 @@ impl Device {
             mut detached_by,
             ..
         } = self;
-        // The actor has received all requests. The session ends after them, and a newer one can start.
+        // The end of the session would fail requests that the actor is still storing.
+        let answered: Vec<_> = pending.by_ref().take_until(sleep(ANSWER_TIME_MAX)).collect().await;
+        // Before the responses, so that a newer session need not wait for a slow adapter.
         drop(session);
         let answers = async {
+            let mut pending = stream::iter(answered).chain(pending);
             while let Some((event, replies, answer)) = pending.next().await {
                 respond(&name, &outbox, event, replies, answer).await;
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ironhub_api::requests::hub::DeletePolicy;
 use ironhub_api::requests::receivers::{AdmitReceiver, Claim, HoldReceiver, ReceiverKey};
-use ironhub_api::requests::registry::CountRegistry;
+use ironhub_api::requests::registry::{CountRegistry, GetDevice};
 use ironhub_api::requests::twins::SendC2d;
 use ironhub_domain::HubError;
 
@@ -49,6 +49,19 @@ fn a_node_that_is_cut_off_does_not_use_a_deleted_policy() {
         cluster.node(2).router.call(DeletePolicy { name: "device".into() }).await.unwrap();
         assert!(cluster.node(2).router.policies().get("device").is_none());
         assert!(!cut_off.has_facts());
+    });
+}
+
+#[test]
+fn a_leader_without_a_quorum_answers_no_read() {
+    check(&[Defect::ReadBarrierSkipped], async |cluster| {
+        let former = cluster.node(2);
+        cluster.change(|faults| faults.without_raft.extend([2]));
+        former.router.call(GetDevice { device: device().device.clone() }).await.unwrap();
+        assert!(
+            !former.state.partition(cluster.group()).is_led(),
+            "the former leader has answered"
+        );
     });
 }
 

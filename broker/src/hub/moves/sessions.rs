@@ -138,7 +138,7 @@ fn a_running_method_is_answered_through_the_next_leader() {
 
 #[test]
 fn a_session_that_was_replaced_in_the_meantime_is_not_resumed() {
-    check(&[Defect::OlderEpochAccepted], async |cluster| {
+    check(&[Defect::OlderEpochAccepted, Defect::EpochReused], async |cluster| {
         let older = connect(cluster, |_| {}).await;
         move_without_resume(cluster).await;
         let newer = cluster.node(2).connect(device()).await;

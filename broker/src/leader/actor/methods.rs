@@ -24,6 +24,9 @@ pub(super) type PendingResponse = Pending<MethodAnswer>;
 /// Time for which a call waits for a session that may still attach to this leader.
 const RESUME_TIME: Duration = Duration::from_secs(2);
 
+/// Time for which a call waits for a session behind a broken link. If only the link is cut, the leader moves within this time.
+const REPAIR_TIME: Duration = Duration::from_secs(4);
+
 /// Time for which a call waits for a subscription that may be on its way from another node.
 const SUBSCRIPTION_TIME: Duration = Duration::from_millis(500);
 
@@ -51,6 +54,7 @@ struct Calls {
 /// How long the caller must wait for a session that accepts methods. `is_awaited` is true if a session may still attach.
 pub(super) fn patience(call: &MethodCall, session: Option<&Session>, is_awaited: bool) -> Duration {
     match session {
+        Some(session) if !session.is_reachable() => call.connect_timeout.max(REPAIR_TIME),
         _ if !call.connect_timeout.is_zero() => call.connect_timeout,
         Some(session) if session.is_finishing() => Duration::ZERO,
         Some(session) if session.awaits_features() => RESUME_TIME,
@@ -76,7 +80,7 @@ impl Methods {
             let _ = reply.send(Err(error));
             return Ok(());
         }
-        match session.filter(|session| session.features().methods) {
+        match session.filter(|session| session.features().methods && session.is_reachable()) {
             Some(session) => return self.calls_or_default(module).send(session, invocation, reply),
             None if may_wait => {
                 self.calls_or_default(module).waiting.push_back((invocation, reply))

@@ -19,6 +19,7 @@ use super::identities::Identities;
 use super::per_identity::PerIdentity;
 use super::reply::Reply;
 use crate::clock::now;
+use crate::defects::Defect;
 use crate::leader::context::{EventContext, UnsavedActivity};
 
 /// Maximum age of the last activity in the record of a connected identity.
@@ -286,7 +287,7 @@ impl IdentityPresence {
     /// Returns the sequence number for a connect or disconnect at this time.
     fn next_sequence(&mut self, now: UnixMs) -> u64 {
         let record = PresenceRecord { sequence: self.sequence, ..PresenceRecord::default() };
-        self.sequence = record.next_sequence(now);
+        self.sequence = if Defect::EpochReused.is_seeded() { 1 } else { record.next_sequence(now) };
         self.sequence
     }
 }

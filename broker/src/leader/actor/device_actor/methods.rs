@@ -18,7 +18,7 @@ impl DeviceActor {
         ctx: &mut Ctx,
     ) -> Duration {
         let session = self.sessions.current(module);
-        let is_awaited = session.is_none() && self.presence.is_awaited(&self.identities, module);
+        let is_awaited = session.is_none() && self.is_awaited(module);
         let patience = patience(&invocation.call, session, is_awaited);
         let may_wait = !patience.is_zero();
         let pushed =

@@ -148,6 +148,9 @@ impl DeviceActor {
         self.identities.replace_device(Some(identity), !self.gateway_sessions().is_empty());
         if !is_enabled {
             self.stop_waiting(None, CloseReason::Disabled, ctx);
+            for module in self.identities.load_modules().unwrap_or_default() {
+                self.stop_waiting(Some(&module.id), CloseReason::Disabled, ctx);
+            }
             return self.close_sessions(CloseReason::Disabled, ctx);
         }
         if is_rekeyed {

@@ -83,6 +83,7 @@ impl DeviceActor {
         let report = Report::new(Event::Connected, Cause::Connected, "");
         device_log::record(report.with_identity(identity).with_client(client));
         self.stop_waiting(session.module(), CloseReason::NodeLost, ctx);
+        let absence = self.measure_absence(session.module());
         let (key, older) = self.sessions.open(&self.identities, session);
         if let Some(older) = older {
             self.on_session_end(*older, Some(CloseReason::TakenOver), ctx);
@@ -92,7 +93,13 @@ impl DeviceActor {
         let (signal, epoch) =
             self.presence.store_connect(&self.identities, module, model_id, reply);
         self.configure_after_presence(module, signal, ctx);
-        (key, Admitted { connected, epoch, stored })
+        (key, Admitted { connected, epoch, absence, stored })
+    }
+
+    fn measure_absence(&self, module: Option<&ModuleId>) -> Duration {
+        let (_, disconnected) = self.presence.times(&self.identities, module);
+        let absence = Duration::from_millis(now().0.saturating_sub(disconnected.0));
+        if self.is_connected(module) { Duration::ZERO } else { absence }
     }
 
     pub(crate) fn renew(

@@ -25,8 +25,12 @@ impl DeviceActor {
     }
 
     pub(super) fn is_connected(&self, module: Option<&ModuleId>) -> bool {
-        self.sessions.current(module).is_some()
-            || self.presence.is_awaited(&self.identities, module)
+        self.sessions.current(module).is_some() || self.is_awaited(module)
+    }
+
+    /// Whether a session of the former leader may still attach.
+    pub(crate) fn is_awaited(&self, module: Option<&ModuleId>) -> bool {
+        self.presence.is_awaited(&self.identities, module)
     }
 
     pub(crate) fn load_module(&self, module: &ModuleId) -> Result<ModuleIdentity, HubError> {

@@ -1,6 +1,7 @@
 //! The request that opens a session.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ironhub_api::session::OpenSession;
 use ironhub_api::views::Connected;
@@ -34,6 +35,8 @@ pub(crate) struct Admitted {
     pub(crate) connected: Connected,
     /// The sequence number of the connect in the presence record.
     pub(crate) epoch: u64,
+    /// For how long the identity has had no session.
+    pub(crate) absence: Duration,
     /// Resolves when the record has it. From then on, no leader resumes an older session.
     pub(crate) stored: Pending<()>,
 }

@@ -189,6 +189,10 @@ impl Session {
         self.port.is_remote()
     }
 
+    pub(super) fn is_reachable(&self) -> bool {
+        self.port.is_reachable()
+    }
+
     pub(super) fn module(&self) -> Option<&ModuleId> {
         self.origin.module.as_ref()
     }
