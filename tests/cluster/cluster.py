@@ -135,12 +135,14 @@ class Cluster(HubFiles):
     def until_whole(self, after, limit=300):
         """Waits until the cluster has no problems; returns the seconds."""
         start = time.monotonic()
-        for machine in self.machines:
-            if machine.process is not None and not machine.alive():
-                raise AssertionError(f"{after}: node {machine.number} ended with {machine.process.returncode}\n"
-                                     f"{machine.tail()}")
-        until(lambda: not self.problems(),
-              lambda: f"the cluster is whole after: {after}\n" + "\n".join(self.problems()[:20]), limit)
+
+        def is_whole():
+            for machine in self.machines:
+                if machine.process is not None and not machine.alive():
+                    raise AssertionError(f"{after}: node {machine.number} ended with {machine.process.returncode}\n{machine.tail()}")
+            return not self.problems()
+
+        until(is_whole, lambda: f"the cluster is whole after: {after}\n" + "\n".join(self.problems()[:20]), limit)
         return time.monotonic() - start
 
     def heal(self):

@@ -10,6 +10,8 @@ use ironhub_cluster::partition::limits;
 use ironhub_cluster::storage::{RocksOptions, RocksStore, StateStore};
 
 use super::identity::NodeFile;
+use super::membership::stored_membership;
+use super::shared_files::SharedFiles;
 use crate::config::Config;
 use crate::hub::guard;
 
@@ -38,9 +40,18 @@ pub(super) fn open(dir: &Path) -> anyhow::Result<(Arc<dyn LogStore>, Arc<dyn Sta
     let options = LogOptions { is_only_copy, ..log_options(space) };
     let log = SegmentLog::open(Arc::new(disk), options)
         .map_err(|error| anyhow::anyhow!("the log: {error}"))?;
-    let store = RocksStore::open(dir.join("state"), rocks_options(space))
-        .map_err(|error| anyhow::anyhow!("the state store: {error}"))?;
+    let mut store = open_state(dir, space)?;
+    // The start needs these records before the replicas run. A database that has noticed damage is rebuilt when it is opened.
+    if SharedFiles::load(&store).is_err() || stored_membership(&store).is_err() {
+        drop(store);
+        store = open_state(dir, space)?;
+    }
     Ok((Arc::new(log), Arc::new(store)))
+}
+
+fn open_state(dir: &Path, space: guard::Space) -> anyhow::Result<RocksStore> {
+    RocksStore::open(dir.join("state"), rocks_options(space))
+        .map_err(|error| anyhow::anyhow!("the state store: {error}"))
 }
 
 /// Reduces the segment size on small disks, because the log has several segments at the same time.

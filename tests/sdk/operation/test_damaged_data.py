@@ -3,17 +3,21 @@
 import os
 import subprocess
 
+import pytest
+
 from hub_process import HubProcess
 from waiting import until
 
 
-def test_hub_without_its_system_partition_says_what_to_do(tmp_path):
+# RocksDB notices some damage when it opens the database, and other damage at the first read.
+@pytest.mark.parametrize("divisor", [4, 8])
+def test_hub_without_its_system_partition_says_what_to_do(tmp_path, divisor):
     hub = HubProcess(tmp_path / "data", tmp_path / "log").start()
     try:
         assert hub.terminate() == 0
         tables = {table.name: bytearray(table.read_bytes()) for table in (hub.data / "state").glob("*.sst")}
         for name, table in tables.items():
-            table[len(table) // 4] ^= 0xFF
+            table[len(table) // divisor] ^= 0xFF
             (hub.data / "state" / name).write_bytes(table)
         hub.start(wait=False)
         until(lambda: "partition 0 has stopped on this node" in hub.admin("/health/ready")[1], hub.tail)
