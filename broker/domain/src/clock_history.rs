@@ -270,7 +270,9 @@ impl ClockHistory {
             let end = self.spans.get(index + 1).map_or(self.running, |next| next.from);
             let running = time.0.saturating_add_signed(-span.offset);
             let stored = running.clamp(span.from, end);
-            (running.abs_diff(stored), (stored, index))
+            // Other nodes learn of a correction a moment later.
+            let tolerance = if running > end { CLOCKS_DIFFER_MS } else { 0 };
+            (running.abs_diff(stored).saturating_sub(tolerance), (stored, index))
         });
         // The hub may have run for some minutes after it stored the end of a span.
         places.min_by_key(|(distance, _)| *distance).map_or((0, 0), |(_, place)| place)

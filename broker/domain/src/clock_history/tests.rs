@@ -270,3 +270,15 @@ fn jump_while_the_hub_runs_changes_no_message() {
     }
     assert_eq!(hub.available(), Some(vec![3 * MINUTE]));
 }
+
+#[test]
+fn a_message_survives_if_its_node_learns_of_a_correction_late() {
+    let mut node = SimulatedNode::new(0);
+    node.set_clock(-5 * HOUR);
+    node.run(3000);
+    node.set_clock(0);
+    node.run(300);
+    let enqueued = at(node.time - 5 * HOUR);
+    let (earliest, _) = node.history.deadlines(enqueued, UnixMs(enqueued.0 + TTL), || None);
+    assert_eq!(earliest, at(node.time + HOUR));
+}
