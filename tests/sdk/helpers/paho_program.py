@@ -63,7 +63,7 @@ class PahoProgram:
         self.client.on_disconnect = lambda *_: self.gone.set()
         self.client.on_subscribe = lambda _client, _data, _mid, granted: self.subscribed.put(list(granted))
         self.client.on_message = self.on_message
-        self.client.connect(self.hub.hostname, 443 if websocket else 8883, keep_alive)
+        self.client.connect(self.hub.registry.address, 443 if websocket else 8883, keep_alive)
         self.client.loop_start()
         assert self.connected.wait(LIMIT), "no CONNACK"
         if self.code:
