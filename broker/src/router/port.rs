@@ -12,6 +12,10 @@ use super::method_calls::Arrival;
 use crate::defects::Defect;
 use crate::links::{SessionPort, Target};
 
+/// Time without a lease after which direct methods from other nodes are dropped. A node that was paused finds calls in its
+/// sockets whose callers have given up. A cut link is repaired sooner.
+const STALE_TIME: Duration = Duration::from_secs(3);
+
 /// A session in one of its attempts to attach.
 pub(super) struct Port {
     session: Arc<LiveSession>,
@@ -40,6 +44,12 @@ impl Port {
         Arc::new(Self { session: session.clone(), attempt: inner.attempt, is_over_link })
     }
 
+    fn is_stale(&self, event: &SessionEvent) -> bool {
+        matches!(event, SessionEvent::Method { .. })
+            && self.is_over_link
+            && self.session.route.leader.state().facts().condition.lease.overdue() >= STALE_TIME
+    }
+
     /// An actor on another node does not see that the sink has refused an event.
     fn stop_unless(&self, is_accepted: bool, reason: CloseReason) -> bool {
         if !is_accepted && self.is_over_link {
@@ -53,6 +63,9 @@ impl Port {
 
 impl SessionPort for Port {
     fn send(&self, event: SessionEvent) -> bool {
+        if self.is_stale(&event) {
+            return true;
+        }
         let mut inner = self.session.inner.lock();
         // After a refused message, later ones would leave a gap.
         let is_refused = inner.closed == Some(CloseReason::Slow);

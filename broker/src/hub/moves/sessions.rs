@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ironhub_api::session::CloseReason;
+use ironhub_domain::HubError;
 use ironhub_domain::c2d::Settlement;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::registry::AuthenticationRequest;
@@ -26,6 +27,15 @@ async fn connect(cluster: &TestCluster, subscribe: impl FnOnce(&Client)) -> Clie
     subscribe(&client);
     settle_down(&client).await;
     client
+}
+
+fn reboot() -> MethodCall {
+    MethodCall {
+        name: "reboot".into(),
+        payload: Bytes::from_static(b"null"),
+        response_timeout: Duration::from_secs(300),
+        connect_timeout: Duration::ZERO,
+    }
 }
 
 /// Moves the leader, and keeps the request to resume from it.
@@ -116,14 +126,8 @@ fn the_device_stays_connected_and_learns_what_it_has_missed() {
 fn a_running_method_is_answered_through_the_next_leader() {
     check(&[Defect::MethodRunTwice], async |cluster| {
         let client = connect(cluster, |client| client.want(METHODS)).await;
-        let call = MethodCall {
-            name: "reboot".into(),
-            payload: Bytes::from_static(b"null"),
-            response_timeout: Duration::from_secs(300),
-            connect_timeout: Duration::ZERO,
-        };
         let caller = cluster.node(1).router.clone();
-        let called = actix_rt::spawn(async move { caller.invoke_method(device(), call).await });
+        let called = actix_rt::spawn(async move { caller.invoke_method(device(), reboot()).await });
         let request = client.method().await;
         cluster.move_leader(cluster.group(), 3).await;
         // Time for the repeated call. The result must be the same without it.
@@ -133,6 +137,20 @@ fn a_running_method_is_answered_through_the_next_leader() {
             .answer_method(request.id, MethodAnswer { status: 207, payload: Bytes::new() });
         assert_eq!(called.await.unwrap().map(|answer| answer.status), Ok(207));
         assert!(client.sink.is_empty(), "the device has received the call again");
+    });
+}
+
+#[test]
+fn a_leader_without_a_quorum_does_not_report_the_device_of_a_call_as_disconnected() {
+    check(&[], async |cluster| {
+        let client = connect(cluster, |client| client.want(METHODS)).await;
+        let caller = cluster.node(2).router.clone();
+        let called = actix_rt::spawn(async move { caller.invoke_method(device(), reboot()).await });
+        client.method().await;
+        cluster.change(|faults| faults.without_raft.extend([2]));
+        // For the former leader, a move of the session looks the same.
+        drop(client);
+        assert_eq!(called.await.unwrap().err(), Some(HubError::OutcomeUnknown));
     });
 }
 

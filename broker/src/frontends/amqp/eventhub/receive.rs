@@ -8,8 +8,7 @@
 //! attach: they attach again at once, without telling their program.
 //!
 //! Events are read only if the client has granted credit and has read the previous output. A slow client therefore uses
-//! the memory of at most one read. Transfers are pre-settled, because some clients never settle (service-protocols.md
-//! 4.4).
+//! the memory of at most one read. Transfers are pre-settled, because some clients never settle (service-protocols.md 4.4).
 
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -29,12 +29,22 @@ impl DeviceHandle {
             answer = timeout(response, answer) => match answer {
                 Ok(Ok(answer)) => answer,
                 // The session ended, and its pending calls with it.
-                Ok(Err(_)) if partition.has_lead() => Err(HubError::DeviceDisconnected),
-                Ok(Err(_)) => Err(HubError::OutcomeUnknown),
+                Ok(Err(_)) => Err(self.explain_session_end().await),
                 Err(_) => Err(HubError::MethodTimeout { waited_seconds: seconds(response) }),
             },
             () = partition.wait_for_end() => Err(HubError::OutcomeUnknown),
         }
+    }
+
+    /// A session also ends here when it moves to a leader of which this node has not heard yet.
+    async fn explain_session_end(&self) -> HubError {
+        let partition = self.context().partition();
+        if partition.has_lead()
+            && (!partition.has_peers() || partition.read_barrier().await.is_ok())
+        {
+            return HubError::DeviceDisconnected;
+        }
+        HubError::OutcomeUnknown
     }
 
     /// Waits until the call has been sent to the device.
