@@ -17,9 +17,9 @@ use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::calls::LEADER_TIME;
+use super::calls::{LEADER_TIME, confirm_lead};
 use super::context::LEASE_TIME;
-use super::{HubState, Leader};
+use super::{HubState, Leader, run_blocking};
 use crate::clock;
 use crate::defects::Defect;
 use crate::partition::reader::hub_error;
@@ -178,10 +178,18 @@ impl Leader {
         Ok(FactsVersion { index: *self.state.partition(0).applied_index().borrow(), digest })
     }
 
+    /// Puts the changed keys in the data directory into force on this node, and issues the certificates that follow from them.
+    pub(crate) async fn load_own_files(&self) -> Result<(), HubError> {
+        let services = self.state.services.load_full();
+        run_blocking(move || services.map_or(Ok(()), |it| it.load_shared_files())).await?
+    }
+
     /// Returns when every node has the facts and the term of this leader, or answers nothing until it has them.
     pub(crate) async fn spread_facts(&self) -> Result<(), HubError> {
-        let version = self.current_version()?;
         let system = self.system()?;
+        // A change is visible in the store a moment before its index.
+        confirm_lead(&system.partition).await?;
+        let version = self.current_version()?;
         let mut leases = system.leases.lock().clone();
         for node in self.state.links.network.others().iter() {
             // A former leader may have granted one.

@@ -156,6 +156,7 @@ pub(super) async fn share_files(
 ) -> Result<(), HubError> {
     // The connection strings in hub.env depend on the storage key.
     context.router.leader().credentials_changed();
+    context.router.leader().load_own_files().await?;
     cluster.carry_out(ClusterCommand::ShareFiles).await?;
     context.router.leader().spread_facts().await
 }
