@@ -271,7 +271,7 @@ def test_failed_handshakes_are_found_by_address_on_every_node(hub, device, tmp_p
     assert problems(hub, "--address", "127.9.1.1")[0]["cause"] == "tls_failed"
 
 
-def test_text_of_clients_is_escaped_and_has_no_secrets(hub, device):
+def test_text_of_clients_is_escaped_and_has_no_secrets(hub, device, one_process):
     async def connect(client_id):
         await Mqtt.connect(device, client_id=client_id, expect=5)
 
@@ -282,6 +282,7 @@ def test_text_of_clients_is_escaped_and_has_no_secrets(hub, device):
         assert entry["message"].isprintable() and len(entry["message"]) < 500
 
 
+@pytest.mark.one_node("the leaders record unknown ids, and each node has its own limits")
 def test_a_flood_of_unknown_ids_neither_hides_a_device_nor_fills_the_log(hub, device):
     async def flood():
         await asyncio.gather(*(Mqtt.connect(device, client_id=f"ghost{number}", user=f"localhost/ghost{number}/", expect=5)
