@@ -58,8 +58,7 @@ def trailers(client, _device):
 
 
 @pytest.mark.parametrize("step", [
-    unfinished_headers, reset_headers, surplus_requests, trailers, pings, settings,
-    pytest.param(reset_messages, marks=pytest.mark.one_node("the limit has no room for the buffers of replication"))])
+    unfinished_headers, reset_headers, reset_messages, surplus_requests, trailers, pings, settings])
 async def test_flood(hub, device, step):
     client = await Http2.open(hub, reads=step not in (pings, settings))
     before, grown = resident(hub), 0
