@@ -130,7 +130,7 @@ def test_hanging_leader_is_replaced_and_returns_no_stale_twin(cluster, device):
     # The node finds this request when it continues, before it has heard of a new leader.
     request_twin()
     former.resume()
-    # After so long without the majority, the node may close the connection instead.
+    # The isolation time may have passed, and then the node closes the connection.
     with contextlib.suppress(ConnectionError, ssl.SSLError):
         response = reader.getresponse()
         assert response.status == 503 or json.load(response)["tags"] == {"changed": True}

@@ -29,7 +29,7 @@ impl PartialEq for Target {
     }
 }
 
-/// The leader of each partition, or the time since which there is none.
+/// For each partition: its leader, or the time at which this node lost contact with the last one.
 pub(crate) struct Leaders {
     groups: Vec<watch::Sender<Result<Target, Instant>>>,
     changes: watch::Sender<()>,

@@ -1,4 +1,4 @@
-//! The work of the node that depends on who leads the system partition: the files that all nodes share, and the clock.
+//! Shared files and the clock. The system leader maintains them, and the other nodes copy them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | `session` | [`DeviceSession`], the functions for frontends |
 //! | `route` | the sessions of one partition, and the task that moves them to each new leader |
-//! | `live_session`, `port` | a session between its frontend and its leader: what it sends, and what it receives |
+//! | `live_session`, `port` | sends the requests of a session to its leader; receives replies and events |
 //! | `attachment` | the connection to one leader |
 //! | `state`, `requests`, `method_calls` | what a session remembers for the next leader |
 

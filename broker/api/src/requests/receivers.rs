@@ -72,7 +72,7 @@ request! {
     173 FindPosition { 1 partition: u32, 2 stream: Stream, 3 position: StartPosition } -> u64,
         Read at |it| Place::Partition(it.partition);
 
-    /// Returns about `bytes_max` of events from `sequence` on. Waits up to a second if there are none.
+    /// Reads events from `sequence` on, about `bytes_max` bytes. At the end of the log, waits up to a second.
     174 ReadEvents { 1 partition: u32, 2 stream: Stream, 3 sequence: u64, 4 bytes_max: usize } -> Vec<Event>,
         Repeatable at |it| Place::Partition(it.partition);
 }

@@ -74,7 +74,7 @@ impl TestCluster {
         self.change(|faults| faults.held.retain(|held, _| *held != direction));
     }
 
-    /// Ends all links and what is held in them. The nodes open new ones.
+    /// Closes all links and drops their delayed frames. The nodes open new ones.
     pub fn break_links(&self) {
         self.change(|faults| {
             faults.breaks += 1;
