@@ -150,7 +150,9 @@ class IdleDevice:
             number = next(self.numbers)
             self.unacknowledged = number, self.history.begin("telemetry", self.id, number)
         number, request = self.unacknowledged
-        await asyncio.wait_for(self.client.publish(self.device.topic, str(number)), self.patience)
+        # Before Python 3.12, `wait_for` can swallow a cancellation, and the work of two connections would run together.
+        async with asyncio.timeout(self.patience):
+            await self.client.publish(self.device.topic, str(number))
         self.history.end(request, OK)
         self.unacknowledged = None
 
@@ -202,7 +204,8 @@ class BusyDevice(IdleDevice):
         requests = [self.history.begin("report", self.id) for _ in range(random.randint(1, 2))]
         responses = [self.client.request("PATCH/properties/reported", json.dumps({"request": one})) for one in requests]
         for request, response in zip(requests, responses, strict=True):
-            topic, _ = await asyncio.wait_for(response, self.patience)
+            async with asyncio.timeout(self.patience):
+                topic, _ = await response
             if "/res/204/" in topic:
                 self.history.end(request, OK, int(topic.split("$version=")[1].split("&")[0]))
             else:
