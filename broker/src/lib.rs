@@ -10,7 +10,7 @@
 //! | [`leader`] | answers requests: device actors, queries, event logs, deliveries |
 //! | `links` | connections to the leaders on other nodes |
 //! | [`partition`] | the replicated state machine and its records |
-//! | [`config`], `clock`, `device_log`, [`metrics`] | used by all layers |
+//! | [`config`], `changes`, `clock`, `device_log`, [`metrics`] | used by all layers |
 //!
 //! To follow a message, start in `frontends/mqtt`. `docs/ARCHITECTURE.md` describes its path, and
 //! `cargo test -p ironhub-tidy` checks the imports.
@@ -21,6 +21,7 @@
 #![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
 
 pub mod backup;
+pub(crate) mod changes;
 pub(crate) mod clock;
 pub mod config;
 pub(crate) mod defects;

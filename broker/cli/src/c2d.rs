@@ -1,4 +1,4 @@
-//! `ironhub c2d send|purge|feedback`: cloud-to-device messages.
+//! `ironhub c2d send|list|purge|feedback`: cloud-to-device messages.
 
 mod feedback;
 mod send;
@@ -6,9 +6,11 @@ mod send;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
-use super::CommandError;
 use super::connection::ConnectionArgs;
-use super::output::println;
+use super::device_log::list;
+use super::message::fields;
+use super::output::{print_json, println};
+use super::{CommandError, table};
 pub(super) use send::parse_property;
 
 const EXAMPLES: &str = "\
@@ -28,12 +30,31 @@ pub enum C2dCommand {
     /// Send a message to a device
     #[command(after_help = send::EXAMPLES)]
     Send(send::SendArgs),
+    /// List the queued messages of a device, without delivering them
+    #[command(after_help = LIST_EXAMPLES)]
+    List(ListArgs),
     /// Delete all queued messages of a device and print their number
     #[command(after_help = PURGE_EXAMPLES)]
     Purge(PurgeArgs),
     /// Show feedback for messages that were sent with --ack
     #[command(after_help = feedback::EXAMPLES)]
     Feedback(feedback::FeedbackArgs),
+}
+
+const LIST_EXAMPLES: &str = "\
+Show the messages that the device has not completed yet:
+  ironhub c2d list dev1";
+
+#[derive(Clone, Debug, Args)]
+pub struct ListArgs {
+    /// Device id
+    #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    pub id: String,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
 }
 
 const PURGE_EXAMPLES: &str = "\
@@ -52,9 +73,23 @@ pub struct PurgeArgs {
 pub async fn run(args: &C2dArgs) -> Result<(), CommandError> {
     match &args.command {
         C2dCommand::Send(args) => send::run(args).await,
+        C2dCommand::List(args) => print_queue(args).await,
         C2dCommand::Purge(args) => {
             println(&args.connection.rest()?.purge_c2d(&args.id).await?.to_string())
         }
         C2dCommand::Feedback(args) => feedback::run(args).await,
     }
+}
+
+async fn print_queue(args: &ListArgs) -> Result<(), CommandError> {
+    let queue = args.connection.rest()?.list_c2d(&args.id).await?;
+    if args.json {
+        return print_json(&queue["messages"]);
+    }
+    let rows = list(&queue, "messages").iter().map(|it| {
+        let [id, expiry, body] = fields(it, ["messageId", "expiryTime", "body"]);
+        let state = if it["isLocked"] == true { "delivered" } else { "waiting" };
+        vec![id, state.into(), it["deliveryCount"].to_string(), expiry, body]
+    });
+    table::print(&["MESSAGE ID", "STATE", "FAILED DELIVERIES", "EXPIRES", "BODY"], rows)
 }

@@ -161,7 +161,7 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
     match &args.command {
         NodeCommand::CanStop(args) => {
             let status = status(&args.source).await?;
-            refuse(stopping::obstacle(&status, args.node).into_iter().collect())
+            refuse(ironhub_client::cluster::find_obstacle(&status, args.node).into_iter().collect())
         }
         NodeCommand::Drain(DrainArgs { before_stop: Some(seconds), node: args, .. }) => {
             stopping::wait(&args.source, args.node, Duration::from_secs(*seconds)).await

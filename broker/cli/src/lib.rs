@@ -14,6 +14,7 @@ pub mod cluster;
 mod condition_argument;
 pub mod configuration;
 pub mod connection;
+pub mod console;
 pub mod consumer_group;
 pub mod debug;
 pub mod device;
@@ -32,6 +33,7 @@ mod json_argument;
 pub mod key;
 pub mod log_level;
 pub mod manual;
+pub mod message;
 pub mod method;
 pub mod module;
 mod output;
@@ -42,6 +44,7 @@ pub mod resource;
 pub mod route;
 pub mod sessions;
 pub mod simulate;
+pub mod status;
 pub mod storage;
 mod table;
 pub mod transfer;
@@ -70,12 +73,18 @@ pub const STYLES: Styles = Styles::styled()
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Open the web console in a browser
+    Console(console::ConsoleArgs),
+    /// Show whether everything works
+    Status(status::StatusArgs),
     /// Manage and simulate devices
     Device(Box<device::DeviceArgs>),
     /// Manage the modules of devices
     Module(Box<module::ModuleArgs>),
     /// Show the messages of devices as they arrive
     Events(events::EventsArgs),
+    /// Find messages of devices, and show where they went
+    Message(message::MessageArgs),
     /// List and close the connections of devices
     Connection(sessions::SessionArgs),
     /// Show and update the twins of devices and modules
@@ -168,6 +177,9 @@ impl CommandError {
 /// Runs a command and returns the exit code of the process. `recover` does the work of `cluster recover`.
 pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode {
     match command {
+        Command::Console(args) => finish(run_client(console::run(&args))),
+        Command::Status(args) => finish(run_client(status::run(&args))),
+        Command::Message(args) => finish(run_client(message::run(&args))),
         Command::Device(args) => finish(run_client(device::run(&args))),
         Command::Module(args) => finish(run_client(module::run(&args))),
         Command::Events(args) => finish(run_client(events::run(&args))),

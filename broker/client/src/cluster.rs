@@ -1,5 +1,6 @@
 //! The nodes of a hub: status from the admin listener of any node, and operations of the administrator.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
@@ -54,4 +55,71 @@ impl RestClient {
         call.wait_time = VERIFY_TIME;
         Ok(self.call(call).await?.json)
     }
+}
+
+/// The nodes that run and do not stop before `node`.
+fn nodes_that_stay(status: &Value, node: u64) -> BTreeSet<u64> {
+    let own = list(&status["nodes"]).find(|it| it["id"] == node).and_then(stop_turn);
+    let staying =
+        list(&status["nodes"]).filter(|it| match (it["state"].as_str().unwrap_or_default(), own) {
+            ("down", _) => false,
+            // A node that was only drained keeps running.
+            ("draining", Some(own)) => stop_turn(it).is_none_or(|turn| turn > own),
+            ("draining", None) => false,
+            _ => true,
+        });
+    staying.filter_map(|node| node["id"].as_u64()).collect()
+}
+
+fn stop_turn(node: &Value) -> Option<u64> {
+    node["stop_turn"].as_u64()
+}
+
+/// Why the hub would stop with this node. `status` is the JSON of `GET /cluster`.
+pub fn find_obstacle(status: &Value, node: u64) -> Option<String> {
+    let nodes = list(&status["nodes"]);
+    let known: BTreeSet<u64> = nodes.filter_map(|node| node["id"].as_u64()).collect();
+    if !known.contains(&node) {
+        return Some(format!("the hub has no node {node}"));
+    }
+    // A hub of one node always stops with it, so there is nothing to wait for.
+    if known.len() == 1 {
+        return None;
+    }
+    let staying = nodes_that_stay(status, node);
+    let mut others = list(&status["nodes"]).filter(|it| it["id"] != node);
+    let stays = |other: &u64| *other != node && staying.contains(other);
+    if others.any(|it| ids(&it["unreachable"]).iter().any(stays)) {
+        return Some("the other nodes cannot reach each other".into());
+    }
+    let without_majority = list(&status["partitions"]).find_map(|partition| {
+        let voters = ids(&partition["replicas"]);
+        let behind = ids(&partition["behind"]);
+        let left = voters
+            .iter()
+            .filter(|voter| **voter != node && staying.contains(voter) && !behind.contains(voter));
+        let needed = voters.len() / 2 + 1;
+        let left = left.count();
+        (left < needed).then(|| {
+            let id = &partition["id"];
+            format!(
+                "partition {id} would have {left} of {} replicas, and needs {needed}",
+                voters.len()
+            )
+        })
+    });
+    without_majority.or_else(|| {
+        let mut others = list(&status["nodes"]).filter(|it| it["id"] != node);
+        let all_lack_files =
+            others.all(|it| it["state"] == "joining" || it["missing_files"].as_u64() > Some(0));
+        all_lack_files.then(|| format!("node {node} may have the only copies of some files"))
+    })
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn ids(value: &Value) -> BTreeSet<u64> {
+    list(value).filter_map(Value::as_u64).collect()
 }

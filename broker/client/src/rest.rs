@@ -24,7 +24,7 @@ pub const HUB_ID_HEADER: &str = "ironhub-hub-id";
 /// Time limit for a complete response.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of a response: a full page of devices whose fields have the maximum length.
-const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(super) const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A request to the service API.
 pub(super) struct Call {

@@ -58,6 +58,8 @@ pub struct AcceptOptions {
 pub struct TlsOptions {
     /// Protocol versions, certificates and ALPN.
     pub config: Arc<rustls::ServerConfig>,
+    /// The host name of the console, and the settings for it.
+    pub for_browsers: Option<Arc<(String, Arc<rustls::ServerConfig>)>>,
     /// Time limit from accept to the end of the TLS handshake.
     pub deadline: Duration,
     /// Verifies the chain of a client's certificate, which stores the result. Called on a thread for blocking work.
@@ -180,7 +182,8 @@ async fn shake_hands(
     peer: Peer,
     record: RecordRefusal,
 ) -> Option<(TlsConnection, Peer)> {
-    match tokio::time::timeout(tls.deadline, handshake::accept(stream, &tls.config)).await {
+    let accepting = handshake::accept(stream, &tls.config, tls.for_browsers.as_deref());
+    match tokio::time::timeout(tls.deadline, accepting).await {
         Ok(Ok(stream)) => {
             let presented = stream.session().peer_certificates().unwrap_or_default();
             let certificate = match x509::peer_certificate(presented) {

@@ -38,13 +38,22 @@ mod extension {
 struct Silent;
 
 /// Completes the handshake with a client.
-pub async fn accept<S>(mut stream: S, config: &Arc<ServerConfig>) -> io::Result<SmallRecords<S>>
+/// `by_name` has other settings for one server name.
+pub async fn accept<S>(
+    mut stream: S,
+    config: &Arc<ServerConfig>,
+    by_name: Option<&(String, Arc<ServerConfig>)>,
+) -> io::Result<SmallRecords<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let (accepted, received) = read_hello(&mut stream).await?;
     let needs = Needs::of(&received);
     drop(received);
+    let special = by_name.filter(|(name, _)| {
+        accepted.client_hello().server_name().is_some_and(|it| it.eq_ignore_ascii_case(name))
+    });
+    let config = special.map_or(config, |(_, config)| config);
     let accepting = StartHandshake::from_parts(accepted, stream).into_stream(needs.adapt(config));
     Ok(SmallRecords::new(accepting.await?, needs.record_data))
 }

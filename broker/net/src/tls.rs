@@ -197,10 +197,28 @@ pub fn server_config(
     tickets: Arc<TicketKeys>,
     alpn: &[&[u8]],
 ) -> anyhow::Result<Arc<ServerConfig>> {
+    create_config(certificates, tickets, alpn, Arc::new(AnyClient::new()))
+}
+
+/// Like [`server_config`], but asks for no client certificate: a browser would make its user choose one.
+pub fn browser_config(
+    certificates: Arc<Certificates>,
+    tickets: Arc<TicketKeys>,
+    alpn: &[&[u8]],
+) -> anyhow::Result<Arc<ServerConfig>> {
+    create_config(certificates, tickets, alpn, Arc::new(rustls::server::NoClientAuth))
+}
+
+fn create_config(
+    certificates: Arc<Certificates>,
+    tickets: Arc<TicketKeys>,
+    alpn: &[&[u8]],
+    clients: Arc<dyn rustls::server::danger::ClientCertVerifier>,
+) -> anyhow::Result<Arc<ServerConfig>> {
     let mut config = ServerConfig::builder_with_provider(Arc::new(crypto::default_provider()))
         .with_safe_default_protocol_versions()
         .context("TLS versions")?
-        .with_client_cert_verifier(Arc::new(AnyClient::new()))
+        .with_client_cert_verifier(clients)
         .with_cert_resolver(certificates.clone());
     config.max_fragment_size = Some(HANDSHAKE_RECORD_MAX);
     Sessions::install(certificates, tickets, &mut config);

@@ -6,6 +6,7 @@ use ironhub_cli::duration::parse_seconds;
 
 use super::cluster::ClusterArgs;
 use super::connections::ConnectionArgs;
+use super::console::ConsoleArgs;
 use super::hub_flags::HubArgs;
 use super::listeners::ListenArgs;
 use super::traces::TraceArgs;
@@ -76,6 +77,9 @@ pub struct ServeArgs {
     #[arg(long, env = "IRONHUB_OUTBOUND_ALLOW", value_name = "NETWORKS", value_delimiter = ',')]
     pub outbound_allow: Option<Vec<String>>,
 
+    /// The web console.
+    #[command(flatten)]
+    pub console: ConsoleArgs,
     /// Export of traces.
     #[command(flatten)]
     pub traces: TraceArgs,

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::ConfigError;
 use super::cluster::ClusterFile;
+use super::console::ConsoleFile;
 use super::listeners::ListenFile;
 use super::traces::TraceFile;
 use super::upload::UploadFile;
@@ -35,6 +36,7 @@ pub(super) struct FileConfig {
     pub upload: Option<UploadFile>,
     pub outbound: Option<Outbound>,
     pub traces: Option<TraceFile>,
+    pub console: Option<ConsoleFile>,
     pub feedback: Option<Notices>,
     pub file_notifications: Option<Notices>,
 }
@@ -158,6 +160,7 @@ impl FileConfig {
             "twin": self.twin,
             "limits": {"profile": self.limits.as_ref().and_then(|limits| limits.profile.as_ref())},
             "upload": upload,
+            "console": self.console,
             "feedback": self.feedback,
             "file_notifications": self.file_notifications,
         })

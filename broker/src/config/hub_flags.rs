@@ -92,7 +92,10 @@ fn setting_flag(setting: &Setting) -> Arg {
             .default_missing_value("true"),
         Rule::Flag => flag.value_name("BOOL").value_parser(value_parser!(bool)),
         Rule::OneOf(_) | Rule::HostName => flag.value_name("NAME"),
+        Rule::Url => flag.value_name("URL"),
+        Rule::Text => flag.value_name("TEXT"),
         Rule::TagPaths => list(flag).value_name("PATHS"),
+        Rule::Names => list(flag).value_name("NAMES"),
     }
 }
 
@@ -109,6 +112,8 @@ fn help(setting: &Setting) -> String {
         ("upload.device_quota_bytes", _) => format!("{purpose} [default: a tenth of the file system]"),
         ("upload.retention_hours", _) => format!("{purpose} [default: never]"),
         ("fault_injection", _) => format!("{purpose}; not for production [default: {default}]"),
+        (_, Rule::Names) => format!("{purpose}, separated by commas"),
+        _ if default.is_empty() => purpose,
         (_, Rule::Number(range)) if *range.end() < u64::MAX => {
             let purpose = purpose.replace(", in ", " in ");
             format!("{purpose}, {} to {} [default: {default}]", range.start(), range.end())
@@ -121,8 +126,10 @@ fn read_flag(matches: &ArgMatches, Setting { key, rule, .. }: &Setting) -> Optio
     Some(match rule {
         Rule::Number(_) => (*matches.get_one::<u64>(key)?).into(),
         Rule::Flag => (*matches.get_one::<bool>(key)?).into(),
-        Rule::OneOf(_) | Rule::HostName => matches.get_one::<String>(key)?.clone().into(),
-        Rule::TagPaths => read_list(matches, key)?.into(),
+        Rule::OneOf(_) | Rule::HostName | Rule::Url | Rule::Text => {
+            matches.get_one::<String>(key)?.clone().into()
+        }
+        Rule::TagPaths | Rule::Names => read_list(matches, key)?.into(),
     })
 }
 

@@ -58,6 +58,8 @@ pub struct ListenFile {
     pub admin: Option<String>,
     /// Traffic between nodes.
     pub cluster: Option<String>,
+    /// The console for a browser on this machine.
+    pub console: Option<String>,
     /// Networks of load balancers that send PROXY protocol headers.
     pub proxy_protocol: Option<Vec<String>>,
 }

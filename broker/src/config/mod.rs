@@ -6,6 +6,7 @@
 mod args;
 mod cluster;
 mod connections;
+mod console;
 mod file;
 mod hub;
 mod hub_flags;
@@ -21,6 +22,7 @@ mod tests;
 pub use args::ServeArgs;
 pub use cluster::{ClusterConfig, Leaders};
 pub use connections::files as connection_files;
+pub use console::ConsoleConfig;
 pub use hub::HubOptions;
 pub use listeners::{ListenAddr, ListenAddresses};
 pub use live_settings::LiveSettings;
@@ -78,6 +80,7 @@ pub struct Config {
     pub outbound: Outbound,
     /// The OpenTelemetry collector for traces of messages.
     pub traces: Option<Collector>,
+    pub console: ConsoleConfig,
 }
 
 impl Config {
@@ -91,7 +94,10 @@ impl Config {
         let hub = HubOptions::merge(args.hub, &mut file, cluster.advertise.is_some())?;
         let limits = file.limits.unwrap_or_default();
         let tls_file = file.tls.unwrap_or_default();
-        let names = args.tls_names.or(tls_file.names).unwrap_or_default();
+        let console_file = file.console.unwrap_or_default();
+        let console = console::merge(args.console, console_file, file_listen.console.clone())?;
+        let mut names = args.tls_names.or(tls_file.names).unwrap_or_default();
+        names.extend(console.hostname.clone().filter(|name| !names.contains(name)));
         if let Some(name) = names.iter().find(|name| ServerName::try_from(name.as_str()).is_err()) {
             return Err(ConfigError(format!(
                 "tls.names: must be host names or IP addresses, found {name:?}"
@@ -146,6 +152,7 @@ impl Config {
                 args.outbound_ca_file.or(outbound_file.ca_file),
             )?,
             traces,
+            console,
         })
     }
 

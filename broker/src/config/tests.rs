@@ -79,6 +79,8 @@ fn every_setting_of_the_hub_is_a_flag_and_a_key_of_the_file() {
             "query.indexed_tags" => json!(["floor", "place.building"]),
             "upload.device_quota_bytes" | "events.retention_bytes" => json!(100_000),
             key => match setting.read(&default) {
+                serde_json::Value::String(_) => json!("https://id.example.net"),
+                serde_json::Value::Array(_) => json!(["staff", "support"]),
                 serde_json::Value::Bool(flag) => json!(!flag),
                 _ if key.ends_with("seconds") => json!(61),
                 _ => json!(7),

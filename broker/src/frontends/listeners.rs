@@ -266,6 +266,7 @@ pub fn tls_entrance(
 ) -> anyhow::Result<TlsOptions> {
     Ok(TlsOptions {
         config: server_config(certificates.clone(), tickets.clone(), alpn)?,
+        for_browsers: None,
         deadline: handshake_timeout,
         verify: verify_chain.clone(),
     })

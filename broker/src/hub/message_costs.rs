@@ -141,6 +141,7 @@ async fn telemetry_https(hub: &TestHub, draining: watch::Receiver<bool>, count: 
         cluster: None,
         draining,
         login: Default::default(),
+        provider: Default::default(),
     };
     let (mut client, server) = duplex(64 * 1024);
     actix_rt::spawn(http::serve(server, ADDRESS.into(), Arc::new(context)));

@@ -23,7 +23,7 @@ use crate::clock;
 use crate::config::LiveSettings;
 use crate::frontends::adapters::AdapterContext;
 use crate::frontends::amqp::{AmqpContext, AmqpOptions};
-use crate::frontends::http::HttpContext;
+use crate::frontends::http::{HttpContext, Provider};
 use crate::frontends::mqtt::MqttContext;
 use crate::frontends::websocket::WebSockets;
 use crate::frontends::{Frontends, https_host, tls_entrance};
@@ -272,6 +272,13 @@ impl Parts {
 
         let timeout = config.handshake_timeout;
         let verify_chain = facts.chain_check();
+        let alpn: &[&[u8]] = &[b"h2", b"http/1.1"];
+        let mut http_alpn = tls_entrance(certificates, tickets, timeout, &verify_chain, alpn)?;
+        if let Some(name) = config.console.hostname.clone() {
+            let for_browsers = tls::browser_config(certificates.clone(), tickets.clone(), alpn)?;
+            http_alpn.for_browsers = Some(Arc::new((name, for_browsers)));
+        }
+        let provider = Provider::new(config.outbound.clone(), config.console.client_secret.clone());
         Ok(Frontends {
             mqtt: mqtt.clone(),
             amqp: amqp.clone(),
@@ -284,16 +291,11 @@ impl Parts {
                 makes_certificates: config.tls.is_none(),
                 draining: draining.clone(),
                 login: Default::default(),
+                provider: Arc::new(provider),
             }),
             adapters: AdapterContext::new(router.clone(), draining),
             plain_alpn: tls_entrance(certificates, tickets, timeout, &verify_chain, &[])?,
-            http_alpn: tls_entrance(
-                certificates,
-                tickets,
-                timeout,
-                &verify_chain,
-                &[b"h2", b"http/1.1"],
-            )?,
+            http_alpn,
             grpc_alpn: tls_entrance(certificates, tickets, timeout, &verify_chain, &[b"h2"])?,
             accept_options: AcceptOptions {
                 gate: gate.clone(),

@@ -7,6 +7,9 @@ use ironhub_api::requests::connections::*;
 use ironhub_api::requests::device::*;
 use ironhub_api::requests::edge::*;
 use ironhub_api::requests::hub::*;
+use ironhub_api::requests::inspection::{
+    FindMessages, GetPositions, GetReceipts, ListC2d, TraceMessage, WatchDevice,
+};
 use ironhub_api::requests::jobs::*;
 use ironhub_api::requests::nodes::*;
 use ironhub_api::requests::notices::*;
@@ -129,6 +132,13 @@ answers! { leader:
     };
     GetConnections { device } => leader.connections(&device).await;
     Disconnect { identity } => leader.disconnect(identity).await;
+
+    WatchDevice { device, after, word } => leader.watch_device(&device, after, &word).await;
+    FindMessages { partition, search } => leader.find_messages(partition, search).await;
+    TraceMessage { device, key } => leader.trace_message(device, key).await;
+    ListC2d { device } => leader.list_c2d(device).await;
+    GetPositions { partition } => leader.positions(partition).await;
+    GetReceipts { key } => Ok(leader.state.health.find_receipts(key));
 
     PutPolicy { policy } => leader.set_policy(policy).await;
     RegeneratePolicyKey { name, key } => leader.regenerate_policy_key(&name, key).await;

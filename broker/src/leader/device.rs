@@ -177,9 +177,19 @@ impl Leader {
         result: UploadResult,
         notify: bool,
     ) -> Result<(), HubError> {
+        let watched = self.facts().taps.find(device).map(|tap| match &result {
+            UploadResult::Stored { bytes, .. } => {
+                (tap, format!("uploaded a file of {bytes} bytes"))
+            }
+            UploadResult::Failed => (tap, "an upload has failed".to_owned()),
+        });
         let device = self.existing_actor(device)?;
         let id = correlation_id.to_owned();
-        device.ask(move |actor, reply, _| actor.close_upload(id, result, notify, reply)).await
+        device.ask(move |actor, reply, _| actor.close_upload(id, result, notify, reply)).await?;
+        if let Some((tap, text)) = watched {
+            tap.note("upload", None, b"", text);
+        }
+        Ok(())
     }
 }
 

@@ -16,6 +16,7 @@ use super::actor::Directory;
 use super::call_order::CallOrder;
 use super::context::{NodeFacts, PartitionContext};
 use super::delivery::Health;
+use super::event_source::Cursors;
 use super::facts::{LoadedFacts, NodeServices};
 use super::query::Queries;
 use super::system::SystemScope;
@@ -41,6 +42,7 @@ pub struct HubState {
     pub(super) orders: Vec<CallOrder>,
     queries: Queries,
     pub(crate) health: Health,
+    pub(crate) cursors: Cursors,
     /// Set while the frontends run.
     pub(crate) services: ArcSwapOption<Box<dyn NodeServices>>,
     /// Locked while facts are loaded, so that an older state never replaces a newer one.
@@ -74,6 +76,7 @@ impl HubState {
             system: ArcSwapOption::empty(),
             queries: Queries::default(),
             health: Health::default(),
+            cursors: Cursors::default(),
             services: ArcSwapOption::empty(),
             loaded: Mutex::default(),
             documents: DocumentKind::ALL.map(|_| watch::Sender::new(0)),

@@ -22,6 +22,7 @@ mod export;
 mod facts;
 mod hub;
 mod hub_state;
+mod inspection;
 mod jobs;
 mod notice_queue;
 mod notices;
@@ -45,6 +46,8 @@ mod trimming;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures_util::future::join_all;
+use ironhub_api::Request;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::PolicySet;
 use ironhub_domain::ids::DeviceId;
@@ -125,6 +128,17 @@ impl Leader {
         command: &Command,
     ) -> Result<Outcome, HubError> {
         self.state.directory_at(partition)?.context().partition().change(command).await
+    }
+
+    /// Sends a request to each node, and returns the replies of those that answer.
+    pub(crate) async fn call_nodes<R: Request>(&self, request: impl Fn(u64) -> R) -> Vec<R::Reply>
+    where
+        Self: Answer<R>,
+    {
+        let network = &self.state.links.network;
+        let nodes = [&[network.node()], &network.others()[..]].concat();
+        let replies = join_all(nodes.into_iter().map(|node| self.call(request(node)))).await;
+        replies.into_iter().flatten().collect()
     }
 
     fn services(&self) -> Result<Arc<Box<dyn NodeServices>>, HubError> {

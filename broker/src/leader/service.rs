@@ -103,8 +103,24 @@ impl Leader {
     ) -> Result<MethodAnswer, HubError> {
         let first_attempt = repeated_after.and_then(|time| Instant::now().checked_sub(time));
         confirm_lead(self.state.context(&identity.device).partition()).await?;
+        let device = self.existing_actor(&identity.device)?;
+        let watched = self.facts().taps.find(&identity.device).map(|tap| {
+            tap.note("method", identity.module.as_ref(), &call.payload, call.name.clone());
+            (tap, call.name.clone(), Instant::now())
+        });
         let invocation = Invocation { call, id, first_attempt };
-        self.existing_actor(&identity.device)?.invoke_method(identity.module, invocation).await
+        let answer = device.invoke_method(identity.module.clone(), invocation).await;
+        if let Some((tap, name, start)) = watched {
+            let (body, result) = match &answer {
+                Ok(it) => (
+                    &it.payload[..],
+                    format!("{} in {} ms", it.status, start.elapsed().as_millis()),
+                ),
+                Err(error) => (&[][..], error.client_message()),
+            };
+            tap.note("response", identity.module.as_ref(), body, format!("{name}: {result}"));
+        }
+        answer
     }
 
     /// A module with its presence.

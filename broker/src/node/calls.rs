@@ -197,6 +197,16 @@ messages! {
         4 max: usize,
     }
 
+    /// Asks a node for its current figures, and unless `is_brief` for its problems and resources.
+    ReadMonitor {
+        1 is_brief: bool,
+    }
+
+    /// Asks a node for the figures of the hub in the last hour or day.
+    ReadHistory {
+        1 is_day: bool,
+    }
+
     /// Asks a node for its log level, and changes it first if a field is set.
     ChangeLogLevel {
         1 filter: String,
@@ -271,6 +281,16 @@ impl Call for ReportDamage {
 impl Call for ReadDeviceLog {
     const METHOD: &'static str = "v2/device-log";
     /// The JSON of the REST API, so that nodes can pass on causes that they do not know.
+    type Answer = serde_json::Value;
+}
+
+impl Call for ReadMonitor {
+    const METHOD: &'static str = "v2/monitor";
+    type Answer = serde_json::Value;
+}
+
+impl Call for ReadHistory {
+    const METHOD: &'static str = "v2/history";
     type Answer = serde_json::Value;
 }
 

@@ -17,6 +17,7 @@ use super::calls::{Report, TransferLeader};
 use super::cluster::{Cluster, internal_error, refuse};
 use super::comparison::{self, Pace};
 use super::membership::Membership;
+use super::monitor;
 use super::{diagnostics, status};
 use crate::clock;
 use crate::frontends::http::{ClusterCommand, ClusterControl, ClusterReply};
@@ -61,6 +62,12 @@ impl ClusterControl for Control {
             }
             ClusterCommand::ChangeLogLevel(change) => {
                 Box::pin(async move { diagnostics::change_log_level(&cluster, change).await })
+            }
+            ClusterCommand::ReadStatus => {
+                Box::pin(async move { monitor::read_status(&cluster).await })
+            }
+            ClusterCommand::ReadHistory(span) => {
+                Box::pin(async move { monitor::read_history(&cluster, span).await })
             }
             ClusterCommand::ListKeys => Box::pin(async move {
                 cluster.keys().await.map_err(|error| HubError::Internal(format!("{error:#}")))

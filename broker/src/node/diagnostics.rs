@@ -12,14 +12,17 @@ use ironhub_domain::ids::DeviceId;
 use ironhub_peer::CallError;
 use serde_json::{Value, json};
 
-use super::calls::{self, Call, ChangeLogLevel, ReadDeviceLog, UNKNOWN_CALL};
+use super::calls::{
+    self, Call, ChangeLogLevel, ReadDeviceLog, ReadHistory, ReadMonitor, UNKNOWN_CALL,
+};
 use super::cluster::{Cluster, internal_error, refuse};
 use super::log_level;
 use crate::device_log;
 use crate::frontends::http::LogLevelChange;
 
 /// The calls that [`answer`] knows.
-pub(super) const METHODS: [&str; 2] = [ReadDeviceLog::METHOD, ChangeLogLevel::METHOD];
+pub(super) const METHODS: [&str; 4] =
+    [ReadDeviceLog::METHOD, ChangeLogLevel::METHOD, ReadMonitor::METHOD, ReadHistory::METHOD];
 
 /// Returns the newest `max` entries of all nodes, oldest first, and the nodes that did not answer.
 pub(super) async fn read_device_log(
@@ -67,15 +70,20 @@ pub(super) async fn change_log_level(
 }
 
 pub(super) fn answer(method: &str, body: Bytes) -> Result<Bytes, String> {
-    if method == ReadDeviceLog::METHOD {
-        calls::answer::<ReadDeviceLog>(&calls::read::<ReadDeviceLog>(body)?.execute()?)
-    } else {
-        calls::answer::<ChangeLogLevel>(&calls::read::<ChangeLogLevel>(body)?.execute()?)
+    match method {
+        ReadDeviceLog::METHOD => execute::<ReadDeviceLog>(body),
+        ReadMonitor::METHOD => execute::<ReadMonitor>(body),
+        ReadHistory::METHOD => execute::<ReadHistory>(body),
+        _ => execute::<ChangeLogLevel>(body),
     }
 }
 
+fn execute<C: NodeCall>(body: Bytes) -> Result<Bytes, String> {
+    calls::answer::<C>(&calls::read::<C>(body)?.execute()?)
+}
+
 /// A call that concerns only the node that receives it.
-trait NodeCall: Call<Answer = Value> {
+pub(super) trait NodeCall: Call<Answer = Value> {
     fn execute(&self) -> Result<Value, String>;
 }
 
@@ -105,13 +113,13 @@ impl NodeCall for ChangeLogLevel {
 }
 
 #[derive(Default)]
-struct Answers {
-    answers: Vec<(NodeId, Value)>,
+pub(super) struct Answers {
+    pub(super) answers: Vec<(NodeId, Value)>,
     /// The nodes without an answer, each with the reason.
-    missing: Vec<Value>,
+    pub(super) missing: Vec<Value>,
 }
 
-async fn ask_all(cluster: &Cluster, call: &impl NodeCall) -> Result<Answers, HubError> {
+pub(super) async fn ask_all(cluster: &Cluster, call: &impl NodeCall) -> Result<Answers, HubError> {
     let nodes: Vec<NodeId> = match cluster.membership().map_err(internal_error)? {
         Some((membership, _)) => membership.nodes.keys().map(|node| NodeId(*node)).collect(),
         None => vec![cluster.node],

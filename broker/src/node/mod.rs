@@ -21,6 +21,7 @@ mod links;
 mod log_level;
 pub mod logging;
 mod membership;
+mod monitor;
 mod network;
 mod placement;
 mod previous_format;
@@ -106,6 +107,11 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     }
 
     actix_rt::spawn(systemd::report_readiness(admin.clone(), !config.cluster.join.is_empty()));
+    if let Some(address) = config.console.listen {
+        let admin = admin.clone();
+        let is_ready = move || admin.not_ready().is_empty();
+        ironhub_cli::console::run_beside_node(address, config.data_dir.clone(), is_ready);
+    }
     let is_reachable = config.cluster.advertise.is_some();
     let mut signal = std::pin::pin!(shutdown::wait_for_signal());
     let started = tokio::select! {

@@ -167,7 +167,8 @@ pub(super) async fn start(
     }
     let _ = admin.cluster.set(cluster.clone());
 
-    start_guard(&config, &cluster, node.clone(), prometheus);
+    start_guard(&config, &cluster, node.clone(), prometheus.clone());
+    actix_rt::spawn(super::monitor::run(cluster.clone(), prometheus));
     actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender));
     actix_rt::spawn(tasks::announce(cluster.clone(), place.clone(), admin.may_be_ready.clone()));
     actix_rt::spawn(tasks::watch_cluster(cluster.clone()));

@@ -25,7 +25,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use ironhub_api::Request;
 use ironhub_domain::HubError;
@@ -89,10 +88,7 @@ impl Router {
     where
         Leader: Answer<R>,
     {
-        let network = &self.leader.state().links.network;
-        let nodes = [&[network.node()], &network.others()[..]].concat();
-        let replies = join_all(nodes.into_iter().map(|node| self.call(request(node)))).await;
-        replies.into_iter().flatten().collect()
+        self.leader.call_nodes(request).await
     }
 
     /// Waits until this node has all acknowledged policies, authorities and settings. Returns `NoLeader` if it has no contact

@@ -44,6 +44,7 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /routing/endpoints/{}/health
          DELETE/GET/PUT /routing/enrichments/{}
          DELETE/GET/PUT /routing/routes/{}
+         POST /routing/explain
          POST /routing/testall
          POST /routing/testnew
          GET/PATCH /settings
@@ -65,7 +66,9 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /devices/{}
          GET /devices/{}/connections
          GET /devices/{}/log
-         GET /statistics/devices",
+         GET /statistics/devices
+         GET /status
+         GET /status/history",
     ),
     (
         "iothubowner registryReadWrite",
@@ -74,7 +77,9 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /devices/keys/regenerate
          DELETE/PUT /devices/{}
          POST /devices/{}/applyConfigurationContent
+         POST /devices/{}/disable
          POST /devices/{}/disconnect
+         POST /devices/{}/enable
          POST /devices/{}/modules/{}/disconnect
          GET /jobs
          POST /jobs/create
@@ -85,7 +90,10 @@ const PERMITTED: &[(&str, &str)] = &[
         "GET /consumerGroups
          GET /consumerGroups/{}
          POST /devices/query
-         DELETE /devices/{}/commands
+         GET /devices/{}/activity
+         DELETE/GET /devices/{}/commands
+         GET /devices/{}/traces/{}
+         GET /messages
          POST /devices/{}/messages/deviceBound
          DELETE /devices/{}/modules/{}/commands
          POST /devices/{}/modules/{}/messages/deviceBound

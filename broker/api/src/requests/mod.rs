@@ -6,6 +6,7 @@ pub mod connections;
 pub mod device;
 pub mod edge;
 pub mod hub;
+pub mod inspection;
 pub mod jobs;
 pub mod nodes;
 pub mod notices;

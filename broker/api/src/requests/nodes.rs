@@ -40,11 +40,13 @@ pub struct EndpointHealth {
     pub failing: Vec<u32>,
     /// When the node began to count.
     pub since: UnixMs,
+    /// The first failed attempt after the last time at which no partition failed.
+    pub failing_since: Option<UnixMs>,
 }
 
 message!(EndpointHealth {
     1 delivered, 2 retried, 3 dead_lettered, 4 dropped, 5 succeeded, 6 failed, 7 backlog, 8 failing,
-    9 since
+    9 since, 10 failing_since
 });
 
 /// The use of old and new keys by the clients of a node, during a renewal.

@@ -1,14 +1,13 @@
 //! Decides when a node can stop without stopping the hub.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use ironhub_client::cluster::find_obstacle;
 use serde_json::Value;
 
-use super::{SourceArgs, ids, leaders, list, status};
+use super::{SourceArgs, leaders, list, status};
 use crate::CommandError;
 use crate::connection::HubConnection;
-use crate::output::text;
 
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Time for a request. A node that hangs does not answer, nor does a hub that changes its leader.
@@ -88,65 +87,7 @@ fn reason_to_wait(status: &Value, node: u64, needs_drain: bool) -> Option<String
     if needs_drain && leaders(status).any(|leader| leader == Some(node)) {
         return Some(format!("node {node} leads partitions"));
     }
-    obstacle(status, node)
-}
-
-/// The nodes that run and do not stop before `node`.
-fn nodes_that_stay(status: &Value, node: u64) -> BTreeSet<u64> {
-    let own = list(&status["nodes"]).find(|it| it["id"] == node).and_then(stop_turn);
-    let staying = list(&status["nodes"]).filter(|it| match (text(&it["state"]).as_str(), own) {
-        ("down", _) => false,
-        // A node that was only drained keeps running.
-        ("draining", Some(own)) => stop_turn(it).is_none_or(|turn| turn > own),
-        ("draining", None) => false,
-        _ => true,
-    });
-    staying.filter_map(|node| node["id"].as_u64()).collect()
-}
-
-fn stop_turn(node: &Value) -> Option<u64> {
-    node["stop_turn"].as_u64()
-}
-
-/// Why the hub would stop with this node.
-pub(super) fn obstacle(status: &Value, node: u64) -> Option<String> {
-    let nodes = list(&status["nodes"]);
-    let known: BTreeSet<u64> = nodes.filter_map(|node| node["id"].as_u64()).collect();
-    if !known.contains(&node) {
-        return Some(format!("the hub has no node {node}"));
-    }
-    // A hub of one node always stops with it, so there is nothing to wait for.
-    if known.len() == 1 {
-        return None;
-    }
-    let staying = nodes_that_stay(status, node);
-    let mut others = list(&status["nodes"]).filter(|it| it["id"] != node);
-    let stays = |other: &u64| *other != node && staying.contains(other);
-    if others.any(|it| ids(&it["unreachable"]).iter().any(stays)) {
-        return Some("the other nodes cannot reach each other".into());
-    }
-    let without_majority = list(&status["partitions"]).find_map(|partition| {
-        let voters = ids(&partition["replicas"]);
-        let behind = ids(&partition["behind"]);
-        let left = voters
-            .iter()
-            .filter(|voter| **voter != node && staying.contains(voter) && !behind.contains(voter));
-        let needed = voters.len() / 2 + 1;
-        let left = left.count();
-        (left < needed).then(|| {
-            let id = &partition["id"];
-            format!(
-                "partition {id} would have {left} of {} replicas, and needs {needed}",
-                voters.len()
-            )
-        })
-    });
-    without_majority.or_else(|| {
-        let mut others = list(&status["nodes"]).filter(|it| it["id"] != node);
-        let all_lack_files =
-            others.all(|it| it["state"] == "joining" || it["missing_files"].as_u64() > Some(0));
-        all_lack_files.then(|| format!("node {node} may have the only copies of some files"))
-    })
+    find_obstacle(status, node)
 }
 
 #[cfg(test)]
@@ -185,7 +126,7 @@ mod tests {
             (hub(&[UP], &[1], &[]), 1, true),
             (hub(&[UP], &[1], &[]), 9, false),
         ] {
-            assert_eq!(obstacle(&status, node).is_none(), can, "{node} of {status}");
+            assert_eq!(find_obstacle(&status, node).is_none(), can, "{node} of {status}");
         }
     }
 
@@ -194,7 +135,10 @@ mod tests {
         let mut status = hub(&[UP, UP, UP], &[1, 2, 3], &[]);
         status["nodes"][0]["unreachable"] = json!([2]);
         status["nodes"][1]["unreachable"] = json!([1]);
-        assert_eq!([1, 2, 3].map(|node| obstacle(&status, node).is_none()), [true, true, false]);
+        assert_eq!(
+            [1, 2, 3].map(|node| find_obstacle(&status, node).is_none()),
+            [true, true, false]
+        );
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Device-to-cloud messages and events.
 
 pub mod hub_event;
+mod key;
 pub mod message;
 pub mod position;
 pub mod properties;
@@ -8,6 +9,7 @@ pub mod source;
 pub mod validate;
 
 pub use hub_event::HubEvent;
+pub use key::MessageKey;
 pub use message::{
     AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, Event, Origin, SystemProperties,
 };

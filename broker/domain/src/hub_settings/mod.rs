@@ -13,6 +13,7 @@ mod tests;
 
 use serde_json::{Map, Value};
 
+use crate::console::OidcSettings;
 use crate::limits::{
     METHOD_PAYLOAD_BYTES_MAX, METHOD_PAYLOAD_BYTES_MAX_CLASSIC, PARTITIONS_DEFAULT, TwinLimits,
 };
@@ -63,6 +64,10 @@ pub struct HubSettings {
     pub upload_notifications: bool,
     /// `fault_injection`: whether devices can break their own connections for tests (`docs/FAULT_INJECTION.md`).
     pub fault_injection: bool,
+    /// `console.enabled`: whether the HTTPS listener serves the pages of the console and lets people sign in.
+    pub console_enabled: bool,
+    /// `console.oidc.…`: sign-in to the console with OpenID Connect.
+    pub oidc: OidcSettings,
 }
 
 impl Default for HubSettings {
@@ -86,6 +91,8 @@ impl Default for HubSettings {
             upload_retention_hours: None,
             upload_notifications: true,
             fault_injection: false,
+            console_enabled: true,
+            oidc: OidcSettings::default(),
         }
     }
 }
@@ -149,18 +156,12 @@ impl HubSettings {
 
     /// The document with all settings.
     pub fn to_json(&self) -> Value {
-        let mut document = Map::new();
+        let mut document = Value::Null;
         for setting in SETTINGS {
-            let value = setting.read(self);
-            match setting.key.split_once('.') {
-                None => drop(document.insert(setting.key.into(), value)),
-                Some((table, name)) => {
-                    let table = document.entry(table).or_insert_with(|| Map::new().into());
-                    table[name] = value;
-                }
-            }
+            let place = setting.key.split('.').fold(&mut document, |table, name| &mut table[name]);
+            *place = setting.read(self);
         }
-        document.into()
+        document
     }
 
     /// The settings that differ, in the order of [`SETTINGS`].

@@ -8,6 +8,9 @@ use crate::limits::{INDEXED_TAGS_MAX, TWIN_KEY_BYTES_MAX};
 
 /// The text that restores the default value.
 pub(super) const DEFAULT: &str = "default";
+/// Limits for texts and lists, which keep the document of the settings small.
+const TEXT_BYTES_MAX: usize = 512;
+const NAMES_MAX: usize = 32;
 
 /// The valid values of a setting.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +25,12 @@ pub enum Rule {
     HostName,
     /// Paths of tags. The prefix `tags.` is optional.
     TagPaths,
+    /// An HTTPS URL, or an empty text.
+    Url,
+    /// A line of text.
+    Text,
+    /// A list of such texts.
+    Names,
 }
 
 impl Rule {
@@ -42,17 +51,15 @@ impl Rule {
             },
             Self::OneOf(texts) => texts.iter().any(|text| value == text).then(|| value.clone()),
             Self::HostName => value.as_str().filter(|name| is_host_name(name)).map(Value::from),
-            Self::TagPaths => {
-                let paths: Vec<&str> = match value {
-                    Value::String(text) => {
-                        text.split(',').map(str::trim).filter(|path| !path.is_empty()).collect()
-                    }
-                    Value::Array(paths) => {
-                        paths.iter().map(Value::as_str).collect::<Option<_>>()?
-                    }
-                    _ => return None,
-                };
-                tag_paths(paths).map(Value::from)
+            Self::TagPaths => tag_paths(read_list(value)?).map(Value::from),
+            Self::Url => {
+                let is_url = |text: &str| text.is_empty() || text.starts_with("https://");
+                value.as_str().filter(|text| is_line(text) && is_url(text)).map(Value::from)
+            }
+            Self::Text => value.as_str().filter(|text| is_line(text)).map(Value::from),
+            Self::Names => {
+                let names = read_list(value).filter(|names| names.len() <= NAMES_MAX)?;
+                names.iter().all(|name| !name.is_empty() && is_line(name)).then(|| names.into())
             }
         }
     }
@@ -66,12 +73,30 @@ impl Rule {
             },
             Self::Flag => "true or false".into(),
             Self::OneOf(texts) => texts.join(" or "),
+            Self::Url => "a URL that starts with https://".into(),
+            Self::Text => format!("a text of at most {TEXT_BYTES_MAX} bytes"),
+            Self::Names => format!("at most {NAMES_MAX} names, separated by commas"),
             Self::HostName => "a DNS name or IPv4 address".into(),
             Self::TagPaths => {
                 format!("at most {INDEXED_TAGS_MAX} paths such as floor or location.building")
             }
         }
     }
+}
+
+/// Reads a JSON list of texts, or a text with commas.
+fn read_list(value: &Value) -> Option<Vec<&str>> {
+    match value {
+        Value::String(text) => {
+            Some(text.split(',').map(str::trim).filter(|it| !it.is_empty()).collect())
+        }
+        Value::Array(texts) => texts.iter().map(Value::as_str).collect(),
+        _ => None,
+    }
+}
+
+fn is_line(text: &str) -> bool {
+    text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control)
 }
 
 fn is_host_name(name: &str) -> bool {

@@ -14,6 +14,8 @@ const SIMILARITY_MIN: f64 = 0.7;
 /// Keys of the configuration file that apply to one node, at its start. Each also stands for all keys below it.
 const NODE_SETTINGS: &[&str] = &[
     "cluster",
+    "console.hostname",
+    "console.oidc.client_secret",
     "data_dir",
     "hub.owner_key_file",
     "limits.connections",

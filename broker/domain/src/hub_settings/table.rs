@@ -176,4 +176,32 @@ pub const SETTINGS: &[Setting] = &[
         Rule::Flag,
         "allow devices to break their own connections, for tests of clients"
     ),
+    setting!("console.enabled", console_enabled, Rule::Flag, "serve the web console at /console"),
+    setting!(
+        "console.oidc.issuer",
+        oidc.issuer,
+        Rule::Url,
+        "issuer of the OpenID Connect provider for the console"
+    ),
+    setting!("console.oidc.client_id", oidc.client_id, Rule::Text, "client id at this provider"),
+    setting!(
+        "console.oidc.scopes",
+        oidc.scopes,
+        Rule::Text,
+        "scopes to request, separated by spaces"
+    ),
+    setting!(
+        "console.oidc.groups_claim",
+        oidc.groups_claim,
+        Rule::Text,
+        "claim that lists the groups of a person"
+    ),
+    setting!("console.oidc.viewers", oidc.viewers, Rule::Names, "groups with the role viewer"),
+    setting!(
+        "console.oidc.operators",
+        oidc.operators,
+        Rule::Names,
+        "groups with the role operator"
+    ),
+    setting!("console.oidc.owners", oidc.owners, Rule::Names, "groups with the role owner"),
 ];

@@ -37,7 +37,8 @@ fn every_setting_can_be_changed_and_restored() {
             Rule::Flag => json!(setting.read(&default) != true),
             Rule::OneOf(texts) => json!(texts[1]),
             Rule::HostName => json!("hub.example.net"),
-            Rule::TagPaths => json!(["floor", "place.building"]),
+            Rule::Url | Rule::Text => json!("https://id.example.net"),
+            Rule::TagPaths | Rule::Names => json!(["floor", "place.building"]),
         };
         let changes = json!({ setting.key: other });
         let changed = default.with_overrides(&changes).unwrap();

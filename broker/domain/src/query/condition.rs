@@ -3,6 +3,7 @@
 use super::error::QueryError;
 use super::evaluate::Row;
 use super::expression::Expression;
+use super::lexer::{self, Kind};
 use super::names::Dialect;
 use super::parse;
 use super::plan::{self, Plan};
@@ -30,6 +31,32 @@ impl Condition {
 
     pub fn expression(&self) -> &Expression {
         &self.expression
+    }
+
+    /// Splits the condition of a route at each AND and OR outside of parentheses. Each part has the operator before it,
+    /// which is empty for the first one.
+    pub fn split(text: &str) -> Vec<(&'static str, String)> {
+        let chars: Vec<char> = text.chars().collect();
+        let part = |from: usize, to: usize| String::from_iter(&chars[from..to]).trim().to_owned();
+        let mut parts = Vec::new();
+        let mut start = ("", 0);
+        let mut depth = 0;
+        for token in lexer::tokens(text, true).unwrap_or_default() {
+            let operator = match &token.kind {
+                Kind::Name(name) => {
+                    ["AND", "OR"].into_iter().find(|it| it.eq_ignore_ascii_case(name))
+                }
+                _ => None,
+            };
+            depth += i32::from(token.kind == Kind::Symbol("("));
+            depth -= i32::from(token.kind == Kind::Symbol(")"));
+            if let Some(operator) = operator.filter(|_| depth == 0) {
+                parts.push((start.0, part(start.1, token.position - 1)));
+                start = (operator, token.position - 1 + operator.len());
+            }
+        }
+        parts.push((start.0, part(start.1, chars.len())));
+        parts
     }
 }
 

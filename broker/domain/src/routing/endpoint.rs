@@ -104,6 +104,17 @@ impl Encoding {
     }
 }
 
+impl EndpointKind {
+    /// The name in the JSON of the status and of traces.
+    pub const fn type_name(&self) -> &'static str {
+        match self {
+            Self::EventLog => "eventLog",
+            Self::Webhook(_) => "webhook",
+            Self::Storage(_) => "storage",
+        }
+    }
+}
+
 impl Endpoint {
     /// Compares names without letter case.
     pub(super) fn is_named(&self, name: &str) -> bool {

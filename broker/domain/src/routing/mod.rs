@@ -7,6 +7,7 @@ mod blob_name;
 mod body;
 mod condition;
 mod endpoint;
+mod explain;
 mod json;
 mod part;
 mod route;

@@ -76,6 +76,11 @@ impl TestAllRoutes {
         json!({ "routes": routes.collect::<Value>() })
     }
 
+    /// The result of each route; see [`RoutingTable::explain`].
+    pub fn explain(&self, table: &RoutingTable, now: UnixMs) -> Value {
+        table.explain(self.source, &self.view(now))
+    }
+
     fn view(&self, now: UnixMs) -> MessageView<'_> {
         MessageView::new(&self.message, None, now, Some(&self.twin))
     }

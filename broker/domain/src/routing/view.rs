@@ -43,8 +43,12 @@ impl<'a> MessageView<'a> {
     fn body(&self, path: &[Step]) -> Option<Datum<'_>> {
         // According to Azure's documentation, the whole body is undefined, and so are elements if the body is an array.
         let [Step::Name(_), ..] = path else { return None };
-        let body = self.body.get_or_init(|| body::parse(&self.message.system, &self.message.body));
-        walk(body.as_ref()?, path).map(Datum::from)
+        walk(self.json_body()?, path).map(Datum::from)
+    }
+
+    /// The body, if conditions can read it.
+    pub(super) fn json_body(&self) -> Option<&Value> {
+        self.body.get_or_init(|| body::parse(&self.message.system, &self.message.body)).as_ref()
     }
 
     fn system(&self, name: &str) -> Option<Datum<'_>> {

@@ -140,6 +140,9 @@ pub enum HttpError {
     /// The request names the id of another hub, such as a restored copy of this one.
     #[error("the request is meant for a hub with another id")]
     OtherHub,
+    /// The role of a session of the console does not permit the request. The session stays valid.
+    #[error("{0}")]
+    Role(String),
     /// A request that this version does not support.
     #[error("not supported yet: {0}")]
     NotSupported(&'static str),
@@ -161,6 +164,7 @@ impl HttpError {
             Self::BadDeviceResponse => info(StatusCode::BAD_GATEWAY, 502000, "BadDeviceResponse"),
             Self::Injected(refusal) => injected_error_info(*refusal),
             Self::OtherHub => info(StatusCode::MISDIRECTED_REQUEST, 421000, "OtherHub"),
+            Self::Role(_) => info(StatusCode::FORBIDDEN, 403000, "GenericForbidden"),
             Self::NotSupported(_) => NOT_SUPPORTED,
         }
     }

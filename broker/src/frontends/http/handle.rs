@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::BodyExt;
 use hyper::body::Body;
-use hyper::header::{EXPECT, UPGRADE};
+use hyper::header::{COOKIE, EXPECT, UPGRADE};
 use hyper::{HeaderMap, Method, Request};
 use ironhub_domain::HubError;
 use ironhub_domain::error::ErrorClass;
@@ -21,6 +21,7 @@ use super::access::{Sender, admit};
 use super::audit;
 use super::authorize;
 use super::body::{self, BodyError};
+use super::console::{self, roles};
 use super::device;
 use super::errors::{HttpError, Reply};
 use super::operation::{Call, Matched, RequestBody};
@@ -34,9 +35,15 @@ pub async fn handle<B>(request: Request<B>, context: &HttpContext) -> Reply
 where
     B: Body<Data = Bytes> + Send,
 {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let mut body = pin!(body.map_err(|_| BodyError::Broken));
-    let matched = if wants_websocket(&head.headers) {
+    if console::handles(&head) {
+        let reply = Box::pin(console::respond(&head, context)).await;
+        let reply = reply.unwrap_or_else(|error| refuse(&error));
+        count_response("console", reply.status().as_u16());
+        return reply;
+    }
+    let mut matched = if wants_websocket(&head.headers) {
         Err(HttpError::NotSupported("WebSocket connections"))
     } else if is_for_other_hub(&head.headers, context) {
         Err(HttpError::OtherHub)
@@ -44,6 +51,13 @@ where
         route(method(&head), head.uri.path()).map_err(HttpError::from)
     };
     let label = matched.as_ref().map_or("none", |matched| matched.operation.name);
+    if let Ok(Matched { operation, .. }) = &matched
+        && head.headers.contains_key(COOKIE)
+        && let Err(error) = Box::pin(roles::admit(operation, &mut head, context)).await
+    {
+        matched = Err(error);
+    }
+    let visit = head.extensions.get::<roles::Visit>().cloned();
     let audited =
         matched.as_ref().ok().and_then(|matched| audit::Entry::of(matched, &head, context));
     let mut is_revoked = false;
@@ -62,8 +76,8 @@ where
                 }
             }
         }
-        // The path names a device of the other hub.
-        Err(error @ HttpError::OtherHub) => Err(error),
+        // The path names a device of the other hub, or the sender is a browser.
+        Err(error @ (HttpError::OtherHub | HttpError::Hub(_) | HttpError::Role(_))) => Err(error),
         Err(error) => {
             device::reports::record_unknown_path(&head, &error, context);
             Err(error)
@@ -84,7 +98,10 @@ where
     if let Some(entry) = audited {
         entry.log(status);
     }
-    reply
+    match visit {
+        Some(visit) => visit.finish(reply).await,
+        None => reply,
+    }
 }
 
 fn is_for_other_hub(headers: &HeaderMap, context: &HttpContext) -> bool {

@@ -10,6 +10,7 @@ mod audit;
 pub mod authorize;
 pub mod body;
 pub mod client_watch;
+mod console;
 pub mod device;
 mod edge;
 pub mod errors;
@@ -42,6 +43,7 @@ use crate::net::{Login, Peer};
 use crate::router::Router;
 
 pub(crate) use at_leader::administer;
+pub use console::Provider;
 pub use errors::Reply;
 pub use handle::{handle, wants_websocket};
 pub use health::{AdminContext, serve_admin};
@@ -67,6 +69,8 @@ pub struct HttpContext {
     pub draining: watch::Receiver<bool>,
     /// Reports the login of the connection. Each connection has its own copy of this context.
     pub login: Login,
+    /// For sign-in to the console with OpenID Connect.
+    pub provider: Arc<Provider>,
 }
 
 /// Handles upgrades to WebSocket.

@@ -15,8 +15,8 @@ use super::errors::{HttpError, RouteError, echo};
 use super::operation::{Access, Matched, Operation};
 use super::service::{
     backups, bulk, certificates, cluster, configurations, connections, consumer_groups, devices,
-    diagnostics, digital_twins, feedback, jobs, keys, messages, modules, policies, queries,
-    routing, settings, storage, transfers, twins,
+    diagnostics, digital_twins, feedback, inspection, jobs, keys, messages, modules, policies,
+    queries, routing, settings, status, storage, transfers, twins,
 };
 use super::{edge, openapi};
 
@@ -46,6 +46,8 @@ const TABLES: &[&[Operation]] = &[
     cluster::OPERATIONS,
     connections::OPERATIONS,
     diagnostics::OPERATIONS,
+    inspection::OPERATIONS,
+    status::OPERATIONS,
     backups::OPERATIONS,
     edge::OPERATIONS,
     openapi::OPERATIONS,

@@ -32,6 +32,7 @@ fn context(router: Router) -> HttpContext {
         makes_certificates: false,
         draining,
         login: Default::default(),
+        provider: Default::default(),
     }
 }
 

@@ -67,8 +67,13 @@ impl PartitionContext {
         let count = messages.len() as u64;
         let (mut spans, traced) = ironhub_traces::store(self.number(), origin, messages);
         let messages = traced.as_deref().unwrap_or(messages);
-        let commands = self.route(origin, messages, clock::now());
+        let now = clock::now();
+        let commands = self.route(origin, messages, now);
+        let watched = self.facts().taps.copy_telemetry(origin, messages, now, &self.facts().routes);
         self.propose_all(commands, move |result| {
+            if let Some(watched) = watched {
+                watched.record(&result);
+            }
             match &result {
                 Ok(()) => device::d2c_accepted(count),
                 Err(error) => {
@@ -171,7 +176,7 @@ impl PartitionContext {
     }
 
     /// The twin of the sender, if a route or enrichment uses it.
-    fn load_sender(&self, origin: &Origin, routes: &Routes) -> Option<IdentityWithTwin> {
+    pub(crate) fn load_sender(&self, origin: &Origin, routes: &Routes) -> Option<IdentityWithTwin> {
         if !routes.table().needs_twin(origin.source) {
             return None;
         }

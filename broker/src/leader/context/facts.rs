@@ -13,6 +13,7 @@ use super::disk_share::DiskShares;
 use super::gateway_changes::GatewayChanges;
 use super::lease::FactsLease;
 use super::routes::Routes;
+use super::taps::Taps;
 use crate::config::LiveSettings;
 use crate::net::ClientMemory;
 
@@ -53,6 +54,8 @@ pub(crate) struct NodeFacts {
     pub(crate) configurations: ArcSwap<Configurations>,
     /// Changes that may end sessions of devices behind gateways.
     pub(crate) gateways: GatewayChanges,
+    /// The devices that somebody watches.
+    pub(crate) taps: Arc<Taps>,
     /// Verifies client certificates against the certificate authorities.
     pub(crate) verify_chain: ChainVerifier,
     pub(crate) condition: NodeCondition,
@@ -81,6 +84,7 @@ impl NodeFacts {
             routes: ArcSwap::default(),
             configurations: ArcSwap::default(),
             gateways: GatewayChanges::default(),
+            taps: Arc::default(),
             verify_chain,
             condition,
             stopping: AtomicBool::new(false),

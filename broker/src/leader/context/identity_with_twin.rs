@@ -10,7 +10,7 @@ use super::partition::PartitionContext;
 use crate::partition::records;
 
 /// An identity with its twin and presence, as conditions and enrichments see it.
-pub(super) struct IdentityWithTwin {
+pub(crate) struct IdentityWithTwin {
     device: DeviceIdentity,
     module: Option<ModuleIdentity>,
     presence: Presence,
@@ -30,7 +30,7 @@ impl IdentityWithTwin {
         self.twin = twin;
     }
 
-    pub(super) fn row(&self) -> TwinRow<'_> {
+    pub(crate) fn row(&self) -> TwinRow<'_> {
         TwinRow {
             device: &self.device,
             module: self.module.as_ref(),

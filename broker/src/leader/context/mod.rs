@@ -14,6 +14,7 @@ mod partition;
 mod recent_activity;
 mod resumes;
 mod routes;
+mod taps;
 
 pub(super) use append::EventContext;
 pub(super) use configurations::{Configurations, target as configuration_target};
@@ -27,3 +28,4 @@ pub(crate) use partition::PartitionContext;
 pub(super) use partition::unexpected_outcome;
 pub(super) use recent_activity::{FetchActivity, UnsavedActivity};
 pub(super) use routes::Routes;
+pub(super) use taps::{Activity, Note, Tap, Telemetry};

@@ -1,20 +1,21 @@
 //! The event log of an endpoint in one partition, and the progress of its delivery.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
-use ironhub_domain::event::{D2cMessage, Event, Origin};
+use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin};
 use ironhub_domain::partition::{Command, EventLog, Stream};
 use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Health;
+use crate::clock;
 use crate::leader::calls::RETRY_PAUSE;
-use crate::leader::context::FactsLease;
+use crate::leader::context::NodeFacts;
+use crate::leader::event_source::Cursor;
 use crate::leader::run_blocking;
 use crate::partition::reader::hub_error;
 use crate::partition::{EventReader, Partition, commands, records, retention};
@@ -33,9 +34,9 @@ pub(super) struct EndpointLog {
     pub(super) reader: EventReader,
     pub(super) store: Arc<dyn StateStore>,
     pub(super) health: Health,
-    lease: Arc<FactsLease>,
+    facts: Arc<NodeFacts>,
     /// The first event that was not delivered yet. Also read by the task that updates the backlog.
-    pub(super) next: Arc<AtomicU64>,
+    pub(super) cursor: Arc<Cursor>,
     watch: watch::Receiver<EventLog>,
     saved: u64,
     saved_at: Instant,
@@ -49,7 +50,7 @@ impl EndpointLog {
         reader: EventReader,
         store: Arc<dyn StateStore>,
         health: Health,
-        lease: Arc<FactsLease>,
+        facts: Arc<NodeFacts>,
     ) -> Self {
         Self {
             endpoint: endpoint.to_owned(),
@@ -58,22 +59,28 @@ impl EndpointLog {
             reader,
             store,
             health,
-            lease,
-            next: Arc::default(),
+            facts,
+            cursor: Arc::default(),
             saved: 0,
             saved_at: Instant::now(),
             trimmed_at: Instant::now(),
         }
     }
 
+    /// The keys for the receipts of these events.
+    pub(super) fn list_keys(&self, events: &[Event]) -> Vec<MessageKey> {
+        let routes = self.facts.routes.load();
+        events.iter().map(|event| MessageKey::of(event, routes.table().routing())).collect()
+    }
+
     /// Loads the stored cursor.
     pub(super) fn open(&mut self) -> Result<(), HubError> {
-        self.saved = self.cursor()?;
-        self.next.store(self.saved, Ordering::Relaxed);
+        self.saved = self.load_cursor()?;
+        self.cursor.start(self.saved, clock::now());
         Ok(())
     }
 
-    fn cursor(&self) -> Result<u64, HubError> {
+    fn load_cursor(&self) -> Result<u64, HubError> {
         let group = self.partition.group();
         let stream = self.reader.stream();
         records::cursor(&*self.store, group, stream).map_err(hub_error)
@@ -87,7 +94,7 @@ impl EndpointLog {
 
     /// The first event that was not delivered yet.
     pub(super) fn next(&self) -> u64 {
-        self.next.load(Ordering::Relaxed)
+        self.cursor.next()
     }
 
     /// Returns when there is an event to deliver. Updates the stored cursor in the meantime.
@@ -142,7 +149,7 @@ impl EndpointLog {
     /// Waits while this node has no contact with the majority. The next leader may be delivering these events, or the endpoint
     /// may have been deleted. The task is then ended.
     pub(super) async fn wait_for_permission(&self) {
-        while !self.partition.is_led() || !self.lease.is_valid() {
+        while !self.partition.is_led() || !self.facts.condition.lease.is_valid() {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -161,7 +168,7 @@ impl EndpointLog {
 
     /// Marks all events before `next` as delivered.
     pub(super) fn advance(&self, next: u64) {
-        self.next.fetch_max(next, Ordering::Relaxed);
+        self.cursor.advance(next, clock::now());
     }
 
     /// Stores the cursor, and periodically deletes delivered events. If this fails, a later call repeats it.
@@ -217,7 +224,7 @@ impl EndpointLog {
             tracing::warn!(endpoint = self.endpoint, %error, "failed to write dead letters");
             tokio::time::sleep(HUB_PAUSE).await;
             // The command may have been applied although its outcome is unknown.
-            if self.cursor().is_ok_and(|cursor| cursor >= next) {
+            if self.load_cursor().is_ok_and(|cursor| cursor >= next) {
                 break;
             }
         }

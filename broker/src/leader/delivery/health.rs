@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ironhub_api::requests::inspection::{DeliveryOutcome, Receipt};
 use ironhub_api::requests::nodes::EndpointHealth;
+use ironhub_domain::event::MessageKey;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use super::receipts::Receipts;
 use crate::clock;
 use crate::metrics::delivery as meters;
 
@@ -15,13 +18,14 @@ use crate::metrics::delivery as meters;
 #[derive(Clone)]
 pub struct Health {
     records: Arc<Mutex<BTreeMap<String, EndpointHealth>>>,
+    receipts: Arc<Mutex<BTreeMap<String, Receipts>>>,
     since: UnixMs,
 }
 
 /// Starts counting now.
 impl Default for Health {
     fn default() -> Self {
-        Self { records: Arc::default(), since: clock::now() }
+        Self { records: Arc::default(), receipts: Arc::default(), since: clock::now() }
     }
 }
 
@@ -46,6 +50,9 @@ impl Health {
         self.of(endpoint, |record| {
             record.retried += 1;
             record.failed = Some((now, why.to_owned()));
+            if record.failing.is_empty() {
+                record.failing_since = Some(now);
+            }
             if !record.failing.contains(&partition) {
                 record.failing.push(partition);
             }
@@ -62,6 +69,29 @@ impl Health {
     pub(super) fn count_dropped(&self, endpoint: &str, count: u64) {
         meters::count_dropped(endpoint, count);
         self.of(endpoint, |record| record.dropped += count);
+    }
+
+    /// Remembers what has happened to these messages. `detail` is the name of their blob, or the last error.
+    pub(super) fn add_receipts(
+        &self,
+        endpoint: &str,
+        keys: Vec<MessageKey>,
+        outcome: DeliveryOutcome,
+        detail: &str,
+    ) {
+        let endpoint = endpoint.to_ascii_lowercase();
+        let receipt = Receipt {
+            endpoint: endpoint.clone(),
+            time: clock::now(),
+            outcome,
+            detail: detail.into(),
+        };
+        self.receipts.lock().entry(endpoint).or_default().add(keys, receipt);
+    }
+
+    /// The receipts of a message, at most one for each endpoint.
+    pub(crate) fn find_receipts(&self, key: MessageKey) -> Vec<Receipt> {
+        self.receipts.lock().values().filter_map(|receipts| receipts.find(key)).collect()
     }
 
     /// Sets the number of waiting messages of a partition, or `None` when this node no longer delivers them.
@@ -84,6 +114,7 @@ impl Health {
 
     /// Removes deleted endpoints. `is_there` gets the endpoint name in lower case.
     pub(super) fn keep(&self, is_there: impl Fn(&str) -> bool) {
+        self.receipts.lock().retain(|endpoint, _| is_there(endpoint));
         self.records.lock().retain(|endpoint, _| {
             let stays = is_there(endpoint);
             if !stays {
@@ -116,8 +147,10 @@ impl Health {
             Some(_) if nodes.iter().all(|node| node.failing.is_empty()) => "healthy",
             Some(_) => "unhealthy",
         };
+        let failing = nodes.iter().filter(|node| !node.failing.is_empty());
         json!({
             "endpointId": endpoint,
+            "unhealthySince": failing.filter_map(|node| node.failing_since).min().map(UnixMs::iso8601),
             "healthStatus": status,
             "lastKnownError": failed.map(|(_, why)| why),
             "lastKnownErrorTime": failed.map(|(at, _)| at.iso8601()),

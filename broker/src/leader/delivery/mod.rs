@@ -10,6 +10,7 @@ mod attempts;
 mod avro;
 mod endpoint_log;
 mod health;
+mod receipts;
 mod render;
 mod signature;
 mod storage;
@@ -18,7 +19,6 @@ mod webhook_client;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ironhub_domain::partition::Stream;
@@ -28,10 +28,12 @@ use tokio::task::JoinHandle;
 use crate::blob::Storage;
 use crate::leader::HubState;
 use crate::leader::context::Routes;
+use crate::leader::event_source::Cursor;
 use crate::outbound::Outbound;
 use crate::partition::{EventReader, Partition};
 use endpoint_log::EndpointLog;
 pub use health::Health;
+pub(super) use render::system as system_properties;
 use storage::BlobTarget;
 
 /// Interval between checks for changed routes, and between updates of the backlog.
@@ -64,7 +66,7 @@ struct Task {
     /// The partition in the term for which the task was started.
     scope: Partition,
     reader: EventReader,
-    next: Arc<AtomicU64>,
+    cursor: Arc<Cursor>,
     handle: JoinHandle<()>,
 }
 
@@ -90,7 +92,7 @@ impl Deliveries {
                 self.follow_leaders(config, tasks);
                 for task in tasks {
                     let log = task.reader.bounds();
-                    let next = task.next.load(Ordering::Relaxed).max(log.first_sequence);
+                    let next = task.cursor.next().max(log.first_sequence);
                     let waiting = log.next_sequence.saturating_sub(next);
                     self.state.health.waiting(&config.endpoint.name, task.partition, Some(waiting));
                 }
@@ -131,16 +133,17 @@ impl Deliveries {
         let watermark = self.state.watermarks.subscribe(partition.group(), config.stream)?;
         let store = self.state.shared_store();
         let reader = EventReader::new(store.clone(), partition.group(), config.stream, watermark);
-        let endpoint_log = EndpointLog::new(
+        let mut endpoint_log = EndpointLog::new(
             &config.endpoint.name,
             partition.clone(),
             reader.clone(),
             store,
             self.state.health.clone(),
-            self.state.facts().condition.lease.clone(),
+            self.state.facts().clone(),
         );
         let number = endpoint_log.number();
-        let next = endpoint_log.next.clone();
+        let cursor = self.state.cursors.open(config.stream, "", number);
+        endpoint_log.cursor = cursor.clone();
         let handle = match &config.endpoint.kind {
             EndpointKind::Webhook(webhook) => {
                 let outbound = self.outbound.clone();
@@ -158,7 +161,7 @@ impl Deliveries {
             }
             EndpointKind::EventLog => return None,
         };
-        Some(Task { partition: number, scope: partition.clone(), reader, next, handle })
+        Some(Task { partition: number, scope: partition.clone(), reader, cursor, handle })
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) fn event_with_position(partition: u32, source: &Event) -> Value {
 }
 
 /// The system properties of the message and those that the hub adds.
-pub(super) fn system(event: &Event) -> Vec<(&'static str, String)> {
+pub(crate) fn system(event: &Event) -> Vec<(&'static str, String)> {
     let origin = &event.origin;
     let system = &event.message.system;
     let mut all = vec![("connectionDeviceId", origin.device.to_string())];

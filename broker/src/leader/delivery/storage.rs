@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
+use ironhub_api::requests::inspection::DeliveryOutcome;
 use ironhub_domain::event::Event;
 use ironhub_domain::routing::{ContainerLocation, Encoding, Storage as Settings};
 use ironhub_domain::time::UnixMs;
 use ironhub_traces::{Destination, Spans};
 
 use super::endpoint_log::{EndpointLog, HUB_PAUSE};
+use super::receipts::RECEIPTS_MAX;
 use super::{avro, render};
 use crate::blob::{BlobError, BlobName, ContainerName, SasContainer, Storage};
 use crate::clock;
@@ -142,6 +144,7 @@ async fn write(
         writer.write(&avro::header(&sync)).await?;
     }
     let mut next = first.sequence;
+    let mut keys = Vec::new();
     loop {
         let mut events = endpoint_log.read(next, READ_BYTES, READ_EVENTS_MAX).await?;
         events.retain(|event| {
@@ -149,6 +152,7 @@ async fn write(
         });
         let Some(last) = events.last() else { break };
         next = last.sequence + 1;
+        keys.extend(endpoint_log.list_keys(&events[..events.len().min(RECEIPTS_MAX - keys.len())]));
         let endpoint = Destination::Endpoint(&endpoint_log.endpoint);
         spans.append(ironhub_traces::deliver(endpoint_log.number(), endpoint, &events));
         let bytes = match settings.encoding {
@@ -158,6 +162,8 @@ async fn write(
         writer.write(&bytes).await?;
     }
     writer.finish(clock::now()).await?;
+    let EndpointLog { health, endpoint, .. } = endpoint_log;
+    health.add_receipts(endpoint, keys, DeliveryOutcome::Delivered, name.as_str());
     Ok(next)
 }
 

@@ -1,5 +1,6 @@
 //! Delivers the events of a partition to a webhook, as JSON arrays, in order, and each event at least once.
 
+use ironhub_api::requests::inspection::DeliveryOutcome;
 use ironhub_domain::event::{AppProperty, D2cMessage, Event, Origin};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::Webhook;
@@ -83,6 +84,7 @@ async fn deliver(
         let failure = match client.post(&id, now.0 / 1000, body).await {
             Ok(()) => {
                 attempts.on_success();
+                add_receipts(endpoint_log, &events, DeliveryOutcome::Delivered, "");
                 endpoint_log.advance(end);
                 let count = events.len() as u64;
                 return endpoint_log.health.count_delivered(
@@ -128,6 +130,8 @@ async fn give_up(
     let Some(end) = events.last().map(|last| last.sequence + 1) else { return };
     let why = &failure.why;
     tracing::warn!(endpoint = endpoint_log.endpoint, count, why, "gave up on undeliverable events");
+    let outcome = dead_letters.map_or(DeliveryOutcome::Dropped, |_| DeliveryOutcome::DeadLettered);
+    add_receipts(endpoint_log, &events, outcome, &format!("{why}, after {made} attempts"));
     match dead_letters {
         Some(stream) => {
             let letters = events
@@ -142,6 +146,10 @@ async fn give_up(
             endpoint_log.health.count_dropped(&endpoint_log.endpoint, count);
         }
     }
+}
+
+fn add_receipts(log: &EndpointLog, events: &[Event], outcome: DeliveryOutcome, detail: &str) {
+    log.health.add_receipts(&log.endpoint, log.list_keys(events), outcome, detail);
 }
 
 /// Converts an event to a dead letter, with properties that contain the endpoint and the reason.

@@ -4,6 +4,7 @@
 //! Events are read from the replica on this node, because applied events never change. The leader finds start positions, and
 //! has the events if this replica lags.
 
+mod cursors;
 mod hub_events;
 mod receivers;
 
@@ -16,6 +17,7 @@ use ironhub_domain::partition::EventLog;
 use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 
+pub(crate) use cursors::{Cursor, Cursors};
 pub(crate) use hub_events::HubEvents;
 pub(crate) use receivers::Receivers;
 

@@ -16,10 +16,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use ironhub_api::requests::receivers::Claim;
 use ironhub_domain::HubError;
 use ironhub_domain::event::Event;
-use ironhub_domain::partition::EventLog;
+use ironhub_domain::partition::{EventLog, Stream};
 use ironhub_domain::time::UnixMs;
 use ironhub_traces::Destination;
 use ironhub_wire::amqp::performative::SenderSettleMode;
@@ -31,10 +30,11 @@ use tokio::task::spawn_blocking;
 
 use super::filter::start_position;
 use super::render::render;
-use super::seat::Seat;
+use super::seat::{Seat, read_claim};
 use super::{missing, no_partition};
+use crate::clock;
 use crate::frontends::amqp::{address, errors, metrics};
-use crate::leader::event_source::EventSource;
+use crate::leader::event_source::{Cursor, EventSource};
 use crate::router::Router;
 
 /// Size of the events in one read, encoded.
@@ -48,8 +48,6 @@ const TURN_BYTES: usize = 16 * 1024;
 const RECENT_EVENTS: u64 = 1_024;
 /// The announced `max-message-size`: the largest event with its annotations and properties.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
-/// Maximum length of a receiver name in error descriptions, in characters.
-const NAME_CHARS_MAX: usize = 64;
 
 /// Time without new events on this node after which the leader is asked, because the replica here may lag.
 const LAG_TIME: Duration = Duration::from_secs(1);
@@ -65,6 +63,8 @@ pub(crate) struct Receiver {
     group: Box<str>,
     /// Sequence number of the next event to read.
     next: u64,
+    /// Tells the console how far the consumer group has read.
+    cursor: Arc<Cursor>,
     pending: std::vec::IntoIter<Event>,
     /// See [`Receiver::buffered_bytes`].
     buffered_bytes: usize,
@@ -116,7 +116,7 @@ pub(crate) fn attach(
         log: source.log(),
         group: group.to_owned(),
         partition,
-        claim: claim(attach)?,
+        claim: read_claim(attach)?,
     };
     let start = async move {
         let next = position.await.map_err(position_error)?;
@@ -140,6 +140,7 @@ pub(crate) fn attach(
         partition,
         group: group.into(),
         next: 0,
+        cursor: Arc::default(),
         pending: Vec::new().into_iter(),
         buffered_bytes: 0,
         state: State::Starting(start.boxed_local()),
@@ -164,22 +165,6 @@ fn position_error(error: HubError) -> Error {
 pub(super) fn parse_partition(text: &str) -> Option<u32> {
     let number: u32 = text.parse().ok()?;
     (number.to_string() == text).then_some(number)
-}
-
-fn claim(attach: &Attach) -> Result<Claim, Error> {
-    let Some(properties) = &attach.properties else { return Ok(Claim::default()) };
-    let epoch = match properties.get("com.microsoft:epoch") {
-        None | Some(ironhub_wire::amqp::Value::Null) => None,
-        Some(value) => Some(value.as_integer().filter(|epoch| *epoch >= 0).ok_or_else(|| {
-            Error::new(
-                condition::ARGUMENT_ERROR,
-                "the epoch must be an integer of at least 0".to_owned(),
-            )
-        })?),
-    };
-    let name = properties.text("com.microsoft:receiver-name");
-    let name = name.map(|name| name.chars().take(NAME_CHARS_MAX).collect());
-    Ok(Claim { name, epoch })
 }
 
 impl Receiver {
@@ -225,6 +210,9 @@ impl Receiver {
                 let Poll::Ready(started) = start.poll_unpin(cx) else { return Ok(false) };
                 let (next, eviction) = started?;
                 self.next = next;
+                let cursors = &self.router.leader().state().cursors;
+                self.cursor = cursors.open(Stream(self.source.log()), &self.group, self.partition);
+                self.cursor.start(next, clock::now());
                 self.eviction = Some(eviction);
                 self.state = State::Ready;
                 self.poll(cx)?;
@@ -262,6 +250,7 @@ impl Receiver {
         while connection.output_len() < limit && connection.can_send(link) {
             if let Some(event) = self.pending.next() {
                 self.send(&event, link, connection, now)?;
+                self.cursor.advance(event.sequence + 1, now);
                 sent += 1;
             } else if matches!(self.state, State::Ready) {
                 self.read();

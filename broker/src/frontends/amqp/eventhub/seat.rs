@@ -6,7 +6,7 @@ use std::time::Duration;
 use ironhub_api::requests::receivers::{
     Admission, AdmitReceiver, Claim, HoldReceiver, ReceiverKey,
 };
-use ironhub_wire::amqp::{Error, condition};
+use ironhub_wire::amqp::{Attach, Error, condition};
 use tokio::time::{Instant, sleep_until};
 
 use crate::frontends::amqp::errors;
@@ -15,6 +15,9 @@ use crate::router::Router;
 
 /// Pause before a receiver registers again while its partition has no leader.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// Maximum length of a receiver name in error descriptions, in characters.
+const NAME_CHARS_MAX: usize = 64;
 
 pub(super) struct Seat {
     pub(super) router: Router,
@@ -72,4 +75,21 @@ impl Seat {
     fn key(&self) -> ReceiverKey {
         ReceiverKey::new(self.log, &self.group, self.partition)
     }
+}
+
+/// Reads the name and the epoch of a receiver.
+pub(super) fn read_claim(attach: &Attach) -> Result<Claim, Error> {
+    let Some(properties) = &attach.properties else { return Ok(Claim::default()) };
+    let epoch = match properties.get("com.microsoft:epoch") {
+        None | Some(ironhub_wire::amqp::Value::Null) => None,
+        Some(value) => Some(value.as_integer().filter(|epoch| *epoch >= 0).ok_or_else(|| {
+            Error::new(
+                condition::ARGUMENT_ERROR,
+                "the epoch must be an integer of at least 0".to_owned(),
+            )
+        })?),
+    };
+    let name = properties.text("com.microsoft:receiver-name");
+    let name = name.map(|name| name.chars().take(NAME_CHARS_MAX).collect());
+    Ok(Claim { name, epoch })
 }

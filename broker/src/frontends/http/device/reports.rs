@@ -58,6 +58,7 @@ fn describe(event: Event, head: &Parts, error: &HttpError) -> Report {
         | HttpError::NotFound(..)
         | HttpError::Json(_)
         | HttpError::OtherHub
+        | HttpError::Role(_)
         | HttpError::BadDeviceResponse => Cause::InvalidRequest,
     };
     Report::new(event, cause, &error.to_string()).with_client(client(head))

@@ -1,6 +1,6 @@
 //! Schemas of bodies and parameters. Unknown members are allowed everywhere, because clients send whole responses back.
 
-use ironhub_domain::hub_settings::{HubSettings, Rule, SETTINGS, Setting};
+use ironhub_domain::hub_settings::{HubSettings, Rule, Setting};
 use serde_json::{Map, Value, json};
 
 use crate::frontends::http::service::device_json;
@@ -297,21 +297,16 @@ pub(super) fn schemas() -> Map<String, Value> {
 
 /// The settings of the hub, with their valid values. Null restores the default value.
 fn settings() -> Value {
-    let mut members = Map::new();
-    let mut tables = Map::new();
-    for setting in SETTINGS {
-        match setting.key.split_once('.') {
-            None => drop(members.insert(setting.key.into(), setting_schema(setting))),
-            Some((table, name)) => {
-                tables.entry(table).or_insert_with(|| json!({}))[name] = setting_schema(setting);
-            }
-        }
-    }
-    for (name, table) in tables {
-        let Value::Object(properties) = table else { continue };
-        members.insert(name, strict_object(properties));
-    }
-    strict_object(members)
+    table_schema("", &HubSettings::default().to_json())
+}
+
+fn table_schema(prefix: &str, table: &Value) -> Value {
+    let members = table.as_object().into_iter().flatten().map(|(name, value)| {
+        let key = format!("{prefix}{name}");
+        let schema = Setting::find(&key).map(setting_schema);
+        (name.clone(), schema.unwrap_or_else(|_| table_schema(&format!("{key}."), value)))
+    });
+    strict_object(members.collect())
 }
 
 fn setting_schema(setting: &Setting) -> Value {
@@ -321,8 +316,8 @@ fn setting_schema(setting: &Setting) -> Value {
         }
         Rule::Flag => json!({"type": "boolean"}),
         Rule::OneOf(texts) => json!({"type": "string", "enum": texts}),
-        Rule::HostName => json!({"type": "string"}),
-        Rule::TagPaths => json!({"type": "array", "items": {"type": "string"}}),
+        Rule::HostName | Rule::Url | Rule::Text => json!({"type": "string"}),
+        Rule::TagPaths | Rule::Names => json!({"type": "array", "items": {"type": "string"}}),
     };
     schema["nullable"] = true.into();
     schema["description"] = setting.purpose.into();

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
+use ironhub_domain::monitor::Span;
 use serde_json::Value;
 
 use super::diagnostics::LogLevelChange;
@@ -49,6 +50,9 @@ pub enum ClusterCommand {
         max: usize,
     },
     ChangeLogLevel(LogLevelChange),
+    /// Collect the problems, figures and resources of all nodes.
+    ReadStatus,
+    ReadHistory(Span),
     ListKeys,
     /// Carry out a step of the renewal of a key, without storing it for the other nodes.
     ChangeKey {

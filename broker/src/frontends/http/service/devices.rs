@@ -10,12 +10,12 @@ use ironhub_client::percent;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
-use ironhub_domain::registry::{AuthenticationRequest, PutMode};
+use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 use ironhub_wire::query_string;
 use serde_json::Value;
 
 use super::device_json;
-use super::request::{if_match, json_reply, no_content};
+use super::request::{if_match, json_reply, no_content, parameter};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -30,7 +30,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Box::pin(list(it.head, it.context))
     })
     .doc("List devices, sorted by id", &[(200, List("Device"))])
-    .query(&[("top", "Top"), ("after", "Id")]),
+    .query(&[("top", "Top"), ("after", "Id"), ("prefix", "Id")]),
     Operation::new("GET", &["devices/{}"], "get_device", Policy(READ, Device("")), |it| {
         Box::pin(get(it.id(), it.context))
     })
@@ -49,17 +49,48 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Delete a device with its modules and messages", DONE)
     .conditional()
     .changes(Subject::Device),
+    Operation::new(
+        "POST",
+        &["devices/{}/disable"],
+        "disable_device",
+        Policy(WRITE, Device("")),
+        |it| Box::pin(set_status(it, "disabled")),
+    )
+    .doc("Disable a device, and change nothing else", DONE)
+    .query(&[("reason", "Text")])
+    .changes(Subject::Device),
+    Operation::new(
+        "POST",
+        &["devices/{}/enable"],
+        "enable_device",
+        Policy(WRITE, Device("")),
+        |it| Box::pin(set_status(it, "enabled")),
+    )
+    .doc("Enable a device, and change nothing else", DONE)
+    .changes(Subject::Device),
 ];
 
 /// `GET /devices?top=N&after=ID`: returns up to N devices; the default and maximum is 1000. Azure IoT Hub does not have
-/// `after`, which continues the list behind an id.
+/// `after`, which continues the list behind an id, and `prefix`, which selects the ids that start with it.
 async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let query = head.uri.query().unwrap_or_default();
     let top = top(query)?;
     let after =
         query_string::find(query, "after").map(|id| percent::decode(id).unwrap_or_default());
     let after = after.as_deref().map(device_id).transpose()?;
-    let devices = context.router.call(ListDevices { top, after }).await?;
+    let prefix = parameter(head, "prefix").as_deref().map(device_id).transpose()?;
+    let mut devices = Vec::new();
+    if let Some(prefix) = prefix.clone().filter(|_| after < prefix) {
+        match context.router.call(GetDevice { device: prefix }).await {
+            Err(HubError::DeviceNotFound(_)) => {}
+            device => devices.push(device?),
+        }
+    }
+    devices
+        .extend(context.router.call(ListDevices { top, after: after.max(prefix.clone()) }).await?);
+    let prefix = prefix.as_ref().map_or("", DeviceId::as_str);
+    devices.retain(|device| device.identity.id.as_str().starts_with(prefix));
+    devices.truncate(top);
     let list = devices.iter().map(device_json::write).collect();
     Ok(json_reply(&Value::Array(list)))
 }
@@ -84,6 +115,20 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let sent = (!call.sender.may_read()).then(|| request.authentication.clone());
     let device = router.call(PutDevice { mode: PutMode::Update(condition), request }).await?;
     Ok(device_reply(&device, sent.as_ref()))
+}
+
+/// `POST /devices/{id}/disable` and `/enable`. Unlike PUT, they cannot give a device a key that the caller knows.
+async fn set_status(call: Call<'_>, status: &str) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let id = device_id(call.id())?;
+    let device = router.call(GetDevice { device: id.clone() }).await?;
+    let mut json = device_json::write(&device);
+    json["status"] = status.into();
+    json["statusReason"] = parameter(call.head, "reason").into();
+    let request = device_json::read(id, json.to_string().as_bytes())?;
+    let mode = PutMode::Update(IfMatch::Tags(vec![device.identity.etag]));
+    router.call(PutDevice { mode, request }).await?;
+    Ok(no_content())
 }
 
 /// `DELETE /devices/{id}`.

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::request::{json_reply, no_content};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::console::roles::Visit;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{
@@ -85,7 +86,13 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let hub = &call.context.router;
     let name = call.name();
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
-    let (policy, is_new) = hub.call(PutPolicy { policy: read(name, &text)? }).await?;
+    let policy = read(name, &text)?;
+    // A person who chooses a key would keep their access after the end of their role.
+    let has_keys = !policy.keys.primary.is_empty() || !policy.keys.secondary.is_empty();
+    if has_keys && call.head.extensions.get::<Visit>().is_some() {
+        return Err(HttpError::Role("the console cannot choose keys; omit them".into()));
+    }
+    let (policy, is_new) = hub.call(PutPolicy { policy }).await?;
     let mut reply = json_reply(&write(&policy));
     if is_new {
         *reply.status_mut() = StatusCode::CREATED;

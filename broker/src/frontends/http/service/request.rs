@@ -26,7 +26,7 @@ pub(crate) fn if_match(headers: &HeaderMap) -> Result<Option<IfMatch>, HubError>
 }
 
 /// The decoded value of a query parameter.
-pub(super) fn parameter(head: &Parts, name: &str) -> Option<String> {
+pub(crate) fn parameter(head: &Parts, name: &str) -> Option<String> {
     Some(percent::decode(query_string::find(head.uri.query()?, name)?).into_owned())
 }
 

@@ -6,11 +6,12 @@ use http::request::Parts;
 use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::hub::{GetRouting, PutRouting};
-use ironhub_api::requests::nodes::GetEndpointHealth;
 use ironhub_domain::HubError;
 use ironhub_domain::limits::ROUTING_JSON_BYTES_MAX;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::routing::{Part, Routing, RoutingTable, TestAllRoutes, TestRoute};
+use ironhub_domain::time::UnixMs;
+use serde_json::{Value, json};
 
 use super::request::{if_match, json_reply, no_content};
 use crate::clock;
@@ -20,7 +21,6 @@ use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, RequestBody, Subject,
 };
-use crate::leader::delivery::Health;
 
 const PARTS: &[&str] = &["routing/routes/{}", "routing/endpoints/{}", "routing/enrichments/{}"];
 // The second path is that of the management API of Azure IoT Hub.
@@ -69,9 +69,18 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .doc("Get the health of endpoints", OBJECT),
     Operation::new("POST", TEST_ALL, "test_routes", ACCESS, |it| {
-        Box::pin(test_all(it.body, it.context))
+        Box::pin(test_all(it.body, it.context, TestAllRoutes::run))
     })
     .doc("Test a message against all routes", OBJECT)
+    .body(Json("Object")),
+    Operation::new("POST", &["routing/explain"], "explain_routes", ACCESS, |it| {
+        Box::pin(test_all(
+            it.body,
+            it.context,
+            |trial, table, now| json!({ "routes": trial.explain(table, now) }),
+        ))
+    })
+    .doc("Test a message against all routes, and explain the result of each", OBJECT)
     .body(Json("Object")),
     Operation::new("POST", TEST_NEW, "test_route", ACCESS, |it| Box::pin(test_new(it.body)))
         .doc("Test a message against one route", OBJECT)
@@ -187,19 +196,22 @@ async fn health(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let (routing, _) = context.router.call(GetRouting {}).await?;
     let endpoint = routing.endpoints.iter().find(|e| e.name.eq_ignore_ascii_case(name));
     let endpoint = endpoint.ok_or_else(|| PartKind::Endpoint.not_found(name))?;
-    let request = |node| GetEndpointHealth { node, endpoint: endpoint.name.clone() };
-    Ok(json_reply(&Health::report(&endpoint.name, &context.router.call_nodes(request).await)))
+    Ok(json_reply(&context.router.leader().endpoint_health(&endpoint.name).await))
 }
 
-/// `POST /routing/testall`: returns the routes that match a message.
-async fn test_all(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
+/// `POST /routing/testall` and `/routing/explain`: tests a message against the routes of the hub.
+async fn test_all(
+    body: RequestBody<'_>,
+    context: &HttpContext,
+    run: fn(&TestAllRoutes, &RoutingTable, UnixMs) -> Value,
+) -> Result<Reply, HttpError> {
     let text = body::read(body, ROUTING_JSON_BYTES_MAX).await?;
     let trial = TestAllRoutes::parse(&text)?;
     let hub = &context.router;
     let host = hub.hub_host();
     let (routing, _) = hub.call(GetRouting {}).await?;
     let table = RoutingTable::compile(&routing, host.split('.').next().unwrap_or(host))?;
-    Ok(json_reply(&trial.run(&table, clock::now())))
+    Ok(json_reply(&run(&trial, &table, clock::now())))
 }
 
 /// `POST /routing/testnew`: returns whether a message matches a route, which does not have to exist.

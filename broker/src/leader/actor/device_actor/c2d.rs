@@ -15,6 +15,7 @@ use crate::leader::actor::c2d::{Enqueue, HeldMessage, PendingLock, Step};
 use crate::leader::actor::reply::Reply;
 use crate::leader::context::unexpected_outcome;
 use crate::metrics::device as meters;
+use crate::partition::records;
 
 /// Delay before a failed command is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -28,6 +29,7 @@ impl DeviceActor {
         reply: Reply<u64>,
         ctx: &mut Ctx,
     ) {
+        let watched = self.tap().map(|tap| (tap, message.clone()));
         let enqueue = match self.c2d.enqueue(&self.identities, module.as_ref(), message) {
             Ok(Enqueue::New(command)) => command,
             Ok(Enqueue::Repeated(sequence)) => return drop(reply.send(Ok(sequence))),
@@ -40,6 +42,10 @@ impl DeviceActor {
             });
             if sequence.is_ok() {
                 meters::c2d_enqueued();
+            }
+            if let (Some((tap, message)), Ok(sequence)) = (watched, &sequence) {
+                let name = name_message(message.system.message_id.as_deref(), *sequence);
+                tap.note("command", module.as_ref(), &message.body, format!("{name} is queued"));
             }
             let _ = reply.send(sequence);
             // Also if the outcome is unknown, because the message may be in the queue.
@@ -96,6 +102,8 @@ impl DeviceActor {
         if let Err(error) = self.identities.check_may_act(module.as_ref()) {
             return drop(reply.send(Err(error)));
         }
+        let watched =
+            self.tap().and_then(|tap| Some((tap, self.name_lock(module.as_ref(), lock)?)));
         let live = session.and_then(|number| self.sessions.live(module.as_ref(), number));
         let (settle, pending) =
             self.c2d.settle(&self.identities, module.as_ref(), live, lock, settlement);
@@ -104,11 +112,29 @@ impl DeviceActor {
             if !actor.c2d.on_settled(live, pending, &outcome) {
                 return actor.settle_c2d(module, session, lock, settlement, reply, ctx);
             }
+            if let (Some((tap, name)), Ok(_)) = (watched, &outcome) {
+                let verb = match settlement {
+                    Settlement::Complete => "completed",
+                    Settlement::Reject => "rejected",
+                    Settlement::Abandon => "abandoned",
+                };
+                tap.note("settlement", module.as_ref(), b"", format!("{name} is {verb}"));
+            }
             let _ = reply.send(outcome.map(|_| ()));
             if settlement == Settlement::Abandon {
                 actor.deliver_c2d(module.as_ref(), ctx);
             }
         });
+    }
+
+    /// Names the message with this lock, for a tap.
+    fn name_lock(&self, module: Option<&ModuleId>, lock: LockToken) -> Option<String> {
+        let identity = self.identities.id(module);
+        let context = self.identities.context();
+        let queue =
+            context.read(|store, group| records::c2d_queue(store, group, &identity)).ok()?;
+        let entry = queue.entries.iter().find(|it| it.lock.is_some_and(|it| it.token == lock))?;
+        Some(name_message(entry.message_id.as_deref(), entry.sequence))
     }
 
     /// Releases expired locks and removes expired messages.
@@ -206,4 +232,8 @@ impl DeviceActor {
         }
         self.run_c2d_step(module, step, ctx);
     }
+}
+
+fn name_message(id: Option<&str>, sequence: u64) -> String {
+    id.map_or_else(|| format!("message {sequence}"), str::to_owned)
 }

@@ -28,6 +28,9 @@ impl DeviceActor {
         ctx: &mut Ctx,
     ) {
         self.after_barrier(ctx, move |actor, passed| {
+            if let Some(tap) = actor.tap() {
+                tap.note("twinRead", module.as_ref(), b"", "the device has read its twin".into());
+            }
             let twin =
                 passed.and_then(|()| actor.identities.load_twin(module.as_ref())).map(|twin| {
                     DeviceTwin { desired_version: twin.desired.version, body: twin.device_view() }
@@ -65,11 +68,15 @@ impl DeviceActor {
                 Ok(command) => command,
                 Err(error) => return self.answer_patch(module, Err(error), reply),
             };
+        let watched = self.tap().map(|tap| (tap, patch.to_vec()));
         self.change(command, ctx, move |actor, outcome, ctx| {
             let version = into_change(outcome).map(|TwinChange { twin, .. }| {
                 actor.update_configured_twins(module.as_ref(), Some(&twin.assigned), ctx);
                 twin.reported.version
             });
+            if let (Some((tap, patch)), Ok(version)) = (watched, &version) {
+                tap.note("reported", module.as_ref(), &patch, format!("version {version}"));
+            }
             actor.answer_patch(module, version, reply);
         });
     }
@@ -152,6 +159,10 @@ impl DeviceActor {
         notice: Option<DesiredNotice>,
         ctx: &mut Ctx,
     ) {
+        if let (Some(notice), Some(tap)) = (&notice, self.tap()) {
+            let state = if self.is_connected(module) { "" } else { ", while not connected" };
+            tap.note("desired", module, &notice.body, format!("version {}{state}", notice.version));
+        }
         if let Some(notice) = notice
             && let Some(session) = self.sessions.current(module)
         {

@@ -1,5 +1,7 @@
 //! Answers that combine the state of several parts. They change nothing.
 
+use std::sync::Arc;
+
 use ironhub_api::requests::connections::ConnectionView;
 use ironhub_api::views::{DeviceView, ModuleView, TwinView};
 use ironhub_domain::HubError;
@@ -9,6 +11,7 @@ use ironhub_domain::twin::Twin;
 
 use super::DeviceActor;
 use crate::leader::actor::login::{GatewayKey, Proof};
+use crate::leader::context::Tap;
 
 impl DeviceActor {
     /// The device, with the presence and the queue of `module` if that is set.
@@ -74,6 +77,11 @@ impl DeviceActor {
             Some(session) => session.origin().model_id.clone(),
             None => self.identities.context().presence(&self.identities.id(module)).ok()?.model_id,
         }
+    }
+
+    /// The tap of the device, if somebody watches it.
+    pub(super) fn tap(&self) -> Option<Arc<Tap>> {
+        self.identities.context().facts().taps.find(&self.identities.device().ok()?.id)
     }
 
     pub(crate) fn connection_views(&self) -> Vec<ConnectionView> {

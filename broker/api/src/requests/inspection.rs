@@ -1,0 +1,124 @@
+//! Requests that show what a device does and where its messages go. Replies of the type `Value` are the JSON of the REST
+//! API (docs/CONSOLE.md), so that nodes can pass on members that they do not know.
+
+use ironhub_domain::event::MessageKey;
+use ironhub_domain::ids::DeviceId;
+use ironhub_domain::partition::Stream;
+use ironhub_domain::time::UnixMs;
+use serde_json::Value;
+
+use crate::Place;
+
+message!(MessageKey { 1 time, 2 hash });
+
+/// The messages to find, from the newest one backward.
+#[derive(Clone, Debug)]
+pub struct Search {
+    /// Only those of this device and its modules.
+    pub device: Option<DeviceId>,
+    /// Only those with this message id.
+    pub message_id: Option<String>,
+    /// Only those before this time.
+    pub before: Option<UnixMs>,
+    /// The search ends when it has found this many.
+    pub max: usize,
+}
+
+message!(Search { 1 device, 2 message_id, 3 before, 4 max });
+
+/// The result of a [`Search`].
+#[derive(Clone, Debug, Default)]
+pub struct SearchResult {
+    /// The times and the previews of the messages, in no particular order.
+    pub messages: Vec<(UnixMs, Value)>,
+    /// Messages before this time may be missing. `None` if the search has reached the oldest message.
+    pub complete_from: Option<UnixMs>,
+}
+
+message!(SearchResult { 1 messages, 2 complete_from });
+
+/// How far a node has passed on the events of one log in one partition.
+#[derive(Clone, Debug)]
+pub struct Position {
+    /// The event log.
+    pub stream: Stream,
+    /// The consumer group in lower case. Empty for the deliveries to a webhook or storage endpoint.
+    pub group: String,
+    /// The partition, starting at 0.
+    pub partition: u32,
+    /// The events from this sequence number up to `next` were passed on.
+    pub first: u64,
+    /// See `first`.
+    pub next: u64,
+    /// The number of events from `next` on.
+    pub waiting: u64,
+    /// The time of the oldest of them.
+    pub oldest: Option<UnixMs>,
+    /// The number of receivers or tasks that are reading.
+    pub readers: u32,
+    /// When a reader has last started or passed on an event.
+    pub last_active: UnixMs,
+}
+
+message!(Position {
+    1 stream, 2 group, 3 partition, 4 first, 5 next, 6 waiting, 7 oldest, 8 readers, 9 last_active
+});
+
+/// The end of a delivery to a webhook or storage endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeliveryOutcome {
+    /// The endpoint has accepted the message.
+    Delivered,
+    /// All attempts have failed, and the message is in the dead-letter endpoint.
+    DeadLettered,
+    /// All attempts have failed, and the message is lost.
+    Dropped,
+}
+
+names!(DeliveryOutcome { 1 Delivered, 2 DeadLettered, 3 Dropped });
+
+/// A node's record of the end of a delivery.
+#[derive(Clone, Debug)]
+pub struct Receipt {
+    /// The name of the endpoint in lower case.
+    pub endpoint: String,
+    /// When the delivery ended.
+    pub time: UnixMs,
+    /// How it ended.
+    pub outcome: DeliveryOutcome,
+    /// The name of the blob, or the last error.
+    pub detail: String,
+}
+
+message!(Receipt { 1 endpoint, 2 time, 3 outcome, 4 detail });
+
+request! {
+    /// Records the activity of a device for some minutes, and returns the newest entries. Waits a second for the first entry.
+    175 WatchDevice {
+        /// The device, with its modules.
+        1 device: DeviceId,
+        /// The recording and the number of the first entry that the caller does not have.
+        2 after: Option<(u32, u64)>,
+        /// Only telemetry that contains this text. It can be empty.
+        3 word: String,
+    } -> Value, Repeatable at |it| Place::Device(&it.device);
+
+    /// Reads all event logs of a partition backward, for about a second at most.
+    176 FindMessages { 1 partition: u32, 2 search: Search } -> SearchResult,
+        Read at |it| Place::Partition(it.partition);
+
+    /// Returns a message with the results of its routes and deliveries, or null if the hub does not have it.
+    177 TraceMessage { 1 device: DeviceId, 2 key: MessageKey } -> Value,
+        Read at |it| Place::Device(&it.device);
+
+    /// Returns the cloud-to-device messages in the queue of a device, without locking them.
+    178 ListC2d { 1 device: DeviceId } -> Value, Read at |it| Place::Device(&it.device);
+
+    /// Returns the positions of the receivers and deliveries of a node, in one partition or in all.
+    179 GetPositions { 1 node: u64, 2 partition: Option<u32> } -> Vec<Position>,
+        Repeatable at |it| Place::Node(it.node);
+
+    /// Returns what a node remembers about the deliveries of a message.
+    180 GetReceipts { 1 node: u64, 2 key: MessageKey } -> Vec<Receipt>,
+        Repeatable at |it| Place::Node(it.node);
+}

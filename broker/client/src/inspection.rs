@@ -1,0 +1,57 @@
+//! The status of the hub, and the messages of devices.
+
+use hyper::Method;
+use serde_json::Value;
+
+use super::percent::encode;
+use super::rest::{Call, device_path};
+use super::{ClientError, RestClient};
+
+impl RestClient {
+    /// The problems, figures, destinations and nodes of the hub.
+    pub async fn status(&self) -> Result<Value, ClientError> {
+        self.get_json("/status".into(), &[]).await
+    }
+
+    /// The activity of a device. `after` is the member `next` of the previous response.
+    pub async fn device_activity(
+        &self,
+        device: &str,
+        after: Option<&str>,
+    ) -> Result<Value, ClientError> {
+        self.get_json(format!("{}/activity", device_path(device)), &[("after", after)]).await
+    }
+
+    /// One page of stored messages, the newest first. `before` is this member of the previous page.
+    pub async fn find_messages(
+        &self,
+        device: Option<&str>,
+        message_id: Option<&str>,
+        before: Option<&str>,
+    ) -> Result<Value, ClientError> {
+        let query = [("deviceId", device), ("messageId", message_id), ("before", before)];
+        self.get_json("/messages".into(), &query).await
+    }
+
+    /// A message with the results of its routes and deliveries.
+    pub async fn trace_message(&self, device: &str, key: &str) -> Result<Value, ClientError> {
+        self.get_json(format!("{}/traces/{}", device_path(device), encode(key)), &[]).await
+    }
+
+    /// The messages in the cloud-to-device queue of a device.
+    pub async fn list_c2d(&self, device: &str) -> Result<Value, ClientError> {
+        self.get_json(format!("{}/commands", device_path(device)), &[]).await
+    }
+
+    async fn get_json(
+        &self,
+        mut path: String,
+        query: &[(&str, Option<&str>)],
+    ) -> Result<Value, ClientError> {
+        for (name, value) in query.iter().filter_map(|(name, value)| Some((name, (*value)?))) {
+            let separator = if path.contains('?') { '&' } else { '?' };
+            path += &format!("{separator}{name}={}", encode(value));
+        }
+        Ok(self.call(Call::new(Method::GET, path)).await?.json)
+    }
+}

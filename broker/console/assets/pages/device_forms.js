@@ -1,0 +1,164 @@
+// The dialogs about one device.
+
+import { call, ifMatch, path } from "../parts/api.js";
+import { snippet } from "../parts/controls.js";
+import { confirmDeletion, openDialog, openForm, readJson, readLines, readProperties } from "../parts/dialog.js";
+import { command } from "../parts/format.js";
+import { h } from "../parts/render.js";
+import { address, app, go } from "../parts/state.js";
+import { content, createPatch } from "../parts/twin.js";
+
+const TYPES = { sas: "Keys that the hub generates", selfSigned: "A certificate, by its thumbprint", certificateAuthority: "A certificate from a known authority" };
+
+/** @param {string} id @param {string} [module] */
+export function twinPath(id, module) {
+  return module ? path`/twins/${id}/modules/${module}` : path`/twins/${id}`;
+}
+
+/** @param {any} identity a device or module with its keys */
+function connectionString({ deviceId, moduleId, authentication }) {
+  // The SDKs for C, Java and .NET refuse a host name without a dot.
+  const host = app.access.hostname.toLowerCase() === "localhost" ? "127.0.0.1" : app.access.hostname;
+  const secret = authentication.type === "sas" ? `SharedAccessKey=${authentication.symmetricKey.primaryKey}` : "x509=true";
+  return `HostName=${host};DeviceId=${deviceId};${moduleId ? `ModuleId=${moduleId};` : ""}${secret}`;
+}
+
+/** @param {any} identity */
+function credentialsView(identity) {
+  return [h("p", "Give this connection string to the program of the device. Everybody who has it can act as the device."),
+    snippet(connectionString(identity), "the connection string")];
+}
+
+/** Keys reach the browser only on this request. @param {string} id @param {string} [module] */
+export async function showConnectionString(id, module) {
+  const options = { query: { keys: true } };
+  const identity = module ? (await call("GET", path`/devices/${id}/modules`, options)).find(({ moduleId }) => moduleId === module)
+    : await call("GET", path`/devices/${id}`, options);
+  const title = `Connection string of ${module ?? id}`;
+  openDialog(title, ({ close }) => h("div.form", h("h2", title), credentialsView(identity),
+    h("footer", h("button.primary", { type: "button", onclick: close }, "Close"))));
+}
+
+export function createDevice() {
+  openForm({
+    title: "Create a device",
+    fields: [
+      { name: "id", label: "Device id", required: true },
+      { name: "type", label: "It logs in with", type: "select", options: TYPES },
+      { name: "thumbprint", label: "Thumbprint", required: true, hint: "SHA-256 or SHA-1, in hexadecimal", when: ({ type }) => type === "selfSigned" },
+      { name: "edge", label: "It runs IoT Edge", type: "checkbox" },
+    ],
+    submit: "Create",
+    command: ({ id, type, thumbprint, edge }) => command("device create", [id || "ID"],
+      { auth: type === "certificateAuthority" && "ca", "primary-thumbprint": type === "selfSigned" && thumbprint, edge }),
+    run: async ({ id: typed, type, thumbprint, edge }) => {
+      const id = typed.trim();
+      const x509Thumbprint = type === "selfSigned" ? { primaryThumbprint: thumbprint.replace(/[\s:]/g, "") } : undefined;
+      const body = { deviceId: id, authentication: { type, x509Thumbprint }, capabilities: { iotEdge: edge } };
+      const created = await call("PUT", path`/devices/${id}`, { body, query: { keys: true } });
+      return [credentialsView(created), h("p", h("a.link", { href: address("device", { id }) }, `Open ${id}`))];
+    },
+  });
+}
+
+/** @param {string} id */
+export function deleteDevice(id) {
+  confirmDeletion({
+    kind: "device", name: id, byName: true, command: command("device delete", [id]),
+    text: "Its keys, twin, modules and queued messages are deleted for good. To lock it out for some time, disable it instead.",
+    run: () => call("DELETE", path`/devices/${id}`, { headers: ifMatch("*") }).then(() => go(address("devices"))),
+  });
+}
+
+/** @param {string} id @param {() => void} onDone */
+export function createModule(id, onDone) {
+  openForm({
+    title: `Create a module of ${id}`,
+    fields: [{ name: "module", label: "Module id", required: true }],
+    submit: "Create",
+    command: ({ module }) => command("module create", [id, module || "MODULE"]),
+    run: async ({ module }) => {
+      const created = await call("PUT", path`/devices/${id}/modules/${module}`, { body: {}, query: { keys: true } });
+      onDone();
+      return credentialsView(created);
+    },
+  });
+}
+
+/** @param {string} id @param {string} module */
+export function deleteModule(id, module) {
+  confirmDeletion({
+    kind: "module", name: module, byName: true, command: command("module delete", [id, module]), text: "Its keys and its twin are deleted for good.",
+    run: () => call("DELETE", path`/devices/${id}/modules/${module}`, { headers: ifMatch("*") }).then(() => go(address("device", { id }))),
+  });
+}
+
+/** Sends only what the person has changed, so it does not undo the changes of others. @param {any} twin @param {() => void} onDone */
+export function editTwin({ deviceId, moduleId, tags, properties }, onDone) {
+  const before = { desired: content(properties.desired), tags: content(tags) };
+  const diff = (/** @type {any} */ values) => ({
+    desired: createPatch(before.desired, readJson("The desired properties", values.desired) ?? {}),
+    tags: createPatch(before.tags, readJson("The tags", values.tags) ?? {}),
+  });
+  const describe = (/** @type {any} */ values) => {
+    try {
+      const { desired, tags } = diff(values);
+      return { desired: JSON.stringify(desired) ?? (!tags && "{}"), tags: JSON.stringify(tags) };
+    } catch {
+      return { desired: "{}" };
+    }
+  };
+  openForm({
+    title: `Edit the twin of ${moduleId ?? deviceId}`,
+    fields: [
+      { name: "desired", label: "Desired properties", type: "lines", value: JSON.stringify(before.desired, null, 2), hint: "JSON. The device receives the changes." },
+      { name: "tags", label: "Tags", type: "lines", value: JSON.stringify(before.tags, null, 2), hint: "JSON. For searches and routes; the device does not see them." },
+    ],
+    submit: "Save",
+    command: (values) => command("twin update", [deviceId], { module: moduleId, ...describe(values) }),
+    run: async (values) => {
+      const { desired, tags } = diff(values);
+      if (!desired && !tags) return "Nothing was changed.";
+      await call("PATCH", twinPath(deviceId, moduleId), { body: { tags, properties: desired && { desired } } });
+      onDone();
+      return "The twin is saved.";
+    },
+  });
+}
+
+/** @param {string} id @param {() => void} onDone */
+export function sendMessage(id, onDone) {
+  openForm({
+    title: `Send a message to ${id}`,
+    text: "It waits in the queue until the device completes it, or until it expires.",
+    fields: [
+      { name: "body", label: "Body", type: "lines" },
+      { name: "messageId", label: "Message id", hint: "Optional" },
+      { name: "properties", label: "Properties", type: "lines", hint: "Optional. One name=value in each line." },
+    ],
+    submit: "Send",
+    command: ({ body, messageId, properties }) => command("c2d send", [id, body], { "message-id": messageId, property: readLines(properties) }),
+    run: async ({ body, messageId, properties }) => {
+      const pairs = Object.entries(readProperties(properties));
+      // Browsers send the names of headers in lower case.
+      const wrong = pairs.find(([name, value]) => !/^[a-z0-9!#$%&'*+.^_`|~-]+$/.test(name) || !/^[ -~]*$/.test(value));
+      if (wrong) throw new Error(`A browser can send only names in lower case and values in ASCII. For \`${wrong[0]}\`, use the command below.`);
+      const headers = Object.fromEntries(pairs.map(([name, value]) => [`iothub-app-${name}`, value]));
+      await call("POST", path`/devices/${id}/messages/deviceBound`, { body, headers: { ...headers, "iothub-messageid": messageId, "content-type": "" } });
+      onDone();
+      return "The message is in the queue.";
+    },
+  });
+}
+
+/** @param {string} id @param {() => void} onDone */
+export function purgeQueue(id, onDone) {
+  openForm({
+    title: `Delete all queued messages of ${id}`,
+    text: "The device will not receive them.",
+    submit: "Delete",
+    isDangerous: true,
+    command: () => command("c2d purge", [id]),
+    run: () => call("DELETE", path`/devices/${id}/commands`).then(onDone).then(() => "The queue is empty."),
+  });
+}

@@ -1,0 +1,56 @@
+// The figures of the hub over time, as rows on a common axis.
+
+import { clock, number } from "./format.js";
+import { h } from "./render.js";
+import { redraw } from "./state.js";
+
+const WIDTH = 720;
+const HEIGHT = 46;
+
+/** Where the pointer is, from 0 to 1. The rows then show the figures of that time. @type {number | null} */
+let pointer = null;
+
+/**
+ * @param {any} history the response of `GET /status/history`
+ * @param {{name: string, label: string, note: any, value: number, unit?: string, isBad?: boolean}[]} rows
+ * @param {{time: string, text: string}[]} marks the newest first
+ */
+export function chart(history, rows, marks) {
+  const { seconds, stepSeconds, points, figures } = history;
+  const end = Date.parse(history.time) / 1000;
+  const place = (/** @type {number} */ time) => Math.min(1, Math.max(0, 1 - (end - time) / seconds));
+  const pointed = pointer !== null && points.find(([time]) => Math.abs(place(time) - pointer) * seconds <= stepSeconds);
+  const point = (/** @type {any} */ event) => {
+    const { left, width } = event.currentTarget.getBoundingClientRect();
+    pointer = event.type === "pointerleave" ? null : (event.clientX - left) / width;
+    redraw();
+  };
+  const rowView = ({ name, label, note, value, unit = "", isBad = false }) => {
+    const index = figures.indexOf(name);
+    const values = points.map(([, all]) => all[index]);
+    const top = Math.max(...values, 0);
+    // The line has a gap where the hub did not run.
+    const runs = [];
+    points.forEach(([time], at) => {
+      if (!at || time - points[at - 1][0] > 2 * stepSeconds) runs.push([]);
+      const y = (HEIGHT - 1 - (values[at] / (top || 1)) * (HEIGHT - 4)).toFixed(1);
+      runs.at(-1).push([(place(time) * WIDTH).toFixed(1), y], [(place(time + stepSeconds / 2) * WIDTH).toFixed(1), y]);
+    });
+    const line = runs.map((run) => `M${run.join("L")}`).join("");
+    const area = runs.map((run) => `M${run[0][0]},${HEIGHT}L${run.join("L")}V${HEIGHT}z`).join("");
+    const range = values.length ? `between ${number(Math.min(...values))} and ${number(top)}` : "no history yet";
+    return h("div.row", { key: name, class: isBad ? "bad" : null },
+      h("div.label", label, h("small", note)),
+      h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${label}: ${range}`,
+        onpointermove: point, onpointerleave: point }, h("path.area", { d: area }), h("path.stroke", { d: line })),
+      h("div.now", number(pointed ? pointed[1][index] : value), h("small", unit), h("small.peak", top >= Math.max(value, 0.1) && `peak ${number(top)}`)));
+  };
+  const visible = marks.filter(({ time }) => end - Date.parse(time) / 1000 < seconds);
+  const lines = pointed ? [{ time: pointed[0] * 1000, text: "" }] : visible;
+  const markView = ({ time, text }, index) => {
+    const at = place(new Date(time).getTime() / 1000);
+    return h("div.mark", { class: at > 0.7 ? "late" : null, style: { "--at": at } }, index === 0 && h("span", `${clock(time)} ${text}`));
+  };
+  const ticks = [4, 3, 2, 1].map((quarter) => h("span", clock((end - (seconds * quarter) / 4) * 1000)));
+  return h("div.pulse", rows.map(rowView), lines.map(markView), h("div.axis", h("div", ticks, h("span", "now"))));
+}

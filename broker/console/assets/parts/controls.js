@@ -1,0 +1,107 @@
+// The elements that several pages use.
+
+import { sentence } from "./format.js";
+import { h } from "./render.js";
+import { address, announce, hasRole } from "./state.js";
+
+/**
+ * A button. Without the role it is not shown. With a `reason` it does nothing and says why. The line at the bottom shows
+ * its `command` while it has the focus.
+ * @param {any} label @param {() => any} action
+ * @param {{role?: string, style?: string, command?: string, reason?: string, name?: string, pressed?: boolean}} options
+ */
+export function button(label, action, { role, style, command, reason, name, pressed } = {}) {
+  if (role && !hasRole(role)) return null;
+  const onclick = async () => {
+    try {
+      await (reason ? announce(reason) : action());
+    } catch (error) {
+      if (error.name !== "AbortError") announce(error.message);
+    }
+  };
+  const aria = { "aria-disabled": reason ? true : null, "aria-label": name, "aria-pressed": pressed };
+  return h("button", { type: "button", class: style, onclick, title: reason, "data-command": command, ...aria }, label);
+}
+
+/** @param {string | (() => string)} text @param {string} name for screen readers */
+export function copyButton(text, name) {
+  const copy = async () => {
+    await navigator.clipboard.writeText(typeof text === "string" ? text : text());
+    announce("Copied.");
+  };
+  return button("Copy", copy, { style: "small", name });
+}
+
+/** Text to copy. @param {string} text @param {string} name */
+export function snippet(text, name) {
+  return h("div.snippet", h("pre", text), copyButton(text, `Copy ${name}`));
+}
+
+/** A state is always a shape and a word. @param {"good" | "off" | "warn" | "bad"} kind @param {...any} text */
+export function state(kind, ...text) {
+  return h(`span.state.${kind}`, h("span", text));
+}
+
+/** @param {string} id @param {boolean} isRow whether j and k stop here */
+export function deviceLink(id, isRow = false) {
+  return h("a.link.mono", { href: address("device", { id }), "data-row": isRow }, id);
+}
+
+/** The heading of a page. @param {any} title @param {any} [text] @param {...any} actions */
+export function head(title, text, ...actions) {
+  return h("div.head", h("div", h("h1", { tabindex: -1 }, title), text && h("p", text)), h("div.actions", actions));
+}
+
+/** @param {string} title @param {any} actions @param {...any} content */
+export function section(title, actions, ...content) {
+  return h("section", { key: title, "aria-label": title }, h("header", h("h2", title), h("div.actions", actions)), content);
+}
+
+/**
+ * A column whose name starts with ">" is for numbers. One that starts with "~" is named only for screen readers.
+ * @param {string} name @param {any[]} columns @param {{key?: string, class?: string, cells: any[]}[]} rows
+ * @param {any} [empty] replaces a table without rows
+ */
+export function table(name, columns, rows, empty) {
+  if (!rows.length && empty) return h("p.empty", empty);
+  const align = columns.map((column) => (/^[>~]/.test(column) ? "n" : null));
+  const title = (/** @type {any} */ column) =>
+    typeof column !== "string" ? column : column.startsWith("~") ? h("span.hidden", column.slice(1)) : column.replace(/^>/, "");
+  return h("div.scroll", { role: "group", "aria-label": name, tabindex: 0 }, h("table",
+    h("thead", h("tr", columns.map((column, index) => h("th", { scope: "col", class: align[index] }, title(column))))),
+    h("tbody", rows.map(({ cells, ...props }, row) => h("tr", { key: row, ...props },
+      cells.map((cell, index) => h("td", { key: index, class: align[index] }, [cell])))))));
+}
+
+/** Names with their values. Pairs without a value are left out. @param {string} style @param {any[][]} pairs */
+export function facts(style, pairs) {
+  const present = pairs.filter(([, value]) => value != null && value !== "" && value !== false);
+  return present.length > 0 && h(`dl.${style}`, present.map(([name, value]) => h("div", h("dt", [name]), h("dd", [value]))));
+}
+
+/** A choice of one. @param {string} name @param {Record<string, string>} labels @param {string} chosen @param {(value: string) => void} choose */
+export function segmented(name, labels, chosen, choose) {
+  const choices = Object.entries(labels).map(([value, label]) => button(label, () => choose(value), { pressed: value === chosen }));
+  return h("div.segmented", { role: "group", "aria-label": name }, choices);
+}
+
+/** @param {...any} text */
+export function waiting(...text) {
+  return h("p.waiting", { role: "status" }, h("span", text));
+}
+
+/** @param {Error} error */
+export function failure(error) {
+  return h("p.failure", { role: "alert" }, sentence(error.message));
+}
+
+/** The view of data that may not have arrived. @param {import("./state.js").Resource} resource @param {(data: any) => any} view */
+export function whenLoaded(resource, view) {
+  if (resource.data !== undefined) return view(resource.data);
+  return resource.error ? failure(resource.error) : waiting("Loading…");
+}
+
+/** @param {string} role @param {string} what */
+export function needsRole(role, what) {
+  return h("p.empty", `${what} the role ${role}. Ask an owner of this hub for it.`);
+}

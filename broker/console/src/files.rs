@@ -1,0 +1,44 @@
+//! The files in `assets`, except the page itself. A test compares this list with the directory.
+
+macro_rules! files {
+    ($($name:literal,)*) => {
+        /// The name and the content of each file, sorted by name.
+        pub(crate) const FILES: &[(&str, &str)] =
+            &[$(($name, include_str!(concat!("../assets/", $name)))),*];
+    };
+}
+
+files! {
+    "app.js",
+    "base.css",
+    "icon.svg",
+    "pages.css",
+    "pages/access.js",
+    "pages/bulk.js",
+    "pages/cluster.js",
+    "pages/device.js",
+    "pages/device_forms.js",
+    "pages/devices.js",
+    "pages/first_minute.js",
+    "pages/job_forms.js",
+    "pages/jobs.js",
+    "pages/message.js",
+    "pages/messages.js",
+    "pages/nodes.js",
+    "pages/outage.js",
+    "pages/overview.js",
+    "pages/routes.js",
+    "pages/settings.js",
+    "pages/sign_in.js",
+    "pages/stream.js",
+    "parts/api.js",
+    "parts/chart.js",
+    "parts/controls.js",
+    "parts/dialog.js",
+    "parts/finder.js",
+    "parts/format.js",
+    "parts/render.js",
+    "parts/search.js",
+    "parts/state.js",
+    "parts/twin.js",
+}

@@ -1,0 +1,118 @@
+//! Explains why a message matches each route, or does not.
+
+use serde_json::{Map, Value, json};
+
+use super::{Destination, MessageView, Route, RoutingTable};
+use crate::error::truncate;
+use crate::event::MessageSource;
+use crate::query::{Condition, Datum, Dialect, Row, Step};
+
+/// Maximum length of a value of the message in an explanation, in characters.
+const VALUE_CHARS_MAX: usize = 200;
+
+impl RoutingTable {
+    /// Returns the routes of a source, and for device messages the fallback route. Each has the members of the routing
+    /// document, `matches`, and the `parts` of its condition with their results and the values that they have read.
+    pub fn explain(&self, source: MessageSource, message: &MessageView<'_>) -> Value {
+        let matches: Vec<usize> = self.matches(source, message).collect();
+        let routes = self.routing().routes.iter().enumerate();
+        let mut explained: Vec<Value> = routes
+            .filter(|(_, route)| route.source == source)
+            .map(|(index, route)| explain_route(route, matches.contains(&index), message))
+            .collect();
+        if source == MessageSource::Telemetry {
+            let is_stored = self.destinations(source, message).contains(Destination::BuiltIn);
+            let mut fallback = self.routing().fallback.to_json();
+            fallback["matches"] = (matches.is_empty() && is_stored).into();
+            fallback["parts"] = json!([]);
+            explained.push(fallback);
+        }
+        explained.into()
+    }
+}
+
+fn explain_route(route: &Route, matches: bool, message: &MessageView<'_>) -> Value {
+    let mut explained = route.to_json();
+    let parts = Condition::split(explained["condition"].as_str().unwrap_or_default());
+    let parts = parts.iter().map(|(operator, text)| explain_part(operator, text, message));
+    explained["parts"] = parts.collect();
+    explained["matches"] = matches.into();
+    explained
+}
+
+fn explain_part(operator: &str, text: &str, message: &MessageView<'_>) -> Value {
+    let Ok(condition) = Condition::parse(text, Dialect::Routing) else {
+        return json!({ "operator": operator, "text": text });
+    };
+    let expression = condition.expression();
+    let result = match expression.evaluate(message) {
+        Some(Datum::Bool(result)) => Some(result),
+        _ => None,
+    };
+    // As JSON text, so that "5" and 5 differ. Null means that the message has no such value.
+    let mut values = Map::new();
+    expression.visit_paths(&mut |path| {
+        let value = message.value(&path.steps).map(|value| value.into_value().to_string());
+        let value = value.as_deref().map(|text| truncate(text, VALUE_CHARS_MAX));
+        values.insert(write_path(&path.steps), json!(value));
+    });
+    let hint = (expression.reads("$body") && message.json_body().is_none()).then_some(
+        "routes read the body only if it is JSON, with the content type application/json and the encoding utf-8",
+    );
+    json!({ "operator": operator, "text": text, "result": result, "values": values, "hint": hint })
+}
+
+fn write_path(steps: &[Step]) -> String {
+    let steps = steps.iter().map(|step| match step {
+        Step::Name(name) => format!(".{name}"),
+        Step::Index(index) => format!("[{index}]"),
+    });
+    steps.collect::<String>().trim_start_matches('.').to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::event::{AppProperty, D2cMessage};
+    use crate::routing::Routing;
+    use crate::time::UnixMs;
+
+    fn explain(condition: &str) -> Value {
+        let route = Route {
+            name: "r".into(),
+            source: MessageSource::Telemetry,
+            condition: condition.into(),
+            endpoints: vec!["events".into()],
+            enabled: true,
+        };
+        let routing = Routing { routes: vec![route], ..Routing::default() };
+        let properties = vec![AppProperty { name: "level".into(), value: Some("high".into()) }];
+        let message = D2cMessage { properties, body: "{\"t\":5}".into(), ..D2cMessage::default() };
+        let view = MessageView::new(&message, None, UnixMs(0), None);
+        RoutingTable::compile(&routing, "hub").unwrap().explain(MessageSource::Telemetry, &view)
+    }
+
+    #[test]
+    fn each_part_of_a_condition_has_its_result() {
+        let routes = explain("level = 'é AND x' or (level = 'high' AND true) AND $body.t > 1");
+        let parts = routes[0]["parts"].as_array().unwrap().iter();
+        let found: Vec<_> =
+            parts.map(|it| json!([it["operator"], it["text"], it["result"]])).collect();
+        let expected = json!([
+            ["", "level = 'é AND x'", false],
+            ["OR", "(level = 'high' AND true)", true],
+            ["AND", "$body.t > 1", null],
+        ]);
+        assert_eq!(json!(found), expected);
+        assert_eq!(routes[0]["parts"][0]["values"], json!({"level": "\"high\""}));
+        assert!(routes[0]["parts"][2]["hint"].is_string(), "the message has no content type");
+    }
+
+    #[test]
+    fn the_fallback_route_matches_only_if_no_other_does() {
+        for (condition, expected) in [("", [true, false]), ("level = 'low'", [false, true])] {
+            let routes = explain(condition);
+            assert_eq!([0, 1].map(|index| routes[index]["matches"] == true), expected);
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The activity of a device, its stored messages, and their destinations (docs/CONSOLE.md) [choice: Azure IoT Hub has
+//! nothing like it].
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ironhub_api::requests::inspection::{
+    FindMessages, ListC2d, Search, SearchResult, TraceMessage, WatchDevice,
+};
+use ironhub_domain::HubError;
+use ironhub_domain::event::MessageKey;
+use ironhub_domain::ids::DeviceId;
+use ironhub_domain::time::UnixMs;
+use serde_json::{Value, json};
+
+use super::devices::top;
+use super::request::{json_reply, parameter};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, Call, Device, OBJECT, Operation, Path, Policy, SERVICE,
+};
+
+/// Default and maximum number of messages in a response.
+const MESSAGES_MAX: usize = 100;
+/// Number of partitions that one request searches at the same time.
+const SEARCHES_MAX: usize = 8;
+
+/// A token for a single device is not enough: a trace shows the routes of the hub, and a recording uses one of few places.
+const ACCESS: Access = Policy(SERVICE, Path("messages"));
+
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["devices/{}/activity"], "watch_device", ACCESS, |it| {
+        Box::pin(watch(it))
+    })
+    .doc("Record what happens between a device and the hub, and get the newest entries", OBJECT)
+    .query(&[("after", "Text"), ("contains", "Text")]),
+    Operation::new("GET", &["messages"], "find_messages", ACCESS, |it| Box::pin(find(it)))
+        .doc("Find stored messages, the newest first", OBJECT)
+        .query(&[("deviceId", "Id"), ("messageId", "Text"), ("before", "Text"), ("top", "Top")]),
+    Operation::new("GET", &["devices/{}/traces/{}"], "trace_message", ACCESS, |it| {
+        Box::pin(trace(it))
+    })
+    .doc("Get a message with the results of its routes and deliveries", OBJECT),
+    Operation::new(
+        "GET",
+        &["devices/{}/commands"],
+        "list_c2d",
+        Policy(SERVICE, Device("/commands")),
+        |it| Box::pin(list_queue(it)),
+    )
+    .doc("List the messages in the queue of a device, without delivering them", OBJECT),
+];
+
+async fn watch(call: Call<'_>) -> Result<Reply, HttpError> {
+    let parse = |text: &str| {
+        let (recording, number) = text.split_once('-')?;
+        Some((recording.parse().ok()?, number.parse().ok()?))
+    };
+    let request = WatchDevice {
+        device: call.identity()?.device,
+        after: read(&call, "after", "the value of next in an earlier response", parse)?,
+        word: parameter(call.head, "contains").unwrap_or_default(),
+    };
+    Ok(json_reply(&call.context.router.call(request).await?))
+}
+
+async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let search = Search {
+        device: read(&call, "deviceId", "a device id", |id| DeviceId::new(id).ok())?,
+        message_id: parameter(call.head, "messageId"),
+        before: read(&call, "before", "an ISO 8601 time", UnixMs::parse_iso8601)?,
+        max: top(call.head.uri.query().unwrap_or_default())?.min(MESSAGES_MAX),
+    };
+    let partitions = match search.device.as_ref().map(|it| router.leader().state().partition_of(it))
+    {
+        Some(partition) => partition..partition + 1,
+        None => 0..router.partitions(),
+    };
+    let mut results = stream::iter(partitions)
+        .map(|partition| router.call(FindMessages { partition, search: search.clone() }))
+        .buffer_unordered(SEARCHES_MAX);
+    let mut page = SearchResult::default();
+    while let Some(result) = results.try_next().await? {
+        merge(&mut page, result, search.max);
+    }
+    let messages = Value::from_iter(page.messages.into_iter().map(|(_, message)| message));
+    let before = page.complete_from.map(UnixMs::iso8601);
+    Ok(json_reply(&json!({ "messages": messages, "before": before })))
+}
+
+/// Keeps the newest messages, down to a time from which none is missing. Those of one millisecond stay together, so that the
+/// next page can start at a time.
+fn merge(page: &mut SearchResult, mut more: SearchResult, max: usize) {
+    // Within a millisecond, later messages of a log come first.
+    more.messages.reverse();
+    page.messages.append(&mut more.messages);
+    page.messages.sort_by_key(|(time, _)| std::cmp::Reverse(*time));
+    let cut = page.messages.get(max).and(page.messages.get(max - 1)).map(|(time, _)| *time);
+    let from = page.complete_from.max(more.complete_from).max(cut);
+    page.messages.retain(|(time, _)| Some(*time) >= from);
+    page.complete_from = from;
+}
+
+async fn trace(call: Call<'_>) -> Result<Reply, HttpError> {
+    let name = call.name();
+    let not_found = || HttpError::not_found("message", name);
+    let key = MessageKey::parse(name).ok_or_else(not_found)?;
+    let trace =
+        call.context.router.call(TraceMessage { device: call.identity()?.device, key }).await?;
+    if trace.is_null() { Err(not_found()) } else { Ok(json_reply(&trace)) }
+}
+
+async fn list_queue(call: Call<'_>) -> Result<Reply, HttpError> {
+    Ok(json_reply(&call.context.router.call(ListC2d { device: call.identity()?.device }).await?))
+}
+
+/// Reads an optional query parameter.
+fn read<T>(
+    call: &Call<'_>,
+    name: &str,
+    expected: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, HubError> {
+    let invalid = || HubError::InvalidArgument(format!("{name} must be {expected}"));
+    parameter(call.head, name).map(|text| parse(&text).ok_or_else(invalid)).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_ends_where_a_message_could_be_missing() {
+        let result = |times: &[u64], from: Option<u64>| SearchResult {
+            messages: times.iter().map(|time| (UnixMs(*time), Value::Null)).collect(),
+            complete_from: from.map(UnixMs),
+        };
+        for (parts, times, before) in [
+            ([result(&[1], None), result(&[2], None)], vec![2, 1], None),
+            ([result(&[1, 9], None), result(&[], Some(5))], vec![9], Some(5)),
+            ([result(&[1, 7, 9], None), result(&[7, 8], None)], vec![9, 8, 7, 7], Some(7)),
+        ] {
+            let mut page = SearchResult::default();
+            parts.into_iter().for_each(|part| merge(&mut page, part, 3));
+            let found: Vec<_> = page.messages.iter().map(|(time, _)| time.0).collect();
+            assert_eq!((found, page.complete_from), (times, before.map(UnixMs)));
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Shows people what a device does and where its messages go. Nothing here changes a record.
+//!
+//! | module | answers |
+//! | --- | --- |
+//! | `watch` | What happens between this device and the hub now? |
+//! | `search` | Which messages has it sent? |
+//! | `trace` | Why was this message delivered, or not? |
+//! | `preview` | the JSON of messages for all of them |
+
+mod preview;
+mod search;
+mod trace;
+mod watch;
+
+use ironhub_api::requests::inspection::Position;
+use ironhub_domain::HubError;
+use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::partition::Stream;
+use ironhub_domain::routing::{Destination, EndpointKind};
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::context::Routes;
+use super::{Leader, run_blocking};
+use crate::clock;
+use crate::partition::records;
+
+/// Limits the threads that read the disk for people, so that devices do not notice them.
+static READS: Semaphore = Semaphore::const_new(2);
+
+async fn read_disk<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, HubError> + Send + 'static,
+) -> Result<T, HubError> {
+    let permit = READS.acquire().await;
+    run_blocking(move || {
+        let _permit = permit;
+        read()
+    })
+    .await?
+}
+
+/// The event logs of the built-in endpoint and of all others.
+fn list_streams(routes: &Routes) -> Vec<Stream> {
+    let others = (0..routes.table().endpoints().len()).filter_map(|index| routes.stream(index));
+    [Stream::BUILT_IN].into_iter().chain(others).collect()
+}
+
+impl Leader {
+    pub(super) async fn list_c2d(&self, device: DeviceId) -> Result<Value, HubError> {
+        self.existing_actor(&device)?;
+        let context = self.state.context(&device);
+        let identity = IdentityId::device(device);
+        read_disk(move || {
+            let queue = context.read(|store, group| records::c2d_queue(store, group, &identity))?;
+            let now = clock::now();
+            let mut messages = Vec::new();
+            for entry in queue.entries.iter().filter(|entry| entry.expires > now) {
+                let message = context.read(|store, group| {
+                    records::c2d_message(store, group, &identity, entry.sequence)
+                })?;
+                let Some(message) = message else { continue };
+                let mut json = json!({
+                    "sequenceNumber": entry.sequence,
+                    "messageId": entry.message_id,
+                    "enqueuedTime": entry.enqueued.iso8601(),
+                    "expiryTime": entry.expires.iso8601(),
+                    "deliveryCount": entry.delivery_count,
+                    "isLocked": entry.lock.is_some(),
+                    "properties": preview::write_properties(&message.properties, preview::SHORT),
+                });
+                preview::add_body(&mut json, &message.body, message.body.len(), preview::SHORT);
+                messages.push(json);
+            }
+            Ok(json!({ "messages": messages }))
+        })
+        .await
+    }
+
+    pub(super) async fn positions(
+        &self,
+        partition: Option<u32>,
+    ) -> Result<Vec<Position>, HubError> {
+        let streams = list_streams(&self.facts().routes.load());
+        let mut positions = self.state.cursors.positions();
+        positions.retain(|it| {
+            // Another node may deliver now.
+            let is_current = it.readers > 0 || !it.group.is_empty();
+            is_current
+                && streams.contains(&it.stream)
+                && partition.is_none_or(|p| p == it.partition)
+        });
+        let leader = self.clone();
+        // Not limited like the searches: the status must not wait for them.
+        run_blocking(move || {
+            for position in &mut positions {
+                let reader = leader.open_reader(position.partition, position.stream)?;
+                let log = reader.bounds();
+                let next = position.next.max(log.first_sequence);
+                position.waiting = log.next_sequence.saturating_sub(next);
+                position.oldest = reader.read(next, 1, 1)?.first().map(|event| event.enqueued);
+            }
+            Ok(positions)
+        })
+        .await?
+    }
+
+    /// The name, the event log and the kind of each endpoint. The built-in one comes first.
+    pub(crate) fn list_endpoints(&self) -> Vec<(String, Stream, EndpointKind)> {
+        let routes = self.facts().routes.load();
+        let built_in = routes.table().name(Destination::BuiltIn).to_owned();
+        let others = routes.table().endpoints().iter().enumerate();
+        let others = others.filter_map(|(index, it)| {
+            Some((it.name.clone(), routes.stream(index)?, it.kind.clone()))
+        });
+        [(built_in, Stream::BUILT_IN, EndpointKind::EventLog)].into_iter().chain(others).collect()
+    }
+
+    /// Whether the hub has ever stored a message, as far as this node has applied it.
+    pub(crate) fn has_messages(&self) -> bool {
+        let streams = list_streams(&self.facts().routes.load());
+        (0..self.partitions()).any(|partition| {
+            let mut readers = streams.iter().flat_map(|it| self.open_reader(partition, *it));
+            readers.any(|reader| reader.bounds().next_sequence > 0)
+        })
+    }
+}

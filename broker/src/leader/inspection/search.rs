@@ -1,0 +1,156 @@
+//! Finds messages in the event logs. The logs have no index by device or message id, so this reads them backward.
+
+use std::time::{Duration, Instant};
+
+use ironhub_api::requests::inspection::{Search, SearchResult};
+use ironhub_domain::HubError;
+use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin, StartPosition};
+use ironhub_domain::ids::DeviceId;
+use ironhub_domain::routing::Routing;
+use ironhub_domain::time::UnixMs;
+use serde_json::Value;
+
+use super::preview::{self, SHORT};
+use super::{list_streams, read_disk};
+use crate::leader::Leader;
+use crate::partition::EventReader;
+
+/// Time for all logs of a partition together.
+const SEARCH_TIME: Duration = Duration::from_millis(800);
+/// Maximum number of events between two checks of the time.
+const STEP_EVENTS_MAX: u64 = 1024;
+/// Maximum size of the events that are in memory at the same time.
+const READ_BYTES: usize = 1024 * 1024;
+
+type Matches = Vec<(MessageKey, Value)>;
+
+impl Leader {
+    pub(in crate::leader) async fn find_messages(
+        &self,
+        partition: u32,
+        search: Search,
+    ) -> Result<SearchResult, HubError> {
+        let routes = self.facts().routes.load_full();
+        let streams = list_streams(&routes);
+        let readers = streams.into_iter().map(|stream| self.open_reader(partition, stream));
+        let readers = readers.collect::<Result<Vec<_>, _>>()?;
+        let tap = search.device.as_ref().and_then(|device| self.facts().taps.find(device));
+        let recorded = tap.map(|tap| tap.activity.borrow().telemetry.clone()).unwrap_or_default();
+        read_disk(move || {
+            let routing = routes.table().routing();
+            let mut all = Matches::new();
+            let mut complete_from = None;
+            for reader in &readers {
+                let (matches, from) =
+                    search_log(reader, &search, routing, SEARCH_TIME / readers.len() as u32)?;
+                add_new(&mut all, matches);
+                complete_from = complete_from.max(from);
+            }
+            // Messages without a route are only in the recording.
+            let recorded = recorded.iter().rev().filter(|(_, it)| it.stored.is_ok());
+            let recorded = recorded
+                .filter_map(|(_, it)| select(&search, routing, &it.origin, &it.message, it.time));
+            add_new(&mut all, recorded.take(search.max + 1).collect());
+            let messages = all.into_iter().map(|(key, json)| (key.time, json)).collect();
+            Ok(SearchResult { messages, complete_from })
+        })
+        .await
+    }
+}
+
+/// Adds the messages of another log, except copies of known ones.
+fn add_new(all: &mut Matches, mut more: Matches) {
+    more.retain(|(key, _)| all.iter().all(|(known, _)| known.distance(*key).is_none()));
+    all.append(&mut more);
+}
+
+fn select(
+    search: &Search,
+    routing: &Routing,
+    origin: &Origin,
+    message: &D2cMessage,
+    time: UnixMs,
+) -> Option<(MessageKey, Value)> {
+    let is_wanted = search.before.is_none_or(|before| time < before)
+        && search.device.as_ref().is_none_or(|device| *device == origin.device)
+        && (search.message_id.is_none() || search.message_id == message.system.message_id);
+    is_wanted.then(|| {
+        (
+            MessageKey::new(origin, message, time, routing),
+            preview::write_message(origin, message, time, routing, SHORT),
+        )
+    })
+}
+
+/// Returns the matches, and the time from which they are complete.
+fn search_log(
+    reader: &EventReader,
+    search: &Search,
+    routing: &Routing,
+    time_max: Duration,
+) -> Result<(Matches, Option<UnixMs>), HubError> {
+    let start = Instant::now();
+    let log = reader.bounds();
+    let mut end = search.before.map_or(Ok(log.next_sequence), |time| find_time(reader, time))?;
+    let mut step = search.max as u64;
+    let mut matches = Matches::new();
+    while end > log.first_sequence {
+        let from = end.saturating_sub(step).max(log.first_sequence);
+        let mut oldest = None;
+        visit(reader, from..end, |event| {
+            oldest.get_or_insert(event.enqueued);
+            matches.extend(select(search, routing, &event.origin, &event.message, event.enqueued));
+        })?;
+        end = from;
+        step = (step * 2).min(STEP_EVENTS_MAX);
+        let Some(oldest) = oldest else { break };
+        // Events of the same millisecond may precede this step.
+        let complete_from = UnixMs(oldest.0 + 1);
+        let complete = matches.iter().filter(|(key, _)| key.time >= complete_from).count();
+        let has_advanced = search.before.is_none_or(|before| complete_from < before);
+        let is_late = start.elapsed() >= time_max && has_advanced;
+        if end > log.first_sequence && (complete >= search.max || is_late) {
+            return Ok((matches, Some(complete_from)));
+        }
+    }
+    Ok((matches, None))
+}
+
+/// The sequence number of the first event at or after a time.
+fn find_time(reader: &EventReader, time: UnixMs) -> Result<u64, HubError> {
+    reader.resolve(StartPosition::EnqueuedTime { time, inclusive: true })
+}
+
+fn visit(
+    reader: &EventReader,
+    mut range: std::ops::Range<u64>,
+    mut visit: impl FnMut(Event),
+) -> Result<(), HubError> {
+    while !range.is_empty() {
+        let events = reader.read(range.start, READ_BYTES, (range.end - range.start) as usize)?;
+        range.start = events.last().map_or(range.end, |last| last.sequence + 1);
+        events.into_iter().filter(|event| event.sequence < range.end).for_each(&mut visit);
+    }
+    Ok(())
+}
+
+/// Finds the copy of a message in one log.
+pub(super) fn find_copy(
+    reader: &EventReader,
+    device: &DeviceId,
+    key: MessageKey,
+    routing: &Routing,
+) -> Result<Option<Event>, HubError> {
+    let from = find_time(reader, UnixMs(key.time.0.saturating_sub(MessageKey::SLACK_MS)))?;
+    let end = find_time(reader, UnixMs(key.time.0.saturating_add(MessageKey::SLACK_MS + 1)))?;
+    let mut best: Option<(u64, Event)> = None;
+    visit(reader, from..end, |event| {
+        if event.origin.device == *device
+            && let Some(distance) = key.distance(MessageKey::of(&event, routing))
+            && best.as_ref().is_none_or(|(known, _)| distance < *known)
+        {
+            best = Some((distance, event));
+        }
+    })?;
+    Ok(best.map(|(_, event)| event))
+}

@@ -1,0 +1,178 @@
+//! The path of one message: its routes, and its state in each endpoint.
+//!
+//! No message pays for this. The answer is put together afterwards, from the copies in the event logs, the positions of
+//! their readers, the receipts of deliveries, and the recording of the device if it has one.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use ironhub_api::requests::inspection::{
+    DeliveryOutcome, GetPositions, GetReceipts, Position, Receipt,
+};
+use ironhub_api::requests::nodes::GetEndpointHealth;
+use ironhub_domain::HubError;
+use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin};
+use ironhub_domain::ids::DeviceId;
+use ironhub_domain::query::Row;
+use ironhub_domain::routing::{EndpointKind, MessageView};
+use ironhub_domain::time::UnixMs;
+use serde_json::{Value, json};
+
+use super::preview::{self, WHOLE};
+use super::read_disk;
+use super::search::find_copy;
+use crate::leader::Leader;
+use crate::leader::context::{Routes, Telemetry};
+use crate::leader::delivery::{self, Health};
+
+impl Leader {
+    pub(in crate::leader) async fn trace_message(
+        &self,
+        device: DeviceId,
+        key: MessageKey,
+    ) -> Result<Value, HubError> {
+        let partition = self.state.partition_of(&device);
+        let recorded = self.find_recorded(&device, key);
+        let endpoints = self.list_endpoints();
+        let readers = endpoints.iter().map(|(_, stream, _)| self.open_reader(partition, *stream));
+        let readers = readers.collect::<Result<Vec<_>, _>>()?;
+        // First the positions: a message that is delivered in between then counts as waiting, and has a receipt.
+        let positions = self.call_nodes(|node| GetPositions { node, partition: Some(partition) });
+        let positions = positions.await.concat();
+        let routes = self.facts().routes.load_full();
+        let find = move |reader| find_copy(&reader, &device, key, routes.table().routing());
+        let copies: Vec<Option<Event>> =
+            read_disk(move || readers.into_iter().map(find).collect()).await?;
+        let receipts = self.call_nodes(|node| GetReceipts { node, key }).await.concat();
+
+        let mut trace = match (&recorded, copies.iter().flatten().next()) {
+            (Some(it), _) => self.describe(&it.origin, &it.message, it.time, &it.routes),
+            (None, Some(it)) => {
+                self.describe(&it.origin, &it.message, it.enqueued, &self.facts().routes.load())
+            }
+            (None, None) if receipts.is_empty() => return Ok(Value::Null),
+            (None, None) => json!({ "message": null, "routes": [] }),
+        };
+        let mut destinations = Vec::new();
+        for ((name, stream, kind), copy) in endpoints.iter().zip(&copies) {
+            let receipt = receipts.iter().find(|it| it.endpoint.eq_ignore_ascii_case(name));
+            if copy.is_none() && receipt.is_none() && !is_selected(&trace["routes"], name) {
+                continue;
+            }
+            let positions: Vec<_> = positions.iter().filter(|it| it.stream == *stream).collect();
+            let mut destination = match kind {
+                EndpointKind::EventLog => describe_log(copy.as_ref(), &positions),
+                _ => describe_delivery(copy.as_ref(), &positions, receipt),
+            };
+            destination["name"] = name.as_str().into();
+            destination["type"] = kind.type_name().into();
+            destination["sequenceNumber"] = json!(copy.as_ref().map(|copy| copy.sequence));
+            destinations.push(destination);
+        }
+        let waiting = destinations.iter_mut().filter(|it| it["state"] == "waiting");
+        join_all(waiting.map(|it| async {
+            it["health"] = self.endpoint_health(it["name"].as_str().unwrap_or_default()).await;
+        }))
+        .await;
+        let stored = recorded.as_ref().map(|it| it.stored.as_ref());
+        trace["time"] = key.time.iso8601().into();
+        trace["partition"] = partition.into();
+        trace["isRecorded"] = recorded.is_some().into();
+        trace["storeSeconds"] = json!(stored.and_then(Result::ok).map(|it| it.as_secs_f64()));
+        trace["error"] = json!(stored.and_then(Result::err));
+        trace["destinations"] = destinations.into();
+        Ok(trace)
+    }
+
+    /// The health of an endpoint on all nodes; see [`Health::report`].
+    pub(crate) async fn endpoint_health(&self, name: &str) -> Value {
+        let request = |node| GetEndpointHealth { node, endpoint: name.to_owned() };
+        Health::report(name, &self.call_nodes(request).await)
+    }
+
+    fn find_recorded(&self, device: &DeviceId, key: MessageKey) -> Option<Arc<Telemetry>> {
+        let recorded = self.facts().taps.find(device)?.activity.borrow().telemetry.clone();
+        let routes = self.facts().routes.load();
+        let routing = routes.table().routing();
+        let near = recorded.into_iter().filter(|(_, it)| {
+            it.time.0.abs_diff(key.time.0) <= MessageKey::SLACK_MS
+                && MessageKey::new(&it.origin, &it.message, it.time, routing).hash == key.hash
+        });
+        near.map(|(_, it)| it).min_by_key(|it| it.time.0.abs_diff(key.time.0))
+    }
+
+    /// The message, and the results of the routes with the current twin of its sender.
+    fn describe(
+        &self,
+        origin: &Origin,
+        message: &D2cMessage,
+        time: UnixMs,
+        routes: &Routes,
+    ) -> Value {
+        let sender = self.state.context(&origin.device).load_sender(origin, routes);
+        let twin = sender.as_ref().map(|sender| sender.row());
+        let view =
+            MessageView::new(message, Some(origin), time, twin.as_ref().map(|it| it as &dyn Row));
+        let mut json =
+            preview::write_message(origin, message, time, routes.table().routing(), WHOLE);
+        let event = Event {
+            sequence: 0,
+            offset: 0,
+            enqueued: time,
+            origin: origin.clone(),
+            message: message.clone(),
+        };
+        json["systemProperties"] = Value::from_iter(delivery::system_properties(&event));
+        json!({ "message": json, "routes": routes.table().explain(origin.source, &view) })
+    }
+}
+
+/// Whether a matching route leads to the endpoint.
+fn is_selected(routes: &Value, endpoint: &str) -> bool {
+    let matching = routes.as_array().into_iter().flatten().filter(|it| it["matches"] == true);
+    let mut names = matching.flat_map(|route| route["endpointNames"].as_array()).flatten();
+    names.any(|name| name.as_str().is_some_and(|name| name.eq_ignore_ascii_case(endpoint)))
+}
+
+/// The state in an event log, with that of each consumer group which has had a receiver for the partition.
+fn describe_log(copy: Option<&Event>, positions: &[&Position]) -> Value {
+    let Some(Event { sequence, .. }) = copy else { return json!({ "state": "missing" }) };
+    let mut groups = std::collections::BTreeMap::new();
+    for it in positions {
+        let state = match sequence {
+            _ if (it.first..it.next).contains(sequence) => "read",
+            _ if *sequence >= it.next => "unread",
+            // The receiver has started behind it. An earlier one may have read it.
+            _ => "passed",
+        };
+        let known = groups.entry(&it.group).or_insert(state);
+        if state == "read" || *known == "unread" {
+            *known = state;
+        }
+    }
+    json!({ "state": "stored", "consumerGroups": groups })
+}
+
+/// The state in a webhook or storage endpoint.
+fn describe_delivery(
+    copy: Option<&Event>,
+    positions: &[&Position],
+    receipt: Option<&Receipt>,
+) -> Value {
+    if let Some(Receipt { time, outcome, detail, .. }) = receipt {
+        let state = match outcome {
+            DeliveryOutcome::Delivered => "delivered",
+            DeliveryOutcome::DeadLettered => "deadLettered",
+            DeliveryOutcome::Dropped => "dropped",
+        };
+        return json!({ "state": state, "time": time.iso8601(), "detail": detail });
+    }
+    let next = positions.iter().map(|it| it.next).max().unwrap_or_default();
+    match copy {
+        Some(copy) if copy.sequence >= next => {
+            json!({ "state": "waiting", "ahead": copy.sequence - next })
+        }
+        Some(_) => json!({ "state": "ended" }),
+        None => json!({ "state": "missing" }),
+    }
+}

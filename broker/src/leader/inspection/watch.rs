@@ -1,0 +1,92 @@
+//! Reads the recording of a device. The client asks for each part, so a slow one gets fewer entries, never old ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ironhub_domain::HubError;
+use ironhub_domain::event::D2cMessage;
+use ironhub_domain::ids::DeviceId;
+use serde_json::{Value, json};
+
+use super::preview::{self, SHORT};
+use crate::leader::Leader;
+use crate::leader::context::{Activity, Note, Telemetry};
+
+/// Time for which a request waits for an entry.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of messages in a response, and of other entries.
+const ENTRIES_MAX: usize = 50;
+
+impl Leader {
+    pub(in crate::leader) async fn watch_device(
+        &self,
+        device: &DeviceId,
+        after: Option<(u32, u64)>,
+        word: &str,
+    ) -> Result<Value, HubError> {
+        self.existing_actor(device)?;
+        let tap = self.facts().taps.open(device)?;
+        let known = after.filter(|(id, _)| *id == tap.id).map(|(_, number)| number);
+        let mut activity = tap.activity.subscribe();
+        if let Some(known) = known {
+            let context = self.state.context(device);
+            tokio::select! {
+                _ = activity.wait_for(|it| it.next > known) => {}
+                () = tokio::time::sleep(WAIT_MAX) => {}
+                () = context.partition().wait_for_end() => return Err(context.partition().no_leader()),
+            }
+        }
+        let from = known.unwrap_or_default();
+        let (next, mut entries, telemetry) = copy_entries(&activity.borrow(), from);
+        let word = word.to_lowercase();
+        let newest = telemetry.iter().rev().filter(|(_, it)| contains(&it.message, &word));
+        entries.extend(newest.take(ENTRIES_MAX).map(|(number, it)| (*number, write_telemetry(it))));
+        entries.sort_by_key(|(number, _)| *number);
+        Ok(json!({
+            "next": format!("{}-{next}", tap.id),
+            "hasGap": after.is_some() && known.is_none(),
+            "omitted": known.map_or(0, |it| next.saturating_sub(it + entries.len() as u64)),
+            "entries": Value::from_iter(entries.into_iter().map(|(number, mut entry)| {
+                entry["number"] = format!("{}-{number}", tap.id).into();
+                entry
+            })),
+        }))
+    }
+}
+
+type Numbered<T> = Vec<(u64, T)>;
+
+/// Copies as little as possible, because acknowledgements wait while the recording is borrowed.
+fn copy_entries(
+    activity: &Activity,
+    from: u64,
+) -> (u64, Numbered<Value>, Numbered<Arc<Telemetry>>) {
+    let notes = activity.notes.iter().rev().take_while(|(number, _)| *number >= from);
+    let notes = notes.take(ENTRIES_MAX).map(|(number, note)| (*number, write_note(note)));
+    let telemetry = activity.telemetry.iter().filter(|(number, _)| *number >= from);
+    (activity.next, notes.collect(), telemetry.cloned().collect())
+}
+
+/// `word` is in lower case.
+fn contains(message: &D2cMessage, word: &str) -> bool {
+    let has = |text: &str| text.to_lowercase().contains(word);
+    let mut properties = message.properties.iter();
+    word.is_empty()
+        || message.system.message_id.as_deref().is_some_and(has)
+        || properties.any(|it| has(&format!("{}={}", it.name, it.value.as_deref().unwrap_or(""))))
+        || has(&String::from_utf8_lossy(&message.body))
+}
+
+fn write_telemetry(Telemetry { time, origin, message, routes, stored }: &Telemetry) -> Value {
+    let mut json = preview::write_message(origin, message, *time, routes.table().routing(), SHORT);
+    json["error"] = json!(stored.as_ref().err());
+    json
+}
+
+fn write_note(Note { time, kind, module, body, bytes, text }: &Note) -> Value {
+    let module = module.as_ref().map(|module| module.as_str());
+    let mut json =
+        json!({ "kind": kind, "time": time.iso8601(), "moduleId": module, "text": text });
+    preview::add_body(&mut json, body, *bytes, SHORT);
+    json
+}
