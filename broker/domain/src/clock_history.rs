@@ -9,6 +9,7 @@
 
 use serde_json::{Value, json};
 
+use crate::limits::C2D_TTL_MS_MAX;
 use crate::time::UnixMs;
 
 /// Stops up to this time count as running time. Also the interval in which the time is surely stored.
@@ -236,7 +237,7 @@ impl ClockHistory {
         expires: UnixMs,
         absolute: impl FnOnce() -> Option<UnixMs>,
     ) -> (UnixMs, UnixMs) {
-        let (stored, index) = self.stored_at(enqueued);
+        let (stored, index) = self.stored_at(enqueued, expires.0.saturating_sub(enqueued.0));
         let corrections = self.spans[index..].windows(2).filter_map(|pair| {
             let is_affected = pair[1].wrong_since.is_some_and(|since| since < stored);
             is_affected.then(|| pair[1].offset - pair[0].offset)
@@ -265,13 +266,20 @@ impl ClockHistory {
     }
 
     /// The running time at which the clock last showed this time, and the index of its span.
-    fn stored_at(&self, time: UnixMs) -> (u64, usize) {
+    fn stored_at(&self, time: UnixMs, lifetime: u64) -> (u64, usize) {
         let places = self.spans.iter().enumerate().rev().map(|(index, span)| {
-            let end = self.spans.get(index + 1).map_or(self.running, |next| next.from);
+            let next = self.spans.get(index + 1);
+            let end = next.map_or(self.running, |next| next.from);
             let running = time.0.saturating_add_signed(-span.offset);
             let stored = running.clamp(span.from, end);
+            // A queue stays in the time of a wrong clock until it is empty. A new message gets this time if its right expiry
+            // would be too far away, so such a clock continues until now.
+            let behind = self.now().0.saturating_sub(self.at_offset(span.offset).0);
+            let continues = next.is_some_and(|next| next.wrong_since.is_some())
+                && lifetime.saturating_add(behind) > C2D_TTL_MS_MAX;
+            let continued = if continues { self.running.saturating_sub(end) } else { 0 };
             // Other nodes learn of a correction a moment later.
-            let tolerance = if running > end { CLOCKS_DIFFER_MS } else { 0 };
+            let tolerance = if running > end { continued + CLOCKS_DIFFER_MS } else { 0 };
             (running.abs_diff(stored).saturating_sub(tolerance), (stored, index))
         });
         // The hub may have run for some minutes after it stored the end of a span.

@@ -195,6 +195,21 @@ fn messages_that_arrive_before_the_clock_is_set_live_for_their_whole_time() {
 }
 
 #[test]
+fn messages_that_get_the_time_of_a_corrected_clock_live_for_their_whole_time() {
+    for (error, after) in [(-2 * DAY, 6000), (-2 * DAY, 30 * MINUTE), (-30 * DAY, 20 * HOUR)] {
+        let mut hub = SimulatedNode::new(0);
+        hub.run(HOUR);
+        hub.set_clock(error);
+        hub.run(3000);
+        hub.set_clock(0);
+        hub.run(after);
+        let enqueued = at(hub.time + error);
+        let deadlines = hub.history.deadlines(enqueued, UnixMs(enqueued.0 + TTL), || None);
+        assert_eq!(deadlines, (at(hub.time + HOUR), at(hub.time + HOUR)), "{error} {after}");
+    }
+}
+
+#[test]
 fn messages_survive_a_start_with_a_wrong_clock() {
     for (error, has_battery) in [(3 * DAY, true), (3 * DAY, false), (EPOCH, true), (EPOCH, false)] {
         let mut hub = SimulatedNode::new(0);
