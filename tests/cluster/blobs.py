@@ -67,6 +67,9 @@ def read_version(blob):
     """Downloads a file of the campaign and compares each byte; returns its version, or None if there is no such file."""
     try:
         download = blob.download_blob()
+        # The SDK asks twice for an empty file. If it is replaced in between, the SDK returns the new metadata without content.
+        if download.size == 0 and not download.properties.metadata.get("version", "").endswith("-0"):
+            download = blob.download_blob()
     except ResourceNotFoundError:
         return None
     version = download.properties.metadata.get("version")
