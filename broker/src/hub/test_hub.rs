@@ -59,6 +59,11 @@ impl Disks {
     pub fn new() -> Self {
         Self { log: SimDisk::new(1), store: MemoryStore::new() }
     }
+
+    /// While the store is stalled, no command is applied or answered.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.store.set_backpressure(is_stalled);
+    }
 }
 
 pub struct TestHub {

@@ -20,7 +20,7 @@ use hyper_util::server::conn::auto::upgrade::downcast;
 use ironhub_domain::HubError;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tracing::debug;
 
 use crate::blob;
@@ -53,6 +53,9 @@ const H2_STREAMS_MAX: u32 = 8;
 /// Maximum number of HTTP/2 streams that the client may reset before the hub has responded, or that may violate the
 /// protocol. Otherwise clients could create work without waiting for responses.
 const H2_RESETS_MAX: usize = 32;
+/// Maximum number of requests of an HTTP/2 connection that continue without their client. A reset frees the stream of such a
+/// request, but not its memory, and h2 applies [`H2_RESETS_MAX`] only to requests that the hub has not begun.
+pub(super) const H2_DETACHED_MAX: usize = 32;
 /// Flow control window of an HTTP/2 stream: one JSON body of the maximum size.
 const H2_WINDOW_BYTES: u32 = super::body::JSON_BODY_BYTES_MAX as u32;
 /// Flow control window of an HTTP/2 connection. Requests that wait for their [`BodyTurn`] must not block the one that
@@ -102,6 +105,7 @@ where
     let stream = WatchedStream::new(stream);
     let client = stream.client();
     let turn = BodyTurn::default();
+    let detached = Arc::new(Semaphore::new(H2_DETACHED_MAX));
     let abort = Abort::default();
     let aborted = abort.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -123,6 +127,7 @@ where
         }
         let context = Arc::clone(&context);
         let slot = Arc::clone(&slot);
+        let detached = Arc::clone(&detached);
         let in_progress = requests.begin_request();
         async move {
             let login = context.login.clone();
@@ -131,7 +136,7 @@ where
                 *reply.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
                 return Ok::<_, Infallible>(reply);
             }
-            let mut reply = respond(request, &context, &slot).await;
+            let mut reply = respond(request, &context, &slot, detached).await;
             if let Some(header_case) = header_case {
                 header_case.on_answer(&mut reply);
             }
@@ -227,6 +232,7 @@ async fn respond(
     mut request: Request<Incoming>,
     context: &Arc<HttpContext>,
     pending_upgrade: &Mutex<PendingUpgrade>,
+    detached: Arc<Semaphore>,
 ) -> Outgoing {
     context.login.request();
     let is_http_1 = request.version() < Version::HTTP_2;
@@ -239,7 +245,7 @@ async fn respond(
             let _ = context.router.wait_for_facts().await;
             blob::http::handle(request, endpoint, clock::now()).await.map(Either::Right)
         }
-        None => answer(request, context, pending_upgrade).await.map(Either::Left),
+        None => answer(request, context, pending_upgrade, detached).await.map(Either::Left),
     };
     // WebSocket handshakes already have this header.
     if is_http_1 && context.login.is_surplus() && !reply.headers().contains_key(CONNECTION) {
@@ -265,12 +271,18 @@ async fn answer(
     mut request: Request<Incoming>,
     context: &Arc<HttpContext>,
     pending_upgrade: &Mutex<PendingUpgrade>,
+    detached: Arc<Semaphore>,
 ) -> Reply {
     match context.upgrade.as_ref().filter(|handler| handler.wants(&request)) {
         None if outlives_client(&request) => {
             let context = Arc::clone(context);
             let request = request.map(|body| Received::new(body, &context.login));
-            let task = tokio::spawn(async move { handle(request, &context).await });
+            // While the request waits here, it ends with its stream. The semaphore is never closed.
+            let permit = detached.acquire_owned().await;
+            let task = tokio::spawn(async move {
+                let _permit = permit;
+                handle(request, &context).await
+            });
             task.await.unwrap_or_else(|error| {
                 let error = HttpError::from(HubError::Internal(error.to_string()));
                 error.reply(rand::random(), SystemTime::now().into())

@@ -7,7 +7,7 @@ use hyper::body::Incoming;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use super::*;
-use crate::frontends::http::listener::{HEAD_TIME_MAX, speak_http};
+use crate::frontends::http::listener::{H2_DETACHED_MAX, HEAD_TIME_MAX, speak_http};
 use crate::frontends::http::timeout_stream::SEND_STALL_MAX;
 use crate::frontends::http::{Reply, Serve, UpgradeHandler};
 use crate::net::header_case::HEAD_BYTES_MAX;
@@ -279,6 +279,39 @@ fn http_2_supports_concurrent_requests() {
         assert_eq!(put(200, "x".repeat(70_000)).await, 413);
         assert_eq!(put(201, "{".into()).await, 400);
         assert_eq!(put(202, "{}".into()).await, 200);
+    });
+}
+
+#[test]
+fn http_2_limits_the_requests_that_continue_after_a_reset() {
+    run(|| async {
+        let disks = Disks::new();
+        let hub = TestHub::start(&disks, Default::default()).await;
+        hub.create("d").await;
+        let client = hyper_util::rt::TokioIo::new(connect(context(hub.frontend_router())));
+        let executor = hyper_util::rt::TokioExecutor::new();
+        let (mut sender, connection) =
+            hyper::client::conn::http2::handshake(executor, client).await.unwrap();
+        tokio::spawn(connection);
+        let request = |method, path| {
+            let builder = Request::builder().method(method).uri(format!("https://{HOST}/{path}"));
+            builder
+                .header("authorization", token("iothubowner"))
+                .body(Full::<&[u8]>::default())
+                .unwrap()
+        };
+        disks.set_stalled(true);
+        for _ in 0..2 * H2_DETACHED_MAX {
+            let message = sender.send_request(request("POST", "devices/d/messages/events"));
+            // The hub has begun the message when it answers a later request.
+            sender.send_request(request("GET", "unknown")).await.unwrap();
+            drop(message);
+        }
+        sender.send_request(request("GET", "unknown")).await.unwrap();
+        disks.set_stalled(false);
+        let last = sender.send_request(request("POST", "devices/d/messages/events")).await.unwrap();
+        assert_eq!(last.status(), StatusCode::NO_CONTENT);
+        assert_eq!(hub.events(0).await.len(), H2_DETACHED_MAX + 1);
     });
 }
 
