@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from adapters import metric
 from raw_http2 import CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, Http2, field, frame
 from test_memory import GROWTH_MAX, MB, SENT_MAX, resident
 
@@ -12,6 +13,9 @@ pytestmark = pytest.mark.usefixtures("one_process")
 # The largest frame, and headers below the limit of the hub.
 FRAME = 16_384
 HEADER = "x" * 8000
+MESSAGE = 3 * FRAME
+# Stored messages stay in the memtables of RocksDB up to this size (`RocksOptions`), no matter how they have arrived.
+MEMTABLES = 64 * MB
 
 
 def unfinished_headers(client, _device):
@@ -28,7 +32,7 @@ def reset_headers(client, _device):
 def reset_messages(client, device):
     """Complete messages, whose sender does not wait for the response."""
     path = f"/devices/{device.id}/messages/events?api-version=2021-04-12"
-    stream = client.request("POST", path, ends=False, authorization=device.token(), content_length=3 * FRAME)
+    stream = client.request("POST", path, ends=False, authorization=device.token(), content_length=MESSAGE)
     for number in range(3):
         client.frame(DATA, END_STREAM if number == 2 else 0, stream, b"x" * FRAME)
     client.frame(RST_STREAM, 0, stream, bytes(4))
@@ -61,6 +65,7 @@ def trailers(client, _device):
     unfinished_headers, reset_headers, reset_messages, surplus_requests, trailers, pings, settings])
 async def test_flood(hub, device, step):
     client = await Http2.open(hub, reads=step not in (pings, settings))
+    accepted = metric("ironhub.d2c.accepted.total")
     before, grown = resident(hub), 0
     try:
         while client.sent < SENT_MAX and not client.closed.is_set():
@@ -72,5 +77,6 @@ async def test_flood(hub, device, step):
         pass
     grown = max(grown, resident(hub) - before)
     client.abort()
-    assert grown < GROWTH_MAX, f"after {client.sent // MB} MB"
+    stored = int(metric("ironhub.d2c.accepted.total") - accepted) * MESSAGE
+    assert grown - min(stored, MEMTABLES) < GROWTH_MAX, f"after {client.sent // MB} MB, of which {stored // MB} MB were stored"
     assert hub.registry.get(device.id).status == 200
