@@ -207,7 +207,11 @@ impl LiveSession {
     ) -> Result<(), HubError> {
         let mut inner = self.inner.lock();
         let (is_sent, admission) = self.send(&mut inner, &mut request)?;
-        inner.requests.add(request, recipient, is_sent, admission);
+        // A single node never sends a batch again. To keep it would keep the read buffer of the frontend in use during the
+        // write, and the engine's thread would have to free the messages.
+        let is_final =
+            is_sent && matches!(request, SessionRequest::SendD2c(_)) && !self.route.may_move();
+        inner.requests.add((!is_final).then_some(request), recipient, is_sent, admission);
         Ok(())
     }
 

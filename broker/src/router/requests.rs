@@ -41,7 +41,8 @@ impl Recipient {
 /// A request without a reply.
 pub(super) struct OpenRequest {
     number: u64,
-    pub(super) request: SessionRequest,
+    /// `None` for telemetry that is never sent again.
+    pub(super) request: Option<SessionRequest>,
     pub(super) recipient: Recipient,
     /// A leader may be working on it.
     is_sent: bool,
@@ -79,7 +80,7 @@ impl Requests {
     /// Adds the request that has the newest number.
     pub(super) fn add(
         &mut self,
-        request: SessionRequest,
+        request: Option<SessionRequest>,
         recipient: Recipient,
         is_sent: bool,
         admission: Option<Admission>,
@@ -111,7 +112,7 @@ impl Requests {
         removed
     }
 
-    /// Notes that a request must be sent again. Returns `false` if that is not safe: a patch needs its number.
+    /// Notes that a request must be sent again. Returns `false` if that is not possible, or not safe: a patch needs its number.
     pub(super) fn postpone(&mut self, number: u64, may_have_effect: bool) -> bool {
         let Some(at) = self.find(number) else { return true };
         let open = &mut self.open[at];
@@ -124,7 +125,7 @@ impl Requests {
     pub(super) fn are_settlements(&self) -> bool {
         let mut requests = self.open.iter().map(|open| &open.request).peekable();
         requests.peek().is_some()
-            && requests.all(|it| matches!(it, SessionRequest::SettleC2d { .. }))
+            && requests.all(|it| matches!(it, Some(SessionRequest::SettleC2d { .. })))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -140,15 +141,15 @@ impl Requests {
     pub(super) fn send_all(&mut self, mut send: impl FnMut(u64, SessionRequest)) {
         for mut open in std::mem::take(&mut self.open) {
             open.is_repeated |= std::mem::replace(&mut open.is_sent, true);
-            if !open.is_repeatable() {
+            let (true, Some(request)) = (open.is_repeatable(), &mut open.request) else {
                 open.recipient.send(Err(HubError::OutcomeUnknown));
                 continue;
-            }
-            if let SessionRequest::PatchReported { is_repeated, number, .. } = &mut open.request {
+            };
+            if let SessionRequest::PatchReported { is_repeated, number, .. } = request {
                 *is_repeated = open.is_repeated;
                 number.take_if(|_| Defect::PatchAppliedTwice.is_seeded());
             }
-            send(open.number, open.request.clone());
+            send(open.number, request.clone());
             self.open.push_back(open);
         }
     }
@@ -162,7 +163,10 @@ impl Requests {
 
 impl OpenRequest {
     fn is_repeatable(&self) -> bool {
-        !self.is_repeated
-            || !matches!(self.request, SessionRequest::PatchReported { number: None, .. })
+        match self.request {
+            Some(SessionRequest::PatchReported { number: None, .. }) => !self.is_repeated,
+            Some(_) => true,
+            None => false,
+        }
     }
 }

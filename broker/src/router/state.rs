@@ -68,7 +68,7 @@ impl SessionState {
         reply: Result<SessionReply, HubError>,
     ) -> Result<SessionReply, HubError> {
         match (&open.request, &reply) {
-            (SessionRequest::SettleC2d { lock, .. }, Ok(_) | Err(HubError::LockLost)) => {
+            (Some(SessionRequest::SettleC2d { lock, .. }), Ok(_) | Err(HubError::LockLost)) => {
                 self.resume.held.retain(|held| held.lock != *lock);
                 if self.resume.held.is_empty() {
                     self.resume.held = Vec::new();

@@ -213,3 +213,21 @@ fn requests_and_sessions_share_the_budget_for_unfinished_telemetry() {
         assert_eq!(send().await, Ok(()));
     });
 }
+
+#[test]
+fn a_single_node_frees_telemetry_before_it_is_stored() {
+    run(|| async {
+        let disks = Disks::new();
+        let hub = TestHub::start(&disks, Default::default()).await;
+        hub.create("d").await;
+        let client = hub.connect(device()).await;
+        let body = bytes::Bytes::from(vec![1; 100]);
+        disks.set_stalled(true);
+        let message = D2cMessage { body: body.clone(), ..D2cMessage::default() };
+        let mut stored = client.session.send_d2c(vec![message]).unwrap();
+        cluster::until(|| body.is_unique()).await;
+        assert!(stored.try_recv().is_err());
+        disks.set_stalled(false);
+        assert_eq!(stored.await.unwrap(), Ok(()));
+    });
+}
