@@ -147,7 +147,7 @@ async fn trace(args: &TraceArgs) -> Result<(), CommandError> {
     } else {
         let found = find(&rest, Some(device), Some(message), 1).await?;
         let why = format!(
-            "no endpoint has a message {message:?} of {device}: it was refused, matched no route, was delivered, or has \
+            "no endpoint has a message {message:?} of {device}: it was refused, matched no route, was delivered long ago, or has \
              expired. `ironhub device log {device}` shows refused messages and those without a route"
         );
         text(&found.first().ok_or(CommandError::Refused(why))?["key"])

@@ -131,6 +131,15 @@ def test_device_is_watched_and_controlled(hub, owner):
         owner.sees("Disabled “stolen”")
     assert hub.registry.get(device.id).json["authentication"]["symmetricKey"]["primaryKey"] == device.primary
 
+    owner.click("Renew keys…")
+    owner.check_commands()
+    owner.click("Renew")
+    owner.sees("SharedAccessKey=")
+    renewed = hub.registry.get(device.id).json
+    assert renewed["status"] == "disabled" and device.primary not in json.dumps(renewed)
+    owner.sees(renewed["authentication"]["symmetricKey"]["primaryKey"])
+    owner.click("Close")
+
     owner.expected_failures = {404}
     owner.press("m", "Enter")
     expect(owner.page.get_by_role("alert")).to_be_visible()

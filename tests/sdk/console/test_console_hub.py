@@ -81,6 +81,11 @@ def test_trace_tells_a_lost_message_from_a_delivered_one(hub, webhook):
         for word, state in (("bad", "dropped"), ("good", "delivered")):
             client.send_message(json_message(f'"{word}"', word))
             until(lambda: states(word) == [state], lambda: f"{state}: {states(word)}")
+    # Nobody has watched this device, so only the receipt remains.
+    with sdk_device(hub.device("unwatched")) as client:
+        client.send_message(json_message('"good"', "gone"))
+    until(lambda: any("body" not in it for it in hub.registry.request("GET", "/messages?messageId=gone").json["messages"]), "the receipt")
+    assert "\tdelivered" in run(hub, "message", "trace", "unwatched", "gone").stdout
     assert "matched no route" in run(hub, "message", "trace", device.id, "never-sent").stderr
     assert [line.split("\t")[3] for line in run(hub, "message", "list", "--device", device.id).stdout.splitlines()] == ["good", "bad"]
     until(lambda: "were dropped" in run(hub, "status").stdout, "a problem")

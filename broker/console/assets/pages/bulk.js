@@ -14,8 +14,8 @@ const FAILURES_SHOWN = 10;
 
 const ACTIONS = {
   disconnect: { verb: "Disconnect", done: "disconnected", words: "connection disconnect", text: "Devices can connect again at once." },
-  disable: { verb: "Disable", done: "disabled", words: "device disable", text: "Their connections end, and the hub refuses them until they are enabled." },
-  enable: { verb: "Enable", done: "enabled", words: "device enable", text: "They can connect again." },
+  disable: { verb: "Disable", done: "disabled", words: "device disable", text: "A disabled device loses its connection, and the hub refuses it until it is enabled." },
+  enable: { verb: "Enable", done: "enabled", words: "device enable", text: "An enabled device can connect again." },
 };
 
 /** @typedef {{ids?: string[], condition?: string, count: number}} Target */

@@ -8,7 +8,7 @@ import { h } from "../parts/render.js";
 import { address, hasRole, now, redraw } from "../parts/state.js";
 import { compareProperties, leaves } from "../parts/twin.js";
 import { act } from "./bulk.js";
-import { createModule, deleteDevice, deleteModule, editTwin, purgeQueue, sendMessage, showConnectionString, twinPath } from "./device_forms.js";
+import { createModule, deleteDevice, deleteModule, editTwin, purgeQueue, renewKeys, sendMessage, showConnectionString, twinPath } from "./device_forms.js";
 import { connectionState } from "./devices.js";
 import { Stream } from "./stream.js";
 
@@ -45,10 +45,11 @@ export function device(visit) {
     const { connection, status } = device;
     const target = { ids: [id], count: 1 };
     const toggle = status === "disabled" ? "enable" : "disable";
-    const tags = [...leaves(parts.twin?.data?.tags)].slice(0, 6).map(([name, value]) => [visible(name), h("span.cut", visible(value.replace(/^"|"$/g, "")))]);
+    const tags = [...leaves(parts.twin?.data?.tags)].slice(0, 6).map(([name, value]) => [`Tag ${visible(name)}`, h("span.cut", visible(value.replace(/^"|"$/g, "")))]);
     return [
       head(h("span.mono", id), presenceView(device),
         button("Connection string", () => showConnectionString(id, module), { role: "owner", command: command("device show", [id], { "print-connection-string": true }) }),
+        device.authentication.type === "sas" && button("Renew keys…", () => renewKeys(id), { role: "owner", command: command("device renew-key", [id], { key: "both" }) }),
         connection && button("Disconnect…", () => act("disconnect", target, refresh), { role: "operator", command: command("connection disconnect", [id]) }),
         button(`${capital(toggle)}…`, () => act(toggle, target, refresh), { role: "operator", command: command(`device ${toggle}`, [id]) }),
         button("Delete…", () => deleteDevice(id), { role: "owner", style: "danger", command: command("device delete", [id]) })),

@@ -61,6 +61,24 @@ export function createDevice() {
   });
 }
 
+/** Replaces both keys, as after a theft. @param {string} id */
+export function renewKeys(id) {
+  const createKey = () => btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(32))));
+  openForm({
+    title: `Renew the keys of ${id}`,
+    text: "Both keys stop working, and connections with them end. Modules keep their own keys.",
+    submit: "Renew",
+    isDangerous: true,
+    command: () => command("device renew-key", [id], { key: "both" }),
+    run: async () => {
+      const url = path`/devices/${id}`;
+      const device = await call("GET", url);
+      const body = { ...device, authentication: { type: "sas", symmetricKey: { primaryKey: createKey(), secondaryKey: createKey() } } };
+      return credentialsView(await call("PUT", url, { body, query: { keys: true }, headers: ifMatch(device.etag) }));
+    },
+  });
+}
+
 /** @param {string} id */
 export function deleteDevice(id) {
   confirmDeletion({
@@ -146,7 +164,7 @@ export function sendMessage(id, onDone) {
       const headers = Object.fromEntries(pairs.map(([name, value]) => [`iothub-app-${name}`, value]));
       await call("POST", path`/devices/${id}/messages/deviceBound`, { body, headers: { ...headers, "iothub-messageid": messageId, "content-type": "" } });
       onDone();
-      return "The message is in the queue.";
+      return "The hub has accepted the message. The activity shows when the device has received it.";
     },
   });
 }

@@ -12,9 +12,11 @@ function targetCheck() {
   let confirmed;
   return async (/** @type {string} */ condition, /** @type {AbortSignal} */ signal) => {
     if (condition === confirmed) return;
+    const [, name, value] = condition.match(/^\s*(?:tags\.)?(\w+):(\w+)\s*$/) ?? [];
+    if (name) throw new Error(`This field needs a condition of the query language, such as \`tags.${name} = '${value}'\`.`);
     const { rows } = await runQuery(`SELECT COUNT() AS n FROM devices${condition.trim() === "*" ? "" : ` WHERE ${condition}`}`, { signal });
     confirmed = condition;
-    throw Object.assign(new Error(`This applies to ${count(rows[0]?.n ?? 0, "device")} now. Submit again to start.`), { isQuestion: true });
+    throw Object.assign(new Error(`This applies to ${count(rows[0]?.n ?? 0, "device")} now. Press the button again to start.`), { isQuestion: true });
   };
 }
 

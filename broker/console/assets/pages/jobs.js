@@ -34,7 +34,7 @@ export function jobs(visit) {
   const view = () => [
     head("Rollouts and jobs", "A rollout keeps the twins of devices as you want them. A job does something once."),
     section("Rollouts", button("Create rollout…", () => editRollout(null, refresh), { style: "primary", command: "ironhub configuration list" }),
-      whenLoaded(rollouts, (list) => table("Rollouts", ["Rollout", "Devices", "Content", ">Priority", "Applied", "~Actions"], list.map((it) => rolloutRow(it, refresh)), "There is no rollout."))),
+      whenLoaded(rollouts, (list) => table("Rollouts", ["Rollout", "Devices", "Content", ">Priority", "Twins updated", "~Actions"], list.map((it) => rolloutRow(it, refresh)), "There is no rollout."))),
     section("Jobs", [button("Update twins…", () => createJob("twin")), button("Call method…", () => createJob("method"))],
       whenLoaded(all, (list) => [
         table("Jobs", ["Job", "Action", "Devices", "State", ">Created"], list.slice(0, ROWS_MAX).map(jobRow), "There is no job. You can also start one from the results of a search."),
@@ -103,6 +103,8 @@ function job(visit, id) {
     return [
       head(["scheduled", "queued", "enqueued"].includes(it.status) ? "The job waits for its start." : title, it.failureReason ?? it.statusMessage,
         !ENDED.includes(it.status) && button("Cancel job…", cancel, { style: "danger", command: command("job cancel", [id]) })),
+      it.updateTwin && h("p.quiet", "These numbers count the twins in the hub. A device receives its change when it is connected; the column Twin in ",
+        h("a.link", { href: address("devices", { q: it.queryCondition.trim() !== "*" && `where ${it.queryCondition}` }) }, "the list of these devices"), " shows whether it has confirmed it."),
       facts("facts", [["Action", describeAction(it)], ["Content", h("code.cut.wide", colored(JSON.stringify(it.updateTwin ?? it.cloudToDeviceMethod.payload ?? null)))],
         ["Devices", h("code.cut.wide", it.queryCondition)], ["Start", clock(it.startTime, 6)], ["Progress", progressView(succeededCount + failedCount, deviceCount)]]),
       section("Results", segmented("Results to show", { all: "All", failed: "Failed" }, only ?? "all", choose), whenLoaded(results, ({ rows, hasMore }) => [

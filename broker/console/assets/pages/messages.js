@@ -47,7 +47,7 @@ export function messages(visit) {
   const pause = (/** @type {boolean} */ value) => () => ((isPaused = value), redraw());
   const emptyText = (/** @type {any} */ page) => page.before ? `Nothing was found back to ${clock(page.before, 6)}.`
     : !id && !device ? "No endpoint stores a message. Open a device to watch its messages as they arrive."
-    : "No endpoint stores such a message. It never arrived, was refused, matched no route, was delivered to a webhook or blob, or has expired.";
+    : "The hub knows no such message. It never arrived, was refused, matched no route, has expired, or went to a webhook or blob long ago.";
   const pageView = (/** @type {any} */ page) => [
     h("div.pager", h("span", isLive && !isPaused ? "The newest messages. Select a time to see where its message went." : `As of ${clock(page.time, 6)}. Select a time to see where its message went.`),
       isLive && button(isPaused ? "Continue" : "Pause", pause(!isPaused), { style: "small" })),

@@ -45,7 +45,7 @@ export function nodesView({ nodes, partitions }, events = []) {
       ],
     };
   });
-  const columns = ["Node", "State", ...(hasResources ? [">Disk", ">Memory", ">Synced write", ">Connections"] : []), `Partitions 0 to ${partitions.length - 1}`];
+  const columns = ["Node", "State", ...(hasResources ? [">Disk used", ">Memory", ">Synced write", ">Connections"] : []), `Partitions: 0 for the system, 1 to ${partitions.length - 1} for devices`];
   const legend = Object.entries(CELLS).map(([name, label]) => h("span", h(`i.${name}`), label));
   return h("div.nodes", table("Nodes", columns, rows), h("div.legend", { "aria-hidden": true }, legend));
 }

@@ -34,7 +34,7 @@ export function routes(visit) {
       head(enabled ? [`${capital(word(enabled))} ${enabled === 1 ? "route selects" : "routes select"} messages. All others `, rest] : ["All messages ", rest]),
       section("Routes", button("Create route…", () => editRoute(data, null, refresh), { style: "primary", command: "ironhub route create NAME --endpoint events" }),
         table("Routes", ["Route", "Source", "Condition", "Endpoints", "State", "~Actions"], [...routes.map((it) => routeRow(data, it, refresh)), fallbackRow(data, refresh)])),
-      test(),
+      test(data.etag),
       section("Endpoints", button("Create endpoint…", () => createEndpoint(data, refresh), { command: "ironhub endpoint list" }),
         table("Endpoints", ["Endpoint", "Type", "Address", "~Actions"], listEndpoints(data).map((it) => endpointRow(it, refresh)), "Only the built-in event log exists. Create an endpoint to send messages to a webhook, to blobs, or to another event log.")),
       enrichments.length > 0 && section("Enrichments", null, table("Enrichments", ["Property", "Value", "Endpoints"],
@@ -89,7 +89,7 @@ function editRoute(routing, route, refresh) {
     fields: [
       { name: "name", label: "Name", required: true, value: route?.name, when: () => !route },
       { name: "source", label: "Source", type: "select", options: SOURCES, value: route?.source },
-      { name: "condition", label: "Condition", type: "lines", value: route?.condition, hint: "Such as level = 'high' AND $body.temperature > 30. Without one, all messages match." },
+      { name: "condition", label: "Condition", type: "lines", value: route?.condition, hint: "Such as level = 'high' AND $body.temperature > 30. A name without $body. is a property, not a part of the body. Without a condition, all messages match." },
       { name: "endpoints", label: "Endpoints", type: "checkboxes", options: ["events", ...listEndpoints(routing).map(({ name }) => name)], value: route?.endpointNames },
       { name: "isEnabled", label: "Enabled", type: "checkbox", value: route?.isEnabled ?? true },
     ],
@@ -124,7 +124,7 @@ function createEndpoint(routing, refresh) {
     fields: [
       { name: "name", label: "Name", required: true },
       { name: "type", label: "Type", type: "select", options: { webhook: "Webhook", "event-log": "Event log, for Event Hubs clients", storage: "Blobs in the hub's storage" } },
-      { name: "url", label: "URL", required: true, when: isWebhook },
+      { name: "url", label: "URL", required: true, hint: "An address on the hub's own machine or in a private network may need the option --outbound-allow.", when: isWebhook },
       { name: "deadLetters", label: "Undeliverable messages go to", type: "select", when: isWebhook, options: { "": "nowhere; they are dropped", ...Object.fromEntries(logs.map((it) => [it, it])) } },
       { name: "container", label: "Container", required: true, hint: "Lower-case letters, digits and hyphens", when: ({ type }) => type === "storage" },
     ],
@@ -169,7 +169,7 @@ function testForm() {
   const initial = { body: '{"temperature": 31}', properties: "level=high", twin: '{"tags": {}}' };
   const values = { ...initial };
   const systemProperties = { contentType: "application/json", contentEncoding: "utf-8" };
-  let result = null;
+  let result = null, tested;
   const explain = async () => {
     const message = { body: values.body, appProperties: readProperties(values.properties), systemProperties };
     const { routes } = await call("POST", "/routing/explain", { body: { message, twin: readJson("The twin", values.twin) } });
@@ -185,8 +185,13 @@ function testForm() {
     h("textarea.mono", { rows: 2, spellcheck: "false", oninput: (event) => ((values[name] = event.target.value), (result = null), redraw()) }, initial[name]));
   const describe = () => command("route test", [], { body: values.body, property: readLines(values.properties), twin: values.twin,
     system: Object.entries(systemProperties).map((pair) => pair.join("=")) });
-  return () => section("Test a message", h("span.quiet", "nothing is sent"),
+  const view = () => section("Test a message", h("span.quiet", "nothing is sent"),
     h("form.inline", { onsubmit, "data-command": describe() }, field("body", "Body, as JSON in UTF-8"), field("properties", "Properties, one name=value in each line"),
       field("twin", "Twin of the sender"), h("button", { type: "submit" }, "Test")),
     h("div", { "aria-live": "polite" }, result));
+  // A result is valid only for the routes with which it was made.
+  return (/** @type {string} */ etag) => {
+    if (etag !== tested) [result, tested] = [null, etag];
+    return view();
+  };
 }

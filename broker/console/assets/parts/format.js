@@ -85,6 +85,7 @@ export function colored(source) {
 
 /** The body of a message. @param {{body: string, bodyEncoding: string, isTruncated: boolean}} message */
 export function messageBody({ body, bodyEncoding, isTruncated }) {
+  if (body === undefined) return h("span.quiet", "not kept after its delivery");
   const start = body.slice(0, SHOWN_CHARS_MAX);
   return [bodyEncoding === "hex" ? [h("span.quiet", "binary "), start] : colored(start), (isTruncated || start !== body) && "…"];
 }

@@ -65,3 +65,32 @@ impl fmt::Display for MessageKey {
         write!(f, "{}-{:08x}", self.time.0, self.hash)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::event::{AppProperty, AuthMethod, AuthScope, AuthType, MessageSource};
+    use crate::ids::DeviceId;
+    use crate::routing::Enrichment;
+
+    #[test]
+    fn properties_tell_messages_apart_unless_they_are_enrichments() {
+        let origin = Origin {
+            device: DeviceId::new("d1").unwrap(),
+            module: None,
+            generation: String::new(),
+            auth: AuthMethod { scope: AuthScope::Device, kind: AuthType::Sas },
+            model_id: None,
+            source: MessageSource::Telemetry,
+        };
+        let site = Enrichment { key: "site".into(), value: "lyon".into(), endpoints: Vec::new() };
+        let routing = Routing { enrichments: vec![site], ..Routing::default() };
+        let key = |name: &str, value: &str| {
+            let properties = vec![AppProperty { name: name.into(), value: Some(value.into()) }];
+            let message = D2cMessage { properties, ..D2cMessage::default() };
+            MessageKey::new(&origin, &message, UnixMs(0), &routing)
+        };
+        assert_ne!(key("level", "high"), key("level", "low"));
+        assert_eq!(key("site", "lyon"), key("site", "nice"));
+    }
+}

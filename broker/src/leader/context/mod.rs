@@ -23,7 +23,7 @@ pub(super) use disk_share::{CHANGE_BYTES, DiskShares, WrittenBytes};
 pub(crate) use facts::{NodeCondition, NodeFacts};
 pub(super) use gateway_changes::GatewayChange;
 pub(crate) use in_flight::{Admission, Budget, counted_bytes};
-pub(crate) use lease::{FactsLease, LEASE_TIME};
+pub(crate) use lease::LEASE_TIME;
 pub(crate) use partition::PartitionContext;
 pub(super) use partition::unexpected_outcome;
 pub(super) use recent_activity::{FetchActivity, UnsavedActivity};

@@ -11,7 +11,7 @@ use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Health;
+use super::{Health, Summary};
 use crate::clock;
 use crate::leader::calls::RETRY_PAUSE;
 use crate::leader::context::NodeFacts;
@@ -67,10 +67,17 @@ impl EndpointLog {
         }
     }
 
-    /// The keys for the receipts of these events.
-    pub(super) fn list_keys(&self, events: &[Event]) -> Vec<MessageKey> {
+    /// Describes events for their receipts.
+    pub(super) fn summarize(&self, events: &[Event]) -> Vec<Summary> {
         let routes = self.facts.routes.load();
-        events.iter().map(|event| MessageKey::of(event, routes.table().routing())).collect()
+        let summaries = events.iter().map(|event| Summary {
+            key: MessageKey::of(event, routes.table().routing()),
+            partition: self.number(),
+            source: event.origin.source,
+            device: event.origin.device.clone(),
+            message_id: event.message.system.message_id.clone(),
+        });
+        summaries.collect()
     }
 
     /// Loads the stored cursor.

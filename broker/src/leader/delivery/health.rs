@@ -10,7 +10,7 @@ use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::receipts::Receipts;
+use super::receipts::{Receipts, Summary};
 use crate::clock;
 use crate::metrics::delivery as meters;
 
@@ -75,7 +75,7 @@ impl Health {
     pub(super) fn add_receipts(
         &self,
         endpoint: &str,
-        keys: Vec<MessageKey>,
+        messages: Vec<Summary>,
         outcome: DeliveryOutcome,
         detail: &str,
     ) {
@@ -86,12 +86,21 @@ impl Health {
             outcome,
             detail: detail.into(),
         };
-        self.receipts.lock().entry(endpoint).or_default().add(keys, receipt);
+        self.receipts.lock().entry(endpoint).or_default().add(messages, receipt);
     }
 
     /// The receipts of a message, at most one for each endpoint.
     pub(crate) fn find_receipts(&self, key: MessageKey) -> Vec<Receipt> {
         self.receipts.lock().values().filter_map(|receipts| receipts.find(key)).collect()
+    }
+
+    /// Finds messages whose delivery has ended on this node: for each endpoint, at least the newest `max` ones.
+    pub(crate) fn find_delivered(
+        &self,
+        is_wanted: impl Fn(&Summary) -> bool,
+        max: usize,
+    ) -> Vec<Vec<Summary>> {
+        self.receipts.lock().values().map(|receipts| receipts.search(&is_wanted, max)).collect()
     }
 
     /// Sets the number of waiting messages of a partition, or `None` when this node no longer delivers them.

@@ -33,6 +33,7 @@ use crate::outbound::Outbound;
 use crate::partition::{EventReader, Partition};
 use endpoint_log::EndpointLog;
 pub use health::Health;
+pub(crate) use receipts::Summary;
 pub(super) use render::system as system_properties;
 use storage::BlobTarget;
 

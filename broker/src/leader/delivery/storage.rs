@@ -144,7 +144,7 @@ async fn write(
         writer.write(&avro::header(&sync)).await?;
     }
     let mut next = first.sequence;
-    let mut keys = Vec::new();
+    let mut summaries = Vec::new();
     loop {
         let mut events = endpoint_log.read(next, READ_BYTES, READ_EVENTS_MAX).await?;
         events.retain(|event| {
@@ -152,7 +152,9 @@ async fn write(
         });
         let Some(last) = events.last() else { break };
         next = last.sequence + 1;
-        keys.extend(endpoint_log.list_keys(&events[..events.len().min(RECEIPTS_MAX - keys.len())]));
+        summaries.extend(
+            endpoint_log.summarize(&events[..events.len().min(RECEIPTS_MAX - summaries.len())]),
+        );
         let endpoint = Destination::Endpoint(&endpoint_log.endpoint);
         spans.append(ironhub_traces::deliver(endpoint_log.number(), endpoint, &events));
         let bytes = match settings.encoding {
@@ -163,7 +165,7 @@ async fn write(
     }
     writer.finish(clock::now()).await?;
     let EndpointLog { health, endpoint, .. } = endpoint_log;
-    health.add_receipts(endpoint, keys, DeliveryOutcome::Delivered, name.as_str());
+    health.add_receipts(endpoint, summaries, DeliveryOutcome::Delivered, name.as_str());
     Ok(next)
 }
 

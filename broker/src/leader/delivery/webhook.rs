@@ -149,7 +149,7 @@ async fn give_up(
 }
 
 fn add_receipts(log: &EndpointLog, events: &[Event], outcome: DeliveryOutcome, detail: &str) {
-    log.health.add_receipts(&log.endpoint, log.list_keys(events), outcome, detail);
+    log.health.add_receipts(&log.endpoint, log.summarize(events), outcome, detail);
 }
 
 /// Converts an event to a dead letter, with properties that contain the endpoint and the reason.

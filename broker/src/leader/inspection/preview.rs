@@ -5,6 +5,8 @@ use ironhub_domain::routing::Routing;
 use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
+use crate::leader::delivery::Summary;
+
 /// How much of a message is shown.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
@@ -40,6 +42,18 @@ pub(super) fn write_message(
 }
 
 /// Pairs of name and value, because a name may occur more than once.
+/// A message that no log has any more. It has no properties and no body.
+pub(super) fn write_summary(message: &Summary) -> Value {
+    json!({
+        "kind": "telemetry",
+        "key": message.key.to_string(),
+        "time": message.key.time.iso8601(),
+        "source": message.source.route_name(),
+        "deviceId": message.device.as_str(),
+        "messageId": message.message_id,
+    })
+}
+
 pub(super) fn write_properties(properties: &[AppProperty], limits: Limits) -> Value {
     let cut = |text: &str| text.chars().take(limits.property_chars).collect::<String>();
     let first = properties.iter().take(limits.properties);

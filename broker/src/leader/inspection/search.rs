@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::preview::{self, SHORT};
 use super::{list_streams, read_disk};
 use crate::leader::Leader;
+use crate::leader::delivery::Summary;
 use crate::partition::EventReader;
 
 /// Time for all logs of a partition together.
@@ -36,6 +37,11 @@ impl Leader {
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
         let tap = search.device.as_ref().and_then(|device| self.facts().taps.find(device));
         let recorded = tap.map(|tap| tap.activity.borrow().telemetry.clone()).unwrap_or_default();
+        let is_wanted = |it: &Summary| {
+            it.partition == partition
+                && is_wanted(&search, &it.device, it.message_id.as_deref(), it.key.time)
+        };
+        let delivered = self.state.health.find_delivered(is_wanted, search.max + 1);
         read_disk(move || {
             let routing = routes.table().routing();
             let mut all = Matches::new();
@@ -51,6 +57,12 @@ impl Leader {
             let recorded = recorded
                 .filter_map(|(_, it)| select(&search, routing, &it.origin, &it.message, it.time));
             add_new(&mut all, recorded.take(search.max + 1).collect());
+            for messages in delivered {
+                add_new(
+                    &mut all,
+                    messages.iter().map(|it| (it.key, preview::write_summary(it))).collect(),
+                );
+            }
             let messages = all.into_iter().map(|(key, json)| (key.time, json)).collect();
             Ok(SearchResult { messages, complete_from })
         })
@@ -64,6 +76,12 @@ fn add_new(all: &mut Matches, mut more: Matches) {
     all.append(&mut more);
 }
 
+fn is_wanted(search: &Search, device: &DeviceId, message_id: Option<&str>, time: UnixMs) -> bool {
+    search.before.is_none_or(|before| time < before)
+        && search.device.as_ref().is_none_or(|wanted| wanted == device)
+        && search.message_id.as_deref().is_none_or(|wanted| Some(wanted) == message_id)
+}
+
 fn select(
     search: &Search,
     routing: &Routing,
@@ -71,10 +89,7 @@ fn select(
     message: &D2cMessage,
     time: UnixMs,
 ) -> Option<(MessageKey, Value)> {
-    let is_wanted = search.before.is_none_or(|before| time < before)
-        && search.device.as_ref().is_none_or(|device| *device == origin.device)
-        && (search.message_id.is_none() || search.message_id == message.system.message_id);
-    is_wanted.then(|| {
+    is_wanted(search, &origin.device, message.system.message_id.as_deref(), time).then(|| {
         (
             MessageKey::new(origin, message, time, routing),
             preview::write_message(origin, message, time, routing, SHORT),

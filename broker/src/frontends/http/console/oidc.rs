@@ -51,12 +51,14 @@ const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 const TEXT_CHARS_MAX: usize = 200;
 const ADDRESS_BYTES_MAX: usize = 1024;
 
+/// The issuer, and the result and time of the last request for its description.
+type Discovery = (String, Result<Value, String>, Instant);
+
 /// This node's access to the provider that the settings name.
 pub struct Provider {
     outbound: Outbound,
     client_secret: Option<String>,
-    /// The issuer, and the result and time of the last request for its description.
-    discovery: Mutex<Option<(String, Result<Value, String>, Instant)>>,
+    discovery: Mutex<Option<Discovery>>,
     /// Everybody can send invented codes. Each address has one of these locks, so that it delays few others.
     turns: [Mutex<()>; EXCHANGES_MAX],
     hasher: RandomState,
