@@ -73,6 +73,7 @@ records! {
     "authorities": Vec<Authority> as Plain,
     "consumer groups": Vec<ConsumerGroup> as Plain,
     "document": Document as Inline,
+    "count of documents": u64 as Plain,
     "event counters": EventLog as Inline,
     "cursor": DeliveryCursor as Inline,
     "origin of events": Origin as Inline,

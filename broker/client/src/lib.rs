@@ -30,6 +30,7 @@ mod inspection;
 pub mod jobs;
 pub mod messages;
 pub mod percent;
+pub mod provisioning;
 pub mod queries;
 pub mod rest;
 pub mod routing;

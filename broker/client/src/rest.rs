@@ -202,7 +202,9 @@ pub(super) fn device_path(id: &str) -> String {
 /// Creates the error for a response. The message is the text after the error code in `Message`.
 pub(super) fn refusal(status: u16, name: &str, body: &[u8]) -> ClientError {
     let json: Option<Value> = serde_json::from_slice(body).ok();
-    let message = json.as_ref().and_then(|json| json["Message"].as_str());
+    // The operations of provisioning write the name in lower case.
+    let message =
+        json.as_ref().and_then(|json| json["Message"].as_str().or(json["message"].as_str()));
     let message = match message {
         Some(message) => {
             let named = message.split_once(';').filter(|(code, _)| code.starts_with("ErrorCode:"));

@@ -69,18 +69,40 @@ pub async fn handshake(
     trust: &Trust,
     alpn: &[&[u8]],
 ) -> Result<TlsStream<TcpStream>, ClientError> {
-    let config = client_config(trust, alpn)?;
-    let name = ServerName::try_from(host.to_owned())
-        .map_err(|_| ClientError::ConnectionString(format!("{host:?} is not a host name")))?;
-    let address = tcp.peer_addr().map_or_else(|_| host.to_owned(), |peer| peer.to_string());
-    timeout(CONNECT_TIME_MAX, TlsConnector::from(Arc::new(config)).connect(name, tcp))
-        .await
-        .map_err(|_| ClientError::timeout(&address, CONNECT_TIME_MAX))?
-        .map_err(|error| ClientError::Tls {
-            host: host.to_owned(),
-            address,
-            reason: explain(&error, trust),
-        })
+    Connector::new(trust, alpn)?.handshake(tcp, host).await
+}
+
+/// Performs many handshakes. It reads the certificate authorities only once, and resumes sessions.
+#[derive(Debug)]
+pub struct Connector {
+    config: Arc<ClientConfig>,
+    trust: Trust,
+}
+
+impl Connector {
+    /// Reads the certificate authorities. `alpn` can be empty.
+    pub fn new(trust: &Trust, alpn: &[&[u8]]) -> Result<Self, ClientError> {
+        Ok(Self { config: Arc::new(client_config(trust, alpn)?), trust: trust.clone() })
+    }
+
+    /// Like [`handshake`].
+    pub async fn handshake(
+        &self,
+        tcp: TcpStream,
+        host: &str,
+    ) -> Result<TlsStream<TcpStream>, ClientError> {
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| ClientError::ConnectionString(format!("{host:?} is not a host name")))?;
+        let address = tcp.peer_addr().map_or_else(|_| host.to_owned(), |peer| peer.to_string());
+        timeout(CONNECT_TIME_MAX, TlsConnector::from(self.config.clone()).connect(name, tcp))
+            .await
+            .map_err(|_| ClientError::timeout(&address, CONNECT_TIME_MAX))?
+            .map_err(|error| ClientError::Tls {
+                host: host.to_owned(),
+                address,
+                reason: explain(&error, &self.trust),
+            })
+    }
 }
 
 fn client_config(trust: &Trust, alpn: &[&[u8]]) -> Result<ClientConfig, ClientError> {

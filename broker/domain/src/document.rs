@@ -1,4 +1,5 @@
 //! Documents that apply to the whole hub, such as jobs and configurations. They are stored in the system partition.
+//! Enrollments and registrations are documents too. There can be millions, so they are spread over the device partitions.
 //!
 //! For this module a document is an id, an ETag and bytes. The module that [`DocumentKind`] names defines the format of
 //! the bytes.
@@ -7,6 +8,7 @@ use bytes::Bytes;
 
 use crate::HubError;
 use crate::limits::{CONFIGURATIONS_MAX, JOBS_MAX};
+use crate::provisioning::{GROUPS_MAX, LINKED_HUBS_MAX};
 use crate::registry::{IfMatch, PutMode};
 
 /// Files that all nodes of a hub need. There are about a dozen.
@@ -29,10 +31,20 @@ pub enum DocumentKind {
     SharedFile,
     /// The settings of the hub; a hub has one such document (docs/SETTINGS.md).
     Settings,
+    /// The enrollment of one device (docs/PROVISIONING.md).
+    Enrollment,
+    /// An enrollment group. Contains secrets.
+    EnrollmentGroup,
+    /// The result of a device's registrations.
+    Registration,
+    /// Another hub to which devices can be assigned. Contains secrets.
+    LinkedHub,
+    /// The authority that issues certificates to devices, with its key; a hub has at most one.
+    DeviceAuthority,
 }
 
 impl DocumentKind {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 12] = [
         Self::Configuration,
         Self::Job,
         Self::Transfer,
@@ -40,6 +52,11 @@ impl DocumentKind {
         Self::Cluster,
         Self::SharedFile,
         Self::Settings,
+        Self::Enrollment,
+        Self::EnrollmentGroup,
+        Self::Registration,
+        Self::LinkedHub,
+        Self::DeviceAuthority,
     ];
 
     /// The number of this kind in records and commands. Numbers must never be reused.
@@ -52,6 +69,11 @@ impl DocumentKind {
             Self::Cluster => 6,
             Self::SharedFile => 7,
             Self::Settings => 5,
+            Self::Enrollment => 27,
+            Self::EnrollmentGroup => 28,
+            Self::Registration => 29,
+            Self::LinkedHub => 30,
+            Self::DeviceAuthority => 31,
         }
     }
 
@@ -64,42 +86,56 @@ impl DocumentKind {
         match self {
             Self::Configuration => CONFIGURATIONS_MAX,
             Self::Job | Self::Transfer => JOBS_MAX,
-            Self::Routing | Self::Cluster | Self::Settings => 1,
+            Self::Routing | Self::Cluster | Self::Settings | Self::DeviceAuthority => 1,
             Self::SharedFile => SHARED_FILES_MAX,
+            Self::EnrollmentGroup => GROUPS_MAX,
+            Self::LinkedHub => LINKED_HUBS_MAX,
+            // Only services create enrollments, like devices. A setting limits the registrations of all partitions.
+            Self::Enrollment | Self::Registration => usize::MAX,
+        }
+    }
+
+    /// Whether the documents are in the device partitions, each in that of its id.
+    pub const fn is_partitioned(self) -> bool {
+        matches!(self, Self::Enrollment | Self::Registration)
+    }
+
+    /// The name in errors, for the documents of provisioning.
+    const fn provisioning_name(self) -> Option<&'static str> {
+        match self {
+            Self::Enrollment => Some("enrollment"),
+            Self::EnrollmentGroup => Some("enrollment group"),
+            Self::Registration => Some("registration"),
+            Self::LinkedHub => Some("linked hub"),
+            Self::DeviceAuthority => Some("device authority"),
+            _ => None,
         }
     }
 
     pub fn not_found(self, id: &str) -> HubError {
-        match self {
-            Self::Job | Self::Transfer => HubError::JobNotFound(id.to_owned()),
-            Self::Configuration
-            | Self::Routing
-            | Self::Cluster
-            | Self::SharedFile
-            | Self::Settings => HubError::ConfigurationNotFound(id.to_owned()),
+        match (self, self.provisioning_name()) {
+            (_, Some(name)) => HubError::ProvisioningNotFound(format!("{name} {id:?}")),
+            (Self::Job | Self::Transfer, _) => HubError::JobNotFound(id.to_owned()),
+            _ => HubError::ConfigurationNotFound(id.to_owned()),
         }
     }
 
     fn exists(self, id: &str) -> HubError {
-        match self {
-            Self::Job | Self::Transfer => HubError::JobAlreadyExists(id.to_owned()),
-            Self::Configuration
-            | Self::Routing
-            | Self::Cluster
-            | Self::SharedFile
-            | Self::Settings => HubError::ConfigurationAlreadyExists(id.to_owned()),
+        match (self, self.provisioning_name()) {
+            (_, Some(name)) => HubError::ProvisioningAlreadyExists(format!("{name} {id:?}")),
+            (Self::Job | Self::Transfer, _) => HubError::JobAlreadyExists(id.to_owned()),
+            _ => HubError::ConfigurationAlreadyExists(id.to_owned()),
         }
     }
 
     fn too_many(self) -> HubError {
         let max = self.max();
-        match self {
-            Self::Job | Self::Transfer => HubError::TooManyJobs { max },
-            Self::Configuration
-            | Self::Routing
-            | Self::Cluster
-            | Self::SharedFile
-            | Self::Settings => HubError::TooManyConfigurations { max },
+        match (self, self.provisioning_name()) {
+            (_, Some(name)) => {
+                HubError::InvalidArgument(format!("too many {name}s, the maximum is {max}"))
+            }
+            (Self::Job | Self::Transfer, _) => HubError::TooManyJobs { max },
+            _ => HubError::TooManyConfigurations { max },
         }
     }
 }

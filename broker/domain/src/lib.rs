@@ -26,6 +26,7 @@ pub mod method;
 pub mod monitor;
 pub mod notice;
 pub mod partition;
+pub mod provisioning;
 pub mod query;
 pub mod registry;
 pub mod routing;

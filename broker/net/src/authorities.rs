@@ -13,6 +13,8 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::X509Version;
 
+use crate::x509;
+
 /// Verifies that the client's certificate chain leads to a verified authority in `authorities`, and that all its
 /// certificates are valid at `now` and for clients. Returns the authority's thumbprint, or a reason for logs and the
 /// device's owner. The certificate stores the result, so later calls for the same connection are cheap. Does not check
@@ -23,6 +25,37 @@ pub fn verify(authorities: &[Authority], peer: &PeerCertificate, now: UnixMs) ->
         (&authority.thumbprint, authority.verified).hash(&mut hasher);
     }
     peer.verification.outcome(hasher.finish(), now, || verify_chain(authorities, &peer.chain, now))
+}
+
+/// Returns the index of the certificate in `issuers` that is nearest to the client in its chain, if the chain is valid up
+/// to there. The caller has checked that the issuers have not expired.
+pub fn find_issuer(
+    issuers: &[Bytes],
+    peer: &PeerCertificate,
+    now: UnixMs,
+) -> Result<usize, String> {
+    let authorities = issuers.iter().enumerate().map(|(index, certificate)| Authority {
+        name: String::new(),
+        certificate: certificate.clone(),
+        subject: String::new(),
+        // The verdict contains it.
+        thumbprint: index.to_string(),
+        expires: UnixMs(u64::MAX),
+        verified: true,
+        etag: String::new(),
+        created: now,
+        updated: now,
+    });
+    let authorities: Vec<Authority> = authorities.collect();
+    let mut verdict = Err(String::new());
+    for length in 1..=peer.chain.len() {
+        verdict = verdict.or_else(|_| verify_chain(&authorities, &peer.chain[..length], now));
+    }
+    verdict.and_then(|index| index.parse().map_err(|_| index)).map_err(|why| {
+        let names = peer.chain.iter().filter_map(|der| x509::issuer(&der.as_ref().into()));
+        let why = if issuers.is_empty() { "no group has a valid certificate" } else { &why };
+        format!("{why}; the issuers in the chain of the device are {:?}", names.collect::<Vec<_>>())
+    })
 }
 
 /// Verifies at most one signature for each certificate of the chain and each authority with the same name. The chain is

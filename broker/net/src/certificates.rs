@@ -10,6 +10,7 @@
 //! replaces certificates that are not valid at the present time.
 
 mod authority;
+pub mod devices;
 pub mod renewal;
 
 use std::fs;

@@ -7,12 +7,14 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use ironhub_domain::auth::{PeerCertificate, Verification};
 use ironhub_domain::limits::AUTHORITY_BYTES_MAX;
+use ironhub_domain::provisioning::EnrolledCertificate;
 use ironhub_domain::time::UnixMs;
 use ring::digest::{self, Algorithm};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
+use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Name;
 
 /// Longest upload, in bytes: the largest certificate in PEM, encoded in base64 once more.
@@ -74,12 +76,12 @@ fn issuers<'a, 'd>(
 }
 
 /// The most specific common name, as text.
-fn common_name(name: &X509Name<'_>) -> Option<String> {
+pub(crate) fn common_name(name: &X509Name<'_>) -> Option<String> {
     let last = name.iter_common_name().last()?;
     last.as_str().ok().map(str::to_owned)
 }
 
-fn thumbprint(algorithm: &'static Algorithm, der: &[u8]) -> String {
+pub(crate) fn thumbprint(algorithm: &'static Algorithm, der: &[u8]) -> String {
     hex::encode_upper(digest::digest(algorithm, der))
 }
 
@@ -137,8 +139,7 @@ impl UploadedAuthority {
         if !may_sign(&parsed) {
             return Err(UploadError::NotAuthority);
         }
-        let seconds = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
-        let expires = UnixMs(seconds.saturating_mul(1000));
+        let expires = unix_time(parsed.validity().not_after);
         if expires <= now {
             return Err(UploadError::Expired);
         }
@@ -146,6 +147,32 @@ impl UploadedAuthority {
         let thumbprint = thumbprint(&digest::SHA1_FOR_LEGACY_USE_ONLY, &der);
         Ok(Self { subject, thumbprint, expires, certificate: der.into() })
     }
+}
+
+/// Parses the certificate of an enrollment, in the same formats. It may have expired.
+pub fn parse_enrolled(text: &str) -> Result<EnrolledCertificate, UploadError> {
+    let der = der(text)?;
+    if der.len() > AUTHORITY_BYTES_MAX {
+        return Err(UploadError::TooLarge);
+    }
+    let Ok(([], parsed)) = X509Certificate::from_der(&der) else {
+        return Err(UploadError::NotX509);
+    };
+    Ok(EnrolledCertificate {
+        subject: parsed.subject().to_string(),
+        issuer: parsed.issuer().to_string(),
+        sha1: thumbprint(&digest::SHA1_FOR_LEGACY_USE_ONLY, &der),
+        sha256: thumbprint(&digest::SHA256, &der),
+        serial: hex::encode_upper(parsed.raw_serial()),
+        not_before: unix_time(parsed.validity().not_before),
+        not_after: unix_time(parsed.validity().not_after),
+        version: parsed.version().0.saturating_add(1),
+        der: Bytes::copy_from_slice(&der),
+    })
+}
+
+pub(crate) fn unix_time(time: ASN1Time) -> UnixMs {
+    UnixMs(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000))
 }
 
 fn may_sign(certificate: &X509Certificate<'_>) -> bool {

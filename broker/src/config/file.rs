@@ -34,6 +34,7 @@ pub(super) struct FileConfig {
     pub limits: Option<Limits>,
     pub cluster: Option<ClusterFile>,
     pub upload: Option<UploadFile>,
+    pub provisioning: Option<Provisioning>,
     pub outbound: Option<Outbound>,
     pub traces: Option<TraceFile>,
     pub console: Option<ConsoleFile>,
@@ -99,6 +100,15 @@ pub(super) struct Notices {
     pub max_delivery_count: Option<u64>,
 }
 
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Provisioning {
+    pub id_scope: Option<String>,
+    pub registrations_per_second: Option<u32>,
+    pub max_registrations: Option<u64>,
+    pub certificate_hours: Option<Value>,
+}
+
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Limits {
@@ -161,6 +171,7 @@ impl FileConfig {
             "limits": {"profile": self.limits.as_ref().and_then(|limits| limits.profile.as_ref())},
             "upload": upload,
             "console": self.console,
+            "provisioning": self.provisioning,
             "feedback": self.feedback,
             "file_notifications": self.file_notifications,
         })

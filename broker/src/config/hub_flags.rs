@@ -91,7 +91,7 @@ fn setting_flag(setting: &Setting) -> Arg {
             .num_args(0..=1)
             .default_missing_value("true"),
         Rule::Flag => flag.value_name("BOOL").value_parser(value_parser!(bool)),
-        Rule::OneOf(_) | Rule::HostName => flag.value_name("NAME"),
+        Rule::OneOf(_) | Rule::HostName | Rule::IdScope => flag.value_name("NAME"),
         Rule::Url => flag.value_name("URL"),
         Rule::Text => flag.value_name("TEXT"),
         Rule::TagPaths => list(flag).value_name("PATHS"),
@@ -126,7 +126,7 @@ fn read_flag(matches: &ArgMatches, Setting { key, rule, .. }: &Setting) -> Optio
     Some(match rule {
         Rule::Number(_) => (*matches.get_one::<u64>(key)?).into(),
         Rule::Flag => (*matches.get_one::<bool>(key)?).into(),
-        Rule::OneOf(_) | Rule::HostName | Rule::Url | Rule::Text => {
+        Rule::OneOf(_) | Rule::HostName | Rule::IdScope | Rule::Url | Rule::Text => {
             matches.get_one::<String>(key)?.clone().into()
         }
         Rule::TagPaths | Rule::Names => read_list(matches, key)?.into(),

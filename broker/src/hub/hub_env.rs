@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
-use ironhub_domain::auth::PolicySet;
+use ironhub_domain::auth::{PolicySet, connection_host};
 
 use crate::blob::ConnectionStrings;
 use crate::client::atomic_file::write_secret;
@@ -21,11 +21,6 @@ pub fn hub_env_writer<F: Fn() -> ConnectionStrings>(
     let hostname = connection_host(hostname).to_owned();
     let entity = entity.to_owned();
     move |policies| write_hub_env(&dir, &hostname, &entity, policies, &storage())
-}
-
-/// Returns the host name for connection strings. The C, Java and .NET SDKs do not accept names without a dot.
-pub(crate) fn connection_host(hostname: &str) -> &str {
-    if hostname.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { hostname }
 }
 
 /// Writes `hub.env` with the connection strings for services and for the command line. `storage` contains those of the

@@ -125,6 +125,7 @@ impl Parts {
             workers.iter().map(Arbiter::handle).collect(),
             network.clone(),
         );
+        state.provisioning.set_outbound(config.outbound.clone());
         Self {
             router: Router::start(state.clone(), config.cluster.isolation),
             gate: Gate::within(config.admission, condition.memory.clone()),

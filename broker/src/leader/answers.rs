@@ -13,6 +13,7 @@ use ironhub_api::requests::inspection::{
 use ironhub_api::requests::jobs::*;
 use ironhub_api::requests::nodes::*;
 use ironhub_api::requests::notices::*;
+use ironhub_api::requests::provisioning::*;
 use ironhub_api::requests::receivers::*;
 use ironhub_api::requests::registry::*;
 use ironhub_api::requests::steps::*;
@@ -20,8 +21,10 @@ use ironhub_api::requests::tasks::*;
 use ironhub_api::requests::twins::*;
 use ironhub_api::{Request, wire};
 use ironhub_domain::HubError;
+use ironhub_domain::document::DocumentKind;
 use ironhub_domain::partition::Command;
 use ironhub_domain::query::Target;
+use ironhub_domain::registry::IfMatch;
 
 use super::Leader;
 use crate::links::Terms;
@@ -220,6 +223,36 @@ answers! { leader:
         leader.system()?.notices.release(kind, lock);
         Ok(())
     };
+
+    AnswerDevice { id_scope, id, credentials, action } => {
+        Ok(leader.answer_device(&AnswerDevice { id_scope, id, credentials, action }).await)
+    };
+    RenewCertificate { id, device, certificate, body } => {
+        Ok(leader.renew_certificate(&RenewCertificate { id, device, certificate, body }).await)
+    };
+    GetEnrollment { id } => leader.enrollment(&id);
+    PutEnrollment { enrollment, mode } => leader.put_enrollment(enrollment, mode).await;
+    DeleteEnrollment { id, if_match } => {
+        leader.delete_record(id.kind.document_kind(), &id.name, if_match).await
+    };
+    ListEnrollments { partition, after, max } => {
+        leader.list_enrollments(partition, after, max).await
+    };
+    GetRegistration { id } => leader.registration(&id);
+    DeleteRegistration { id, if_match } => {
+        leader.delete_record(DocumentKind::Registration, &id, if_match).await
+    };
+    ListRegistrations { partition, group, after, max } => {
+        leader.list_registrations(partition, group, after, max).await
+    };
+    RevokeCertificates { id, serial } => leader.revoke_certificates(&id, serial.as_deref()).await;
+    PutLinkedHub { hub } => leader.link_hub(hub).await;
+    DeleteLinkedHub { host } => {
+        leader.delete_document(DocumentKind::LinkedHub, &host, IfMatch::Any).await
+    };
+    GetDeviceAuthority {} => leader.device_authority().await;
+    CountProvisioning {} => leader.count_provisioning();
+    ListAttempts { id, max } => Ok(leader.list_attempts(id.as_ref(), max));
 
     GetGateway { device, credential } => leader.gateway(&device, credential).await;
     CheckBelow { gateway, device } => leader.check_below(&gateway, &device).await;

@@ -1,5 +1,5 @@
 //! Keeps the facts of the hub in force on every node: policies, certificate authorities, settings, routes, configurations,
-//! consumer groups and keys.
+//! consumer groups, enrollment groups, linked hubs and keys.
 //!
 //! Each node loads them from its replica of the system partition, and uses them only while it has a
 //! [lease](super::context::FactsLease) from the leader of that partition. Before the leader answers a change, every node has
@@ -32,10 +32,13 @@ const RENEW_EVERY: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The documents that are facts.
-const KINDS: [DocumentKind; 4] = [
+const KINDS: [DocumentKind; 7] = [
     DocumentKind::Settings,
     DocumentKind::Routing,
     DocumentKind::Configuration,
+    DocumentKind::EnrollmentGroup,
+    DocumentKind::LinkedHub,
+    DocumentKind::DeviceAuthority,
     DocumentKind::SharedFile,
 ];
 

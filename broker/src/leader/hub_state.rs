@@ -18,6 +18,7 @@ use super::context::{NodeFacts, PartitionContext};
 use super::delivery::Health;
 use super::event_source::Cursors;
 use super::facts::{LoadedFacts, NodeServices};
+use super::provisioning::ProvisioningState;
 use super::query::Queries;
 use super::system::SystemScope;
 use crate::defects::Defect;
@@ -43,6 +44,7 @@ pub struct HubState {
     queries: Queries,
     pub(crate) health: Health,
     pub(crate) cursors: Cursors,
+    pub(crate) provisioning: ProvisioningState,
     /// Set while the frontends run.
     pub(crate) services: ArcSwapOption<Box<dyn NodeServices>>,
     /// Locked while facts are loaded, so that an older state never replaces a newer one.
@@ -77,6 +79,7 @@ impl HubState {
             queries: Queries::default(),
             health: Health::default(),
             cursors: Cursors::default(),
+            provisioning: ProvisioningState::default(),
             services: ArcSwapOption::empty(),
             loaded: Mutex::default(),
             documents: DocumentKind::ALL.map(|_| watch::Sender::new(0)),
@@ -150,9 +153,14 @@ impl HubState {
             DocumentKind::Configuration => self.refresh_configurations(),
             DocumentKind::Routing => self.refresh_routes(),
             DocumentKind::Settings => self.refresh_settings(),
+            DocumentKind::EnrollmentGroup
+            | DocumentKind::LinkedHub
+            | DocumentKind::DeviceAuthority
+            | DocumentKind::Cluster => self.refresh_provisioning(kind),
             DocumentKind::Job
             | DocumentKind::Transfer
-            | DocumentKind::Cluster
+            | DocumentKind::Enrollment
+            | DocumentKind::Registration
             | DocumentKind::SharedFile => Ok(()),
         }
     }

@@ -27,6 +27,7 @@ mod jobs;
 mod notice_queue;
 mod notices;
 pub(crate) mod previous_format;
+mod provisioning;
 pub mod query;
 mod random_values;
 mod refusal;

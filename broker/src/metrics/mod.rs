@@ -8,6 +8,7 @@ pub mod keys;
 pub(crate) mod leaders;
 pub mod partitions;
 pub mod process;
+pub mod provisioning;
 
 pub use crate::net::metrics::{certificates, connections, http};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -30,6 +31,7 @@ pub fn install() -> anyhow::Result<PrometheusHandle> {
     leaders::describe();
     partitions::describe();
     process::describe();
+    provisioning::describe();
     crate::blob::files::metrics::describe();
     ironhub_traces::describe();
     Ok(handle)

@@ -98,6 +98,8 @@ messages! {
         22 leads: Vec<LeadReport>,
         /// Its clock of blob leases.
         23 lease_clock: Option<u64>,
+        /// False from a node that cannot apply the documents of provisioning.
+        43 has_provisioning: bool,
     }
 
     /// The condition of a partition, from its leader.

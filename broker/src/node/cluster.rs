@@ -233,6 +233,7 @@ impl Cluster {
             has_synchronized_clock: clock.is_synchronized,
             has_codec: true,
             replicates_files: true,
+            has_provisioning: true,
             file_room: self.files.get().map_or(0, |files| files.room()),
             is_fetching_files: files.is_catching_up,
             missing_files: files.missing,

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::HubId;
+use ironhub_domain::auth::connection_host;
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::join::{Grant, JoinConfig, JoinOutcome, JoinToken, find_hub};
 use ironhub_peer::{Member, Members};
@@ -18,7 +19,6 @@ use super::membership::{Membership, NODES_MAX, hub_id};
 use super::shared_files::{self, JOIN_TOKEN, OLD_JOIN_TOKEN};
 use crate::client::atomic_file::write_with_mode;
 use crate::config::{ClusterConfig, Config};
-use crate::hub::hub_env::connection_host;
 
 pub(super) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory.

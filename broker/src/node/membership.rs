@@ -47,6 +47,9 @@ pub(super) struct Membership {
     /// All nodes can work with spread leaders. An old node drops this field.
     #[serde(default)]
     pub(super) spreads_leaders: bool,
+    /// All nodes can apply the documents of provisioning. An old node drops this field. `leader/provisioning` reads it.
+    #[serde(default)]
+    pub(super) has_provisioning: bool,
     /// By partition: the leader that an operator has chosen, and until when, in milliseconds since 1970.
     #[serde(default)]
     pub(super) pins: BTreeMap<u32, (u64, u64)>,
@@ -94,6 +97,7 @@ impl Membership {
             has_codec: true,
             replicates_files: true,
             spreads_leaders: false,
+            has_provisioning: true,
             pins: BTreeMap::new(),
             latest_backup: 0,
         }

@@ -1,7 +1,7 @@
 //! Works with old nodes, whose calls and documents are JSON instead of the codec of [`ironhub_api`].
 //!
-//! Delete this file after the first release, together with `leader/previous_format.rs` and the fields `has_codec` and
-//! `replicates_files`.
+//! Delete this file after the first release, together with `leader/previous_format.rs` and the fields `has_codec`,
+//! `replicates_files` and `has_provisioning`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -44,13 +44,18 @@ pub(super) async fn follow_versions(
     let spreads_leaders = (membership.nodes.keys()).all(|node| {
         reports.get(node).map_or(membership.spreads_leaders, |report| report.can_spread)
     });
+    let has_provisioning = (membership.nodes.keys()).all(|node| {
+        reports.get(node).map_or(membership.has_provisioning, |report| report.has_provisioning)
+    });
     cluster.condition.old_nodes.store(!has_codec, Ordering::Relaxed);
     if spreads_leaders != membership.spreads_leaders
         || has_codec != membership.has_codec
+        || has_provisioning != membership.has_provisioning
         || replicates_files != membership.replicates_files
     {
         let change = cluster.change(|hub: &mut Membership| {
             hub.has_codec = has_codec;
+            hub.has_provisioning = has_provisioning;
             hub.spreads_leaders = spreads_leaders;
             hub.replicates_files = replicates_files;
             Ok::<_, HubError>(true)
@@ -58,7 +63,7 @@ pub(super) async fn follow_versions(
         match change.await {
             Ok(_) => {
                 tracing::info!(
-                    has_old_nodes = !replicates_files,
+                    has_old_nodes = !has_provisioning,
                     spreads_leaders,
                     "the versions of the nodes have changed"
                 )

@@ -57,6 +57,7 @@ const TWIN: u8 = 0x20;
 const MODULE: u8 = 0x40;
 
 const CURSOR: u8 = 0x09;
+const DOCUMENT_COUNT: u8 = 0x1e;
 
 /// In the event area: rows of the built-in endpoint.
 const EVENT_ROW: u8 = 0x01;
@@ -136,6 +137,17 @@ pub(super) fn document(group: GroupId, kind: DocumentKind, id: &str) -> Key<Docu
 /// The key range of all documents of a kind.
 pub(super) fn documents(group: GroupId, kind: DocumentKind) -> KeyRange {
     (document(group, kind, "").bytes, key(group, DOCUMENT, &[kind.number() + 1]))
+}
+
+/// The key range of the documents of a kind after `after`.
+pub(super) fn documents_after(group: GroupId, kind: DocumentKind, after: Option<&str>) -> KeyRange {
+    let (first, end) = documents(group, kind);
+    (after.map_or(first, |id| document(group, kind, id).successor()), end)
+}
+
+/// The number of documents of a partitioned kind.
+pub(super) fn document_count(group: GroupId, kind: DocumentKind) -> Key<u64> {
+    Key::new(key(group, DOCUMENT_COUNT, &[kind.number()]))
 }
 
 pub(super) fn presence(group: GroupId, identity: &IdentityId) -> Key<Presence> {

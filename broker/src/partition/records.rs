@@ -27,7 +27,7 @@ pub use blobs::{
 pub use c2d::{
     c2d_due, c2d_message, c2d_queue, count_c2d_queued, next_c2d_due, notices, session, uploads,
 };
-pub use document::{cursor, document, documents};
+pub use document::{count_documents, cursor, document, document_in, documents, visit_documents};
 pub use ids::AppliedIds;
 pub(super) use jobs::decode_row as decode_device_job;
 pub use jobs::{

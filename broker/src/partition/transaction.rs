@@ -131,8 +131,15 @@ impl Records for Transaction<'_, '_> {
     }
 
     fn count_documents(&self, kind: DocumentKind) -> Result<usize, StorageError> {
+        if kind.is_partitioned() {
+            return Ok(self.tx.read(&keys::document_count(self.group, kind))?.unwrap_or(0) as usize);
+        }
         let range = keys::documents(self.group, kind);
         Ok(self.tx.list(&range, usize::MAX, |_, _| Ok(Some(())))?.len())
+    }
+
+    fn put_document_count(&mut self, kind: DocumentKind, count: usize) {
+        self.put(keys::document_count(self.group, kind), &(count as u64));
     }
 
     fn put_document(&mut self, kind: DocumentKind, document: &Document) {

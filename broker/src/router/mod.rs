@@ -15,6 +15,7 @@ mod method_calls;
 mod port;
 #[cfg(test)]
 pub(crate) mod probe;
+mod provisioning;
 pub mod request;
 mod requests;
 mod route;

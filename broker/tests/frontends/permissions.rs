@@ -39,6 +39,8 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /policies
          DELETE/GET/PUT /policies/{}
          POST /policies/{}/regenerate
+         GET /provisioning/linkedHubs
+         DELETE/PUT /provisioning/linkedHubs/{}
          GET/PUT /routing
          DELETE/GET/PUT /routing/endpoints/{}
          GET /routing/endpoints/{}/health
@@ -66,6 +68,16 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /devices/{}
          GET /devices/{}/connections
          GET /devices/{}/log
+         GET /enrollmentGroups/{}
+         POST /enrollmentGroups/query
+         GET /enrollments/{}
+         POST /enrollments/query
+         GET /provisioning
+         GET /provisioning/authority
+         GET /provisioning/log
+         POST /registrations/query
+         GET /registrations/{}
+         POST /registrations/{}/query
          GET /statistics/devices
          GET /status
          GET /status/history",
@@ -81,6 +93,14 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /devices/{}/disconnect
          POST /devices/{}/enable
          POST /devices/{}/modules/{}/disconnect
+         POST /enrollmentGroups
+         DELETE/PUT /enrollmentGroups/{}
+         POST /enrollmentGroups/{}/attestationmechanism
+         POST /enrollments
+         DELETE/PUT /enrollments/{}
+         POST /enrollments/{}/attestationmechanism
+         DELETE /registrations/{}
+         POST /registrations/{}/revoke
          GET /jobs
          POST /jobs/create
          DELETE/GET /jobs/{}",
@@ -137,6 +157,13 @@ const PERMITTED: &[(&str, &str)] = &[
         "iothubowner registryReadWrite key",
         "DELETE/PUT /devices/{}/modules/{}
 ",
+    ),
+    (
+        // None of these senders: tests/sdk/provisioning has devices with an enrollment.
+        "enrolled",
+        "POST /{}/registrations/{}
+         GET /{}/registrations/{}/operations/{}
+         PUT /{}/registrations/{}/register",
     ),
     (
         "key",

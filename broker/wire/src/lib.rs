@@ -9,5 +9,6 @@
 pub mod amqp;
 pub mod client_hello;
 pub mod mqtt;
+pub mod provisioning;
 pub mod query_string;
 pub mod websocket;

@@ -38,6 +38,11 @@ fn property_bag() {
 }
 
 #[test]
+fn provisioning() {
+    check("provisioning", targets::provisioning::run);
+}
+
+#[test]
 fn username() {
     check("username", targets::username::run);
 }

@@ -10,6 +10,7 @@ pub mod inspection;
 pub mod jobs;
 pub mod nodes;
 pub mod notices;
+pub mod provisioning;
 pub mod receivers;
 pub mod registry;
 pub mod steps;

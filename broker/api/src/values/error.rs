@@ -53,6 +53,8 @@ choice!(HubError {
     40 StorageFull,
     41 ShuttingDown,
     42 Internal(why),
+    62 ProvisioningNotFound(name),
+    63 ProvisioningAlreadyExists(name),
 });
 
 impl From<Malformed> for HubError {

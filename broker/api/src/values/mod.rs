@@ -10,6 +10,7 @@ mod job;
 mod message;
 mod notice;
 mod partition;
+mod provisioning;
 mod registry;
 mod settings;
 mod twin;

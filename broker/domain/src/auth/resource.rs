@@ -191,6 +191,11 @@ pub fn is_same_host(one: &str, other: &str) -> bool {
     canonical_host(one) == canonical_host(other) || further_names().contains(&parse_host(one))
 }
 
+/// Returns the host name for connection strings. The C, Java and .NET SDKs do not accept names without a dot.
+pub fn connection_host(hostname: &str) -> &str {
+    if hostname.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { hostname }
+}
+
 fn canonical_host(authority: &str) -> String {
     let host = parse_host(authority);
     if host == "127.0.0.1" { "localhost".to_owned() } else { host }

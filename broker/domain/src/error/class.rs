@@ -81,6 +81,8 @@ impl HubError {
             Self::ConfigurationNotFound(_) => (NotFound, "configuration_not_found"),
             Self::ConfigurationAlreadyExists(_) => (AlreadyExists, "configuration_already_exists"),
             Self::TooManyConfigurations { .. } => (LimitReached, "too_many_configurations"),
+            Self::ProvisioningNotFound(_) => (NotFound, "provisioning_not_found"),
+            Self::ProvisioningAlreadyExists(_) => (AlreadyExists, "provisioning_already_exists"),
             Self::DefinedTwice(_) => (Invalid, "defined_twice"),
             Self::TooManyItems { .. } => (Invalid, "too_many_items"),
             Self::Malformed(_) => (Invalid, "malformed"),

@@ -49,6 +49,8 @@ impl HubError {
             Self::CertificateNotFound(_)
             | Self::PolicyNotFound(_)
             | Self::ConfigurationNotFound(_) => code(404_000, "GenericNotFound"),
+            Self::ProvisioningNotFound(_) => code(404_201, "GenericNotFound"),
+            Self::ProvisioningAlreadyExists(_) => code(409_201, "GenericConflict"),
             Self::JobNotFound(_) => code(404_002, "JobNotFound"),
             Self::DeviceNotFound(_) => code(404_001, "DeviceNotFound"),
             Self::ModuleNotFound(_) => code(404_010, "ModuleNotFound"),

@@ -41,6 +41,11 @@ pub enum HubError {
     ConfigurationAlreadyExists(String),
     #[error("too many configurations, the maximum is {max}")]
     TooManyConfigurations { max: usize },
+    /// The text names an enrollment, a registration or a linked hub.
+    #[error("{0} not found")]
+    ProvisioningNotFound(String),
+    #[error("{0} already exists")]
+    ProvisioningAlreadyExists(String),
     /// A bulk request contains the same identity twice.
     #[error("duplicate id {0:?} in the request")]
     DefinedTwice(String),

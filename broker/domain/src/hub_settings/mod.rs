@@ -5,6 +5,7 @@
 //! its addresses and memory limit, are not part of it.
 
 mod notices;
+mod provisioning;
 mod rule;
 mod setting;
 mod table;
@@ -19,6 +20,7 @@ use crate::limits::{
 };
 
 pub use notices::NoticeSettings;
+pub use provisioning::ProvisioningSettings;
 pub use rule::Rule;
 pub use setting::{Setting, SettingError, is_node_setting};
 pub use table::SETTINGS;
@@ -62,6 +64,8 @@ pub struct HubSettings {
     pub upload_retention_hours: Option<u64>,
     /// `upload.notifications`: whether services receive notifications of finished uploads.
     pub upload_notifications: bool,
+    /// `provisioning.…`: the registration of devices.
+    pub provisioning: ProvisioningSettings,
     /// `fault_injection`: whether devices can break their own connections for tests (`docs/FAULT_INJECTION.md`).
     pub fault_injection: bool,
     /// `console.enabled`: whether the HTTPS listener serves the pages of the console and lets people sign in.
@@ -90,6 +94,7 @@ impl Default for HubSettings {
             upload_device_quota_bytes: None,
             upload_retention_hours: None,
             upload_notifications: true,
+            provisioning: ProvisioningSettings::default(),
             fault_injection: false,
             console_enabled: true,
             oidc: OidcSettings::default(),

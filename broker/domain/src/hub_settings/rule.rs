@@ -23,6 +23,8 @@ pub enum Rule {
     OneOf(&'static [&'static str]),
     /// A DNS name or IPv4 address.
     HostName,
+    /// An ID scope of provisioning. It starts with a digit, like those of Azure, so that it differs from all paths of the hub.
+    IdScope,
     /// Paths of tags. The prefix `tags.` is optional.
     TagPaths,
     /// An HTTPS URL, or an empty text.
@@ -51,6 +53,7 @@ impl Rule {
             },
             Self::OneOf(texts) => texts.iter().any(|text| value == text).then(|| value.clone()),
             Self::HostName => value.as_str().filter(|name| is_host_name(name)).map(Value::from),
+            Self::IdScope => value.as_str().filter(|text| is_id_scope(text)).map(Value::from),
             Self::TagPaths => tag_paths(read_list(value)?).map(Value::from),
             Self::Url => {
                 let is_url = |text: &str| text.is_empty() || text.starts_with("https://");
@@ -77,6 +80,7 @@ impl Rule {
             Self::Text => format!("a text of at most {TEXT_BYTES_MAX} bytes"),
             Self::Names => format!("at most {NAMES_MAX} names, separated by commas"),
             Self::HostName => "a DNS name or IPv4 address".into(),
+            Self::IdScope => "a digit and up to 31 further letters and digits".into(),
             Self::TagPaths => {
                 format!("at most {INDEXED_TAGS_MAX} paths such as floor or location.building")
             }
@@ -97,6 +101,12 @@ fn read_list(value: &Value) -> Option<Vec<&str>> {
 
 fn is_line(text: &str) -> bool {
     text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control)
+}
+
+fn is_id_scope(text: &str) -> bool {
+    text.len() <= 32
+        && text.starts_with(|first: char| first.is_ascii_digit())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
 fn is_host_name(name: &str) -> bool {

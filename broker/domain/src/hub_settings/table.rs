@@ -155,6 +155,30 @@ pub const SETTINGS: &[Setting] = &[
         Rule::Flag,
         "send file notifications to services"
     ),
+    setting!(
+        "provisioning.id_scope",
+        provisioning.id_scope,
+        Rule::IdScope,
+        "ID scope with which devices register"
+    ),
+    setting!(
+        "provisioning.registrations_per_second",
+        provisioning.registrations_per_second,
+        Rule::Number(1..=100_000),
+        "maximum registrations per second on each node"
+    ),
+    setting!(
+        "provisioning.max_registrations",
+        provisioning.registrations_max,
+        Rule::Number(0..=u64::MAX),
+        "maximum number of devices with a registration"
+    ),
+    setting!(
+        "provisioning.certificate_hours",
+        provisioning.certificate_hours,
+        Rule::Number(1..=20 * 365 * 24),
+        "validity of the certificates that the hub issues, in hours"
+    ),
     Setting {
         key: "limits.profile",
         purpose: "size limits of twins and direct methods",

@@ -37,6 +37,7 @@ fn every_setting_can_be_changed_and_restored() {
             Rule::Flag => json!(setting.read(&default) != true),
             Rule::OneOf(texts) => json!(texts[1]),
             Rule::HostName => json!("hub.example.net"),
+            Rule::IdScope => json!("0ne00AB12CD"),
             Rule::Url | Rule::Text => json!("https://id.example.net"),
             Rule::TagPaths | Rule::Names => json!(["floor", "place.building"]),
         };

@@ -65,14 +65,14 @@ pub enum Command {
         before: Option<Policy>,
     },
     DeletePolicy(String),
-    /// Creates or updates a document in the system partition.
+    /// Creates or updates a document.
     PutDocument {
         kind: DocumentKind,
         document: Document,
         /// Whether the document must exist or not.
         mode: PutMode,
     },
-    /// Deletes a document in the system partition.
+    /// Deletes a document.
     DeleteDocument {
         kind: DocumentKind,
         id: String,

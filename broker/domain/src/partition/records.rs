@@ -46,6 +46,9 @@ pub trait Records {
 
     fn document(&self, kind: DocumentKind, id: &str) -> Result<Option<Document>, Self::Error>;
     fn count_documents(&self, kind: DocumentKind) -> Result<usize, Self::Error>;
+    /// Stores the number of documents of a partitioned kind, which are too many to count them.
+    fn put_document_count(&mut self, kind: DocumentKind, count: usize);
+
     fn put_document(&mut self, kind: DocumentKind, document: &Document);
     fn delete_document(&mut self, kind: DocumentKind, id: &str);
 

@@ -13,7 +13,7 @@ use futures_util::future::LocalBoxFuture;
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::amqp::limits::OUTPUT_BYTES_HIGH;
-use ironhub_wire::amqp::{Connection, Error, condition};
+use ironhub_wire::amqp::{self, Connection, Error, condition};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -21,6 +21,7 @@ use super::device::Devices;
 use super::grants::Grants;
 use super::link_map::LinkMap;
 use super::links::Link;
+use super::listener::CloseCause;
 use super::replies::Replies;
 use super::service::Services;
 use super::socket::{Socket, SocketEnd};
@@ -38,22 +39,8 @@ const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 /// and read them again later.
 const READ_AHEAD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The reason for the end of a connection.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum CloseCause {
-    /// Closed by the AMQP protocol.
-    #[error("{0}")]
-    Closed(String),
-    /// The socket was closed or failed.
-    #[error("{0}")]
-    Socket(#[from] SocketEnd),
-    /// Closed by fault injection.
-    #[error("fault injection")]
-    Dropped,
-}
-
 pub(super) struct ClientConnection<S> {
-    socket: Socket<S>,
+    pub(super) socket: Socket<S>,
     pub(super) connection: Connection,
     pub(super) context: Arc<AmqpContext>,
     /// The client certificate of the TLS handshake.
@@ -90,6 +77,8 @@ pub(super) struct ClientConnection<S> {
     pub(super) is_dropped: bool,
     /// The client has sent a valid `open` or SASL login.
     pub(super) has_spoken: bool,
+    /// The event with which a connection for provisioning begins.
+    provisioning: Option<Box<amqp::Event>>,
     started: Instant,
 }
 
@@ -127,6 +116,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             close_reason: None,
             is_dropped: false,
             has_spoken: false,
+            provisioning: None,
             started: Instant::now(),
         }
     }
@@ -146,6 +136,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let mut leaving: Option<LocalBoxFuture<'static, ()>> = None;
         loop {
             self.work();
+            if let Some(first) = self.provisioning.take() {
+                return Box::pin(self.serve_provisioning(*first)).await;
+            }
             if self.is_dropped {
                 // Accept the request for the fault first.
                 self.write_once().await;
@@ -182,7 +175,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     }
 
     /// Writes what the client takes now.
-    async fn write_once(&mut self) {
+    pub(super) async fn write_once(&mut self) {
         let now = self.now();
         let socket = &mut self.socket;
         let connection = &mut self.connection;
@@ -231,6 +224,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let now = self.now();
         let may_read = self.check_facts();
         while may_read && let Some(event) = self.connection.poll(&mut self.socket.input, now) {
+            if self.starts_provisioning(&event) {
+                self.provisioning = Some(Box::new(event));
+                return;
+            }
             self.on_event(event);
         }
         self.check_deadlines();
@@ -392,7 +389,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     }
 
     /// Milliseconds since the connection was accepted.
-    fn now(&self) -> u64 {
+    pub(super) fn now(&self) -> u64 {
         millis(self.started.elapsed())
     }
 }

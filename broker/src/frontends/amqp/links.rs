@@ -319,7 +319,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 }
 
 /// The address of the node that the client attaches to.
-fn address_of(attach: &Attach) -> &str {
+pub(super) fn address_of(attach: &Attach) -> &str {
     let address = match attach.role {
         Role::Sender => attach.target.as_ref().and_then(|target| target.address.as_ref()),
         Role::Receiver => attach.source.as_ref().and_then(|source| source.address.as_ref()),

@@ -8,8 +8,22 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::net::Peer;
 
 use super::AmqpContext;
-use super::connection::{ClientConnection, CloseCause};
+use super::connection::ClientConnection;
 use super::socket::SocketEnd;
+
+/// The reason for the end of a connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CloseCause {
+    /// Closed by the AMQP protocol.
+    #[error("{0}")]
+    Closed(String),
+    /// The socket was closed or failed.
+    #[error("{0}")]
+    Socket(#[from] SocketEnd),
+    /// Closed by fault injection.
+    #[error("fault injection")]
+    Dropped,
+}
 
 /// Serves a connection until either side closes it. `stream` is already decrypted. Protocol violations end only the
 /// link, connection or connection that they affect, and are logged at debug level.

@@ -4,6 +4,7 @@
 //! [`links`] attaches links; [`tokens`] and [`grants`] check permissions. [`device`] serves devices and modules,
 //! [`service`] back-end services, and [`eventhub`] the Event Hubs-compatible endpoint. Idle connections have no
 //! buffers, and the hub does not read from clients that do not read.
+//! [`provisioning`] takes over the connection of a device that registers itself.
 
 mod address;
 mod cbs;
@@ -20,6 +21,7 @@ mod link_map;
 mod links;
 mod listener;
 pub(super) mod metrics;
+mod provisioning;
 mod redirect;
 mod replies;
 mod reports;

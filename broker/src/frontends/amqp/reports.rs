@@ -5,8 +5,9 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_wire::amqp::{Error, condition};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::connection::{ClientConnection, CloseCause};
+use super::connection::ClientConnection;
 use super::faults;
+use super::listener::CloseCause;
 use super::requests::{Request, Response};
 use super::socket::SocketEnd;
 use crate::clock;

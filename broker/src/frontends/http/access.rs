@@ -30,6 +30,8 @@ pub(super) enum Access {
     Identity,
     /// The credentials of the module in the path, which is `$edgeHub`.
     EdgeHub,
+    /// The credentials of an enrollment. The operation checks them itself, because it needs the body for its refusal.
+    Enrolled,
 }
 
 /// The text for the OpenAPI document.
@@ -43,6 +45,7 @@ impl fmt::Display for Access {
             }
             Self::Identity => f.write_str("DeviceConnect, or the key of the device"),
             Self::EdgeHub => f.write_str("the key of $edgeHub"),
+            Self::Enrolled => f.write_str("the key or certificate of an enrolled device"),
         }
     }
 }
@@ -143,7 +146,7 @@ pub(super) async fn admit(
     context: &HttpContext,
 ) -> Result<Sender, HttpError> {
     match matched.operation.access {
-        Access::Public => Ok(Sender::Anyone),
+        Access::Public | Access::Enrolled => Ok(Sender::Anyone),
         Access::Policy(permissions, resource) => {
             let path = resource.path(matched)?;
             Ok(Sender::Service(authorize(&head.headers, context, permissions, &path).await?))

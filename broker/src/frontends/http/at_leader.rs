@@ -40,7 +40,7 @@ pub(super) async fn forward(head: &Parts, context: &HttpContext) -> Result<Reply
 
 /// Executes a request that [`forward`] has sent. The node that has received it counts it, and writes the audit log.
 pub(crate) async fn administer(request: Administer, context: &HttpContext) -> HttpResponse {
-    let reply = execute(request, context).await.unwrap_or_else(|error| refuse(&error));
+    let reply = execute(request, context).await.unwrap_or_else(|error| refuse(&error, false));
     let (head, body) = reply.into_parts();
     let headers = head.headers.iter();
     let headers =

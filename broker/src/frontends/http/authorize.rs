@@ -89,7 +89,7 @@ async fn authenticate(
     Ok(connected)
 }
 
-fn read_credentials(head: &Parts) -> Result<Credentials, (Cause, &'static str)> {
+pub(super) fn read_credentials(head: &Parts) -> Result<Credentials, (Cause, &'static str)> {
     let mut values = head.headers.get_all(AUTHORIZATION).iter();
     let token = values.next().map(|value| value.to_str()).transpose();
     if values.next().is_some() {

@@ -17,7 +17,7 @@ use ironhub_domain::error::ErrorClass;
 use tracing::{debug, error};
 
 use super::HttpContext;
-use super::access::{Sender, admit};
+use super::access::{Access, Sender, admit};
 use super::audit;
 use super::authorize;
 use super::body::{self, BodyError};
@@ -25,6 +25,7 @@ use super::console::{self, roles};
 use super::device;
 use super::errors::{HttpError, Reply};
 use super::operation::{Call, Matched, RequestBody};
+use super::provisioning;
 use super::route::route;
 use crate::client::rest::HUB_ID_HEADER;
 use crate::clock;
@@ -39,7 +40,7 @@ where
     let mut body = pin!(body.map_err(|_| BodyError::Broken));
     if console::handles(&head) {
         let reply = Box::pin(console::respond(&head, context)).await;
-        let reply = reply.unwrap_or_else(|error| refuse(&error));
+        let reply = reply.unwrap_or_else(|error| refuse(&error, false));
         count_response("console", reply.status().as_u16());
         return reply;
     }
@@ -60,6 +61,7 @@ where
     let visit = head.extensions.get::<roles::Visit>().cloned();
     let audited =
         matched.as_ref().ok().and_then(|matched| audit::Entry::of(matched, &head, context));
+    let of_provisioning = matched.as_ref().is_ok_and(|matched| matched.operation.of_provisioning);
     let mut is_revoked = false;
     let outcome = match matched {
         Ok(matched) => {
@@ -67,7 +69,9 @@ where
             tokio::select! {
                 biased;
                 outcome = act(&matched, &head, body.as_mut(), context) => {
-                    count_login(&outcome);
+                    if matched.operation.access != Access::Enrolled {
+                        count_login(&outcome);
+                    }
                     outcome
                 }
                 () = revoked => {
@@ -92,7 +96,7 @@ where
     if !waits && !is_gone && !is_revoked {
         body::discard(body).await;
     }
-    let reply = outcome.unwrap_or_else(|error| refuse(&error));
+    let reply = outcome.unwrap_or_else(|error| refuse(&error, of_provisioning));
     let status = reply.status().as_u16();
     count_response(label, status);
     if let Some(entry) = audited {
@@ -149,6 +153,10 @@ async fn act(
     let operation = matched.operation;
     context.router.wait_for_facts().await?;
     let sender = admit(matched, head, context).await?;
+    let is_of_service = matches!(sender, Sender::Service(_));
+    if operation.of_provisioning && is_of_service && !context.router.leader().has_provisioning() {
+        return Err(HttpError::NotSupported("provisioning, until all nodes are upgraded"));
+    }
     if operation.at_leader && context.cluster.is_some() {
         return super::at_leader::forward(head, context).await;
     }
@@ -161,7 +169,7 @@ async fn act(
 }
 
 /// Creates an error response with a tracking id, which is also in the log.
-pub(super) fn refuse(error: &HttpError) -> Reply {
+pub(super) fn refuse(error: &HttpError, of_provisioning: bool) -> Reply {
     let tracking_id: u128 = rand::random();
     let hex = format_args!("{tracking_id:032x}");
     if let HttpError::Hub(HubError::Internal(_)) | HttpError::Method(HubError::Internal(_)) = error
@@ -170,7 +178,8 @@ pub(super) fn refuse(error: &HttpError) -> Reply {
     } else {
         debug!(tracking_id = %hex, %error, "HTTP request refused");
     }
-    error.reply(tracking_id, SystemTime::now().into())
+    let reply = error.reply(tracking_id, SystemTime::now().into());
+    if of_provisioning { provisioning::convert_error(reply, error, tracking_id) } else { reply }
 }
 
 /// Returns the intended method. The HTTP client of Java cannot send PATCH, so the SDK sends POST with a header.

@@ -22,6 +22,7 @@ mod listener;
 mod object;
 mod openapi;
 mod operation;
+mod provisioning;
 pub mod route;
 pub mod service;
 #[cfg(test)]

@@ -114,6 +114,8 @@ pub struct Operation {
     pub(super) at_leader: bool,
     /// Whether the operation ends if its client disconnects.
     pub(super) ends_with_client: bool,
+    /// Whether it belongs to provisioning, whose errors have another body.
+    pub(super) of_provisioning: bool,
     pub(super) summary: &'static str,
     pub(super) body: Option<Content>,
     /// Names and schemas of the query parameters.
@@ -157,6 +159,7 @@ impl Operation {
             changes: None,
             at_leader: false,
             ends_with_client: false,
+            of_provisioning: false,
             summary: "",
             body: None,
             query: &[],
@@ -194,6 +197,10 @@ impl Operation {
 
     pub(super) const fn changes(self, subject: Subject) -> Self {
         Self { changes: Some(subject), ..self }
+    }
+
+    pub(super) const fn of_provisioning(self) -> Self {
+        Self { of_provisioning: true, ..self }
     }
 
     pub(super) const fn at_leader(self) -> Self {

@@ -18,7 +18,7 @@ use super::service::{
     diagnostics, digital_twins, feedback, inspection, jobs, keys, messages, modules, policies,
     queries, routing, settings, status, storage, transfers, twins,
 };
-use super::{edge, openapi};
+use super::{edge, openapi, provisioning};
 
 /// All operations. The first matching path counts.
 const TABLES: &[&[Operation]] = &[
@@ -52,6 +52,10 @@ const TABLES: &[&[Operation]] = &[
     edge::OPERATIONS,
     openapi::OPERATIONS,
     NOT_SUPPORTED,
+    provisioning::enrollments::OPERATIONS,
+    provisioning::registrations::OPERATIONS,
+    provisioning::hub::OPERATIONS,
+    provisioning::devices::OPERATIONS,
 ];
 
 /// Name of operations of Azure IoT Hub that this version does not support.

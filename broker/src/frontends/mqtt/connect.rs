@@ -22,7 +22,9 @@ use super::d2c_message::{self, Identity};
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::{Cause, connack_code};
+use super::provisioning::{self, Applicant};
 use super::read_buffer::ReadBuffer;
+use super::renewal::Renewer;
 use super::session::Session;
 use super::write_buffer::WriteBuffer;
 use super::{metrics, reports};
@@ -113,17 +115,25 @@ impl Refusal {
     }
 }
 
-/// Reads the CONNECT of a new connection. Returns its session, or refuses the connection.
+/// Reads the CONNECT of a new connection. Returns its session, or refuses the connection. A connection for
+/// provisioning has no session, and is served until it ends.
 pub(super) async fn open<S>(
     mut stream: S,
     peer: Peer,
     context: Arc<MqttContext>,
-) -> Result<Box<Session<S>>, Refusal>
+) -> Result<Option<Box<Session<S>>>, Refusal>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut read_buffer = ReadBuffer::default();
     let first = wait_for_connect(&mut stream, &mut read_buffer, &context).await;
+    if let Some(applicant) = first.as_ref().ok().and_then(|it| Applicant::read(it, &peer, &context))
+    {
+        // It is a part of the thread's read buffer.
+        drop(first);
+        Box::pin(provisioning::serve(stream, read_buffer, applicant, &peer, &context)).await;
+        return Ok(None);
+    }
     let (frame, opened) = match first {
         Ok(frame) => (Some(frame.clone()), handshake(&frame, &peer, &context).await),
         Err(refusal) => (None, Err(refusal)),
@@ -132,7 +142,7 @@ where
         Ok(parts) => {
             let mut write_buffer = WriteBuffer::default();
             encode::connack(write_buffer.end(), ConnackCode::Accepted, parts.session_present);
-            Ok(Box::new(Session::new(stream, &peer, read_buffer, write_buffer, parts)))
+            Ok(Some(Box::new(Session::new(stream, &peer, read_buffer, write_buffer, parts))))
         }
         Err(refusal) => {
             send_refusal(stream, &refusal).await;
@@ -302,6 +312,7 @@ async fn log_in(
     let resumed = device.info().resumed.as_ref();
     let session_present = resumed.is_some();
     let mut downlink = Downlink::new(!connect.clean_session, resumed, &identity, Instant::now());
+    downlink.renewer = Renewer::new(&identity, peer, &context.router);
     downlink.report_features(&device);
     let fault_injection = settings.fault_injection;
     Ok(SessionParts {
@@ -317,9 +328,13 @@ async fn log_in(
 }
 
 /// Accepts the full host name of the hub or its first label (device-protocols.md 2.1).
-fn check_host(host: &str, hub_host: &str) -> Result<(), Refusal> {
+pub(super) fn is_hub_host(host: &str, hub_host: &str) -> bool {
     let short = hub_host.split('.').next().unwrap_or(hub_host);
-    if is_same_host(host, hub_host) || host.eq_ignore_ascii_case(short) {
+    is_same_host(host, hub_host) || host.eq_ignore_ascii_case(short)
+}
+
+fn check_host(host: &str, hub_host: &str) -> Result<(), Refusal> {
+    if is_hub_host(host, hub_host) {
         return Ok(());
     }
     let why = format!("the user name names {host:?}, but this hub is {hub_host:?}");

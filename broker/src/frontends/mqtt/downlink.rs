@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::c2d_window::{C2dWindow, WINDOW, WriteOutcome};
 use super::d2c_message::Identity;
+use super::renewal::{self, Renewer};
 use super::requests::{Request, Requests, SubscriptionAck, publish_at_most_once};
 use super::subscriptions::Subscriptions;
 use super::write_buffer::WriteBuffer;
@@ -47,6 +48,8 @@ pub(super) struct Downlink {
     /// Clean session 0: subscriptions are stored.
     persistent: bool,
     finishing: bool,
+    /// Set if the hub has issued the certificate of the connection.
+    pub(super) renewer: Option<Box<Renewer>>,
 }
 
 impl Downlink {
@@ -71,6 +74,7 @@ impl Downlink {
             desired: DeliveryTracker::default(),
             persistent,
             finishing: false,
+            renewer: None,
         }
     }
 
@@ -184,6 +188,10 @@ impl Downlink {
                 let version = version.map(Into::into);
                 self.enqueue(Request::Patch { rid, version, patch: payload, acknowledge });
                 return Some(reply);
+            }
+            IothubTopic::IssueCertificate { rid } => {
+                let responses = renewal::renew(self.renewer.as_deref(), rid, payload);
+                self.enqueue(Request::Renew { responses });
             }
             IothubTopic::MethodResponse { status, rid } => {
                 match (status, u32::from_str_radix(rid, 16)) {

@@ -27,7 +27,8 @@ where
     let opening = Box::pin(connect::open(stream, peer.clone(), context.clone()));
     async move {
         let mut session = match opening.await {
-            Ok(session) => session,
+            Ok(Some(session)) => session,
+            Ok(None) => return,
             Err(refusal) => {
                 metrics::count_refusal(refusal.label());
                 tracing::debug!(%peer, reason = %refusal, "MQTT connection refused");

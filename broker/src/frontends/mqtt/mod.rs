@@ -7,6 +7,8 @@
 //!
 //! [`downlink`] handles subscriptions and all messages to the client. It uses [`requests`] for calls to the device
 //! actor, and [`c2d_window`] for unacknowledged cloud-to-device messages.
+//!
+//! A device that registers itself has no session: [`provisioning`] serves its connection.
 
 mod c2d_window;
 mod connect;
@@ -18,7 +20,9 @@ mod listener;
 pub(super) mod metrics;
 mod packets;
 mod pending_acks;
+mod provisioning;
 mod read_buffer;
+mod renewal;
 mod reports;
 mod requests;
 mod session;

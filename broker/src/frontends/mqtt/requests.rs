@@ -17,6 +17,7 @@ use ironhub_wire::mqtt::packet::{Delivery, PacketId, QoS};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::renewal::Responses;
 use super::subscriptions::Subscriptions;
 use super::write_buffer::WriteBuffer;
 use crate::clock;
@@ -57,6 +58,10 @@ pub(super) enum Request {
         session: StoredSession,
         ack: SubscriptionAck,
     },
+    /// The request for a certificate, which does not go to the device actor.
+    Renew {
+        responses: Responses,
+    },
     /// No request, only a reply that must keep its place in the order.
     Ack {
         ack: SubscriptionAck,
@@ -82,6 +87,9 @@ enum PendingRequest {
     },
     Ack {
         ack: SubscriptionAck,
+    },
+    Renew {
+        responses: Responses,
     },
     /// Refused before it was sent.
     Refused {
@@ -172,6 +180,12 @@ impl Requests {
                     acknowledge_with(acknowledge, acknowledgement(Some(error.clone()), was_sent));
                     Poll::Ready(())
                 }
+                PendingRequest::Renew { responses } => responses.as_mut().poll(cx).map(|all| {
+                    for (topic, body) in all.iter().filter(|(topic, _)| subscriptions.cover(topic))
+                    {
+                        publish_at_most_once(write_buffer, topic, body.as_bytes());
+                    }
+                }),
                 // MQTT cannot report a lost lock. The message is delivered again.
                 PendingRequest::Settle { reply } => poll_reply(reply, cx).map(drop),
                 PendingRequest::Store { reply, ack } => match poll_reply(reply, cx) {
@@ -252,6 +266,7 @@ fn send_request(request: Request, device: &DeviceSession) -> Result<PendingReque
             Err(HubError::Busy) => Err(Request::Store { session, ack }),
             Err(error) => Ok(PendingRequest::Store { reply: error_reply(error), ack }),
         },
+        Request::Renew { responses } => Ok(PendingRequest::Renew { responses }),
         Request::Ack { ack } => Ok(PendingRequest::Ack { ack }),
     }
 }

@@ -20,6 +20,9 @@ use crate::frontends::http::errors::{HttpError, RouteError};
 /// Paths of the WebSocket endpoints of IoT Hub and Event Hubs. Some clients use the second one for the hub as well.
 const ENDPOINTS: [&str; 2] = ["/$iothub/websocket", "/$servicebus/websocket"];
 
+/// Further paths at which the provisioning clients of C# and Java ask for an upgrade.
+const PROVISIONING_PATHS: [&str; 2] = ["/", "/mqtt"];
+
 /// GUID that the server appends to the key of the client (RFC 6455 1.3).
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
@@ -92,7 +95,7 @@ pub fn answer<B>(request: &Request<B>) -> (Reply, Option<Subprotocol>) {
 fn negotiate<B>(request: &Request<B>) -> Result<(Reply, Subprotocol), Refusal> {
     let headers = request.headers();
     let path = request.uri().path();
-    if !is_endpoint(path) {
+    if !is_endpoint(path) && !PROVISIONING_PATHS.contains(&path) {
         return Err(RouteError::unknown(path).into());
     }
     if request.method() != Method::GET {

@@ -12,6 +12,7 @@ use super::configurations::Configurations;
 use super::disk_share::DiskShares;
 use super::gateway_changes::GatewayChanges;
 use super::lease::FactsLease;
+use super::provisioning::ProvisioningFacts;
 use super::routes::Routes;
 use super::taps::Taps;
 use crate::config::LiveSettings;
@@ -52,6 +53,7 @@ pub(crate) struct NodeFacts {
     pub(crate) routes: ArcSwap<Routes>,
     /// The automatic device configurations. Replaced at each change.
     pub(crate) configurations: ArcSwap<Configurations>,
+    pub(crate) provisioning: ProvisioningFacts,
     /// Changes that may end sessions of devices behind gateways.
     pub(crate) gateways: GatewayChanges,
     /// The devices that somebody watches.
@@ -83,6 +85,7 @@ impl NodeFacts {
             authorities: ArcSwap::from_pointee(authorities),
             routes: ArcSwap::default(),
             configurations: ArcSwap::default(),
+            provisioning: ProvisioningFacts::default(),
             gateways: GatewayChanges::default(),
             taps: Arc::default(),
             verify_chain,

@@ -11,6 +11,7 @@ mod identity_with_twin;
 mod in_flight;
 mod lease;
 mod partition;
+mod provisioning;
 mod recent_activity;
 mod resumes;
 mod routes;

@@ -1,4 +1,6 @@
-//! Documents in the system partition, and the delivery positions of endpoints.
+//! Documents, and the delivery positions of endpoints.
+
+use std::ops::ControlFlow;
 
 use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
@@ -7,7 +9,7 @@ use ironhub_domain::partition::Stream;
 
 use super::SYSTEM;
 use crate::partition::keys;
-use crate::partition::record_source::RecordSource;
+use crate::partition::record_source::{RecordSource, decode};
 
 /// Returns a document of the hub.
 pub fn document(
@@ -15,7 +17,37 @@ pub fn document(
     kind: DocumentKind,
     id: &str,
 ) -> Result<Option<Document>, StorageError> {
-    store.read(&keys::document(SYSTEM, kind, id))
+    document_in(store, SYSTEM, kind, id)
+}
+
+/// Returns a document of any partition.
+pub fn document_in(
+    store: &dyn StateStore,
+    group: GroupId,
+    kind: DocumentKind,
+    id: &str,
+) -> Result<Option<Document>, StorageError> {
+    store.read(&keys::document(group, kind, id))
+}
+
+/// Visits the documents of a kind after the id `after`, in the order of their ids, until `visit` returns `Break`.
+pub fn visit_documents(
+    store: &dyn StateStore,
+    group: GroupId,
+    kind: DocumentKind,
+    after: Option<&str>,
+    mut visit: impl FnMut(Document) -> ControlFlow<()>,
+) -> Result<(), StorageError> {
+    store.try_scan(&keys::documents_after(group, kind, after), |_, value| Ok(visit(decode(value)?)))
+}
+
+/// Returns the number of documents of a partitioned kind in one partition.
+pub fn count_documents(
+    store: &dyn StateStore,
+    group: GroupId,
+    kind: DocumentKind,
+) -> Result<u64, StorageError> {
+    Ok(store.read(&keys::document_count(group, kind))?.unwrap_or(0))
 }
 
 /// Returns all documents of a kind, in the order of their ids. There are at most [`DocumentKind::max`].

@@ -8,6 +8,7 @@ use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::job::Job;
 use ironhub_domain::job::transfer::TransferJob;
 use ironhub_domain::partition::Command;
+use ironhub_domain::provisioning::{DeviceAuthority, Enrollment, LinkedHub, Registration};
 
 use crate::leader::query::Continuation;
 use crate::node::describe_calls;
@@ -33,6 +34,10 @@ fn build_schema() -> Schema {
     schema.add_root::<Job>("body of a job document");
     schema.add_root::<TransferJob>("body of an import or export document");
     schema.add_root::<StoredConfiguration>("body of a configuration document");
+    schema.add_root::<Enrollment>("body of an enrollment or enrollment group document");
+    schema.add_root::<Registration>("body of a registration document");
+    schema.add_root::<LinkedHub>("body of a linked hub document");
+    schema.add_root::<DeviceAuthority>("body of the device authority document");
     schema.add_root::<Continuation>("continuation token");
     schema.add_root::<crate::node::backup::format::BackupEntry>("entry of a backup");
     describe_calls(&mut schema);

@@ -24,6 +24,8 @@ pub enum IothubTopic<'a> {
         status: Option<i32>,
         rid: &'a str,
     },
+    /// `$iothub/credentials/POST/issueCertificate/?$rid={rid}`
+    IssueCertificate { rid: &'a str },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,6 +48,9 @@ fn below_hub(rest: &str) -> Result<IothubTopic<'_>, IothubTopicError> {
     if let Some(rest) = rest.strip_prefix("twin/PATCH/properties/reported/") {
         let Query { rid, version } = query(rest)?;
         return Ok(IothubTopic::TwinPatch { rid, version });
+    }
+    if let Some(rest) = rest.strip_prefix("credentials/POST/issueCertificate/") {
+        return Ok(IothubTopic::IssueCertificate { rid: query(rest)?.rid });
     }
     if let Some(rest) = rest.strip_prefix("methods/res/") {
         let (status, rest) = rest.split_once('/').ok_or(IothubTopicError::NoRequestId)?;
@@ -83,6 +88,11 @@ pub fn twin_response_topic(status: u16, rid: &str, version: Option<u64>) -> Stri
         Some(version) => format!("$iothub/twin/res/{status}/?$rid={rid}&$version={version}"),
         None => format!("$iothub/twin/res/{status}/?$rid={rid}"),
     }
+}
+
+/// `$iothub/credentials/res/{status}/?$rid={rid}`
+pub fn credentials_response_topic(status: u16, rid: &str) -> String {
+    format!("$iothub/credentials/res/{status}/?$rid={rid}")
 }
 
 /// `$iothub/twin/PATCH/properties/desired/?$version={n}`

@@ -133,6 +133,10 @@ fn parse_sdk_filter(filter: &str, device: &str, module: Option<&str>) -> Option<
             "twin/res/#" => Some(Subscription::TwinResponses),
             "twin/PATCH/properties/desired/#" => Some(Subscription::DesiredProperties),
             "methods/POST/#" => Some(Subscription::Methods),
+            // Few devices renew their certificates, and their actor need not know this filter.
+            "credentials/res/#" => {
+                Some(Subscription::Other { filter: filter.into(), topics: TopicSet::default() })
+            }
             _ => parse_method_filter(rest),
         };
     }

@@ -8,5 +8,6 @@ pub mod amqp_value;
 pub mod client_hello;
 pub mod mqtt_packet;
 pub mod property_bag;
+pub mod provisioning;
 pub mod username;
 pub mod websocket_frame;

@@ -28,6 +28,9 @@ pub(in crate::partition) fn put<R: Records + ?Sized>(
     Ok(match check_put(kind, &document.id, existing.as_ref(), mode, count) {
         Ok(()) => {
             records.put_document(kind, &document);
+            if kind.is_partitioned() && existing.is_none() {
+                records.put_document_count(kind, count + 1);
+            }
             Outcome::Document(document)
         }
         Err(refusal) => Outcome::Refused(refusal),
@@ -43,6 +46,10 @@ pub(in crate::partition) fn delete<R: Records + ?Sized>(
     let existing = records.document(kind, id)?;
     Ok(match check_delete(kind, id, existing.as_ref(), if_match) {
         Ok(()) => {
+            if kind.is_partitioned() {
+                let count = records.count_documents(kind)?;
+                records.put_document_count(kind, count.saturating_sub(1));
+            }
             records.delete_document(kind, id);
             Outcome::Deleted
         }

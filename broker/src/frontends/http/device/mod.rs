@@ -28,7 +28,7 @@ pub fn sender(matched: &Matched, is_of_policy: impl Fn() -> bool) -> Option<Iden
     match matched.operation.access {
         Access::Identity | Access::EdgeHub => identity,
         Access::PolicyOrDevice(..) if !is_of_policy() => identity.map(|it| it.device.into()),
-        Access::PolicyOrDevice(..) | Access::Policy(..) | Access::Public => None,
+        Access::PolicyOrDevice(..) | Access::Policy(..) | Access::Public | Access::Enrolled => None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The OpenAPI 3.0 document, generated from the routing table.
 
 mod diagnostics;
+mod provisioning;
 mod schemas;
 #[cfg(test)]
 mod tests;
@@ -101,6 +102,11 @@ fn name_after(segment: &str) -> &'static str {
         "certificates" => "certificateName",
         "policies" | "iothubkeys" | "keys" => "keyName",
         "{}" => "step",
+        "" => "idScope",
+        "enrollments" | "registrations" => "registrationId",
+        "enrollmentgroups" => "enrollmentGroupId",
+        "operations" => "operationId",
+        "linkedhubs" => "hostName",
         "consumergroups" => "groupName",
         "backups" => "backupId",
         "parts" => "part",
@@ -130,8 +136,9 @@ fn describe(id: &str, names: &[&str], operation: &Operation) -> Value {
         }));
     }
     let mut responses = Map::new();
+    let error = if operation.of_provisioning { "ProvisioningError" } else { "Error" };
     for status in ERRORS.iter().chain(errors) {
-        let content = json!({"application/json": {"schema": schemas::reference("Error")}});
+        let content = json!({"application/json": {"schema": schemas::reference(error)}});
         let response =
             json!({"description": "Error; the body contains the reason", "content": content});
         responses.insert(status.to_string(), response);

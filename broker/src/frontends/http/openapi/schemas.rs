@@ -291,6 +291,7 @@ pub(super) fn schemas() -> Map<String, Value> {
     schemas
         .into_iter()
         .chain(super::diagnostics::schemas())
+        .chain(super::provisioning::schemas())
         .map(|(name, schema)| (name.to_owned(), schema))
         .collect()
 }
@@ -316,6 +317,7 @@ fn setting_schema(setting: &Setting) -> Value {
         }
         Rule::Flag => json!({"type": "boolean"}),
         Rule::OneOf(texts) => json!({"type": "string", "enum": texts}),
+        Rule::IdScope => json!({"type": "string", "pattern": "^[0-9][0-9A-Za-z]{0,31}$"}),
         Rule::HostName | Rule::Url | Rule::Text => json!({"type": "string"}),
         Rule::TagPaths | Rule::Names => json!({"type": "array", "items": {"type": "string"}}),
     };

@@ -144,7 +144,7 @@ fn device_id(text: &str) -> Result<DeviceId, HubError> {
 }
 
 /// Reads the query parameter `top`. Larger values are reduced to the maximum.
-pub(super) fn top(query: &str) -> Result<usize, HubError> {
+pub(crate) fn top(query: &str) -> Result<usize, HubError> {
     let Some(value) = query_string::find(query, "top") else { return Ok(DEVICE_LIST_MAX) };
     match value.parse::<u64>() {
         Ok(top) if top > 0 => {

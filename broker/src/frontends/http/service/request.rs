@@ -36,7 +36,7 @@ pub(crate) fn json_reply(body: &Value) -> Reply {
 }
 
 /// A response with status 200 and a body that is already JSON.
-pub(super) fn json_text(body: String) -> Reply {
+pub(crate) fn json_text(body: String) -> Reply {
     let mut reply = Reply::new(Full::new(body.into()));
     reply.headers_mut().insert(CONTENT_TYPE, JSON);
     reply

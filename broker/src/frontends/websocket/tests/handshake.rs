@@ -93,7 +93,7 @@ fn accepts_all_forms_of_both_endpoints() {
         let query = format!("{path}?iothub-no-client-cert=true");
         accepted(&with("/$iothub/websocket", &query), Subprotocol::Mqtt, "mqtt");
     }
-    for path in ["/", "/iothub/websocket", "/$iothub", "/$iothub/websocket/x", "/devices"] {
+    for path in ["/mqtt/x", "/iothub/websocket", "/$iothub", "/$iothub/websocket/x", "/devices"] {
         assert!(!is_endpoint(path), "{path}");
         refused(&with("/$iothub/websocket", path), 404);
     }

@@ -82,7 +82,17 @@ pub(crate) fn verify_credentials(
         Authentication::Sas(keys) => keys,
         Authentication::None => &SymmetricKeys::default(),
         Authentication::SelfSigned(thumbprints) => {
-            return verify_thumbprint(identity, thumbprints, certificate(credentials)?);
+            let certificate = certificate(credentials)?;
+            let login = verify_thumbprint(identity, thumbprints, certificate)?;
+            // Other certificates with a registered thumbprint never expire, as in Azure IoT Hub.
+            let expiry = facts.provisioning.find_expiry(certificate);
+            return match expiry.filter(|expiry| *expiry < now) {
+                Some(expiry) => Err(HubError::Unauthorized(format!(
+                    "the client certificate expired at {}",
+                    expiry.iso8601()
+                ))),
+                None => Ok(login),
+            };
         }
         Authentication::CertificateAuthority => {
             return verify_authority(facts, identity, certificate(credentials)?, now);

@@ -98,6 +98,8 @@ impl Records for Memory {
     fn count_documents(&self, kind: DocumentKind) -> Result<usize, Infallible> {
         Ok(self.documents.keys().filter(|(of, _)| *of == kind).count())
     }
+    fn put_document_count(&mut self, _: DocumentKind, _: usize) {}
+
     fn put_document(&mut self, kind: DocumentKind, document: &Document) {
         self.documents.insert((kind, document.id.clone()), document.clone());
     }

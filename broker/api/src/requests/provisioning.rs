@@ -1,0 +1,134 @@
+//! Requests about enrollments, registrations and linked hubs. The records with one registration id are in the partition of a
+//! device with that id in lower case.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ironhub_domain::auth::PeerCertificate;
+use ironhub_domain::device_log::Client;
+use ironhub_domain::ids::DeviceId;
+use ironhub_domain::provisioning::device_api::DeviceAction;
+use ironhub_domain::provisioning::{
+    Enrollment, EnrollmentId, EnrollmentKind, LinkedHub, Refusal, Registration, RegistrationId,
+};
+use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::time::UnixMs;
+
+use crate::Place;
+use crate::views::Credentials;
+
+/// An enrollment, and the registration that an individual one has.
+#[derive(Clone, Debug)]
+pub struct EnrollmentView {
+    /// With its keys.
+    pub enrollment: Enrollment,
+    /// `None` for groups.
+    pub registration: Option<Registration>,
+}
+
+message!(EnrollmentView { 1 enrollment, 2 registration });
+
+/// An entry in the log of registrations.
+#[derive(Clone, Debug)]
+pub struct RegistrationAttempt {
+    /// The time of the response.
+    pub time: UnixMs,
+    /// `None` if the device sent an invalid id.
+    pub id: Option<RegistrationId>,
+    /// The connection of the device.
+    pub client: Option<Client>,
+    /// A description of the assignment or the certificate, or the refusal.
+    pub result: Result<String, Refusal>,
+}
+
+message!(RegistrationAttempt { 1 time, 2 id, 3 client, 4 result });
+
+/// The numbers of records, from the replicas of one node.
+#[derive(Clone, Copy, Debug)]
+pub struct ProvisioningCounts {
+    /// Individual enrollments.
+    pub enrollments: u64,
+    /// Enrollment groups.
+    pub groups: u64,
+    /// Registrations.
+    pub registrations: u64,
+}
+
+message!(ProvisioningCounts { 1 enrollments, 2 groups, 3 registrations });
+
+request! {
+    /// Authenticates a device with the enrollments, and executes its request. Returns the id of the operation, and the
+    /// registration state for the device.
+    200 AnswerDevice {
+        1 id_scope: String,
+        2 id: RegistrationId,
+        3 credentials: Credentials,
+        4 action: DeviceAction,
+    } -> Result<(String, serde_json::Value), Refusal>, Repeatable at |it| Place::Device(it.id.key());
+
+    /// Issues the next certificate of a connected device. Returns the chain in DER, with the device's certificate first.
+    201 RenewCertificate {
+        /// The common name of `certificate`.
+        1 id: RegistrationId,
+        2 device: DeviceId,
+        /// The certificate of the connection.
+        3 certificate: Arc<PeerCertificate>,
+        /// The request of the device.
+        4 body: Bytes,
+    } -> Result<Vec<Bytes>, Refusal>, Repeatable at |it| Place::Device(it.id.key());
+
+    /// Reads an enrollment or a group.
+    202 GetEnrollment { 1 id: EnrollmentId } -> EnrollmentView, Read at |it| place_of(&it.id);
+
+    /// Creates or replaces an enrollment or a group, as [`Enrollment::complete`] describes.
+    203 PutEnrollment { 1 enrollment: Enrollment, 2 mode: PutMode } -> EnrollmentView,
+        Change at |it| place_of(&it.enrollment.id);
+
+    /// Deletes an enrollment or a group. Its registrations and their identities stay.
+    204 DeleteEnrollment { 1 id: EnrollmentId, 2 if_match: IfMatch } -> (), Change at |it| place_of(&it.id);
+
+    /// Lists up to `max` enrollments of a partition, and returns the key after which more may follow.
+    205 ListEnrollments {
+        /// `None` lists the groups.
+        1 partition: Option<u32>,
+        2 after: Option<String>,
+        3 max: usize,
+    } -> (Vec<EnrollmentView>, Option<String>), Read at |it| it.partition.map_or(Place::Hub, Place::Partition);
+
+    /// Reads a registration.
+    206 GetRegistration { 1 id: RegistrationId } -> Registration, Read at |it| Place::Device(it.id.key());
+
+    /// Deletes a registration. Its identity stays.
+    207 DeleteRegistration { 1 id: RegistrationId, 2 if_match: IfMatch } -> (), Change at |it| Place::Device(it.id.key());
+
+    /// Like [`ListEnrollments`], for all registrations or those of a group. A page can be empty although more follow.
+    208 ListRegistrations { 1 partition: u32, 2 group: Option<RegistrationId>, 3 after: Option<String>, 4 max: usize }
+        -> (Vec<Registration>, Option<String>), Read at |it| Place::Partition(it.partition);
+
+    /// Revokes the issued certificate with this serial number, or all, and closes the connections that use them.
+    209 RevokeCertificates { 1 id: RegistrationId, 2 serial: Option<String> } -> Registration,
+        Repeatable at |it| Place::Device(it.id.key());
+
+    /// Links a hub, after it has accepted a request with the key.
+    210 PutLinkedHub { 1 hub: LinkedHub } -> (), Change at |_| Place::Hub;
+
+    /// Deletes the link to a hub.
+    211 DeleteLinkedHub { 1 host: String } -> (), Change at |_| Place::Hub;
+
+    /// Returns the certificate of the authority for devices in DER. The first request creates the authority.
+    212 GetDeviceAuthority {} -> Bytes, Repeatable at |_| Place::Hub;
+
+    /// Counts the records of provisioning.
+    213 CountProvisioning {} -> ProvisioningCounts, Read at |_| Place::Here;
+
+    /// Returns the newest `max` entries of a node's log of registrations, or those with one id.
+    214 ListAttempts { 1 node: u64, 2 id: Option<RegistrationId>, 3 max: usize } -> Vec<RegistrationAttempt>,
+        Repeatable at |it| Place::Node(it.node);
+}
+
+fn place_of(id: &EnrollmentId) -> Place<'_> {
+    match id.kind {
+        EnrollmentKind::Individual => Place::Device(id.name.key()),
+        EnrollmentKind::Group => Place::Hub,
+    }
+}

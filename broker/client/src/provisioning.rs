@@ -1,0 +1,173 @@
+//! Enrollments, registrations and linked hubs (docs/PROVISIONING.md).
+
+use hyper::Method;
+use serde_json::{Value, json};
+
+use super::percent::encode;
+use super::rest::{Call, header_text};
+use super::{ClientError, RestClient};
+
+/// A kind of record of the provisioning service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Collection {
+    /// Individual enrollments.
+    Enrollments,
+    /// Enrollment groups.
+    Groups,
+    /// Registration states.
+    Registrations,
+}
+
+impl Collection {
+    /// The first segment of its paths, and the member with the items of a bulk request.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Enrollments => "enrollments",
+            Self::Groups => "enrollmentGroups",
+            Self::Registrations => "registrations",
+        }
+    }
+
+    fn path(self, id: &str) -> String {
+        format!("/{}/{}", self.name(), encode(id))
+    }
+}
+
+impl RestClient {
+    /// Returns the ID scope, the host name, and the numbers of enrollments and registrations.
+    pub async fn provisioning(&self) -> Result<Value, ClientError> {
+        self.fetch(Call::new(Method::GET, "/provisioning")).await
+    }
+
+    /// Returns the newest `top` registration attempts of all nodes, or those with one registration id.
+    pub async fn provisioning_log(
+        &self,
+        id: Option<&str>,
+        top: usize,
+    ) -> Result<Value, ClientError> {
+        let id = id.map(|id| format!("&registrationId={}", encode(id))).unwrap_or_default();
+        self.fetch(Call::new(Method::GET, format!("/provisioning/log?top={top}{id}"))).await
+    }
+
+    /// Returns a record without its keys.
+    pub async fn provisioning_record(
+        &self,
+        collection: Collection,
+        id: &str,
+    ) -> Result<Value, ClientError> {
+        self.fetch(Call::new(Method::GET, collection.path(id))).await
+    }
+
+    /// Returns a page of records, and the token of the next one. `group` selects the registrations of one group.
+    pub async fn provisioning_page(
+        &self,
+        collection: Collection,
+        group: Option<&str>,
+        continuation: Option<&str>,
+    ) -> Result<(Vec<Value>, Option<String>), ClientError> {
+        let path =
+            group.map_or_else(|| format!("/{}", collection.name()), |it| collection.path(it));
+        let mut call =
+            Call::new(Method::POST, path + "/query").header("x-ms-max-item-count", "1000");
+        if let Some(token) = continuation {
+            call = call.header("x-ms-continuation", token);
+        }
+        let response = self.call(call).await?;
+        Ok((self.to_list(response.json)?, header_text(&response.headers, "x-ms-continuation")))
+    }
+
+    /// Deletes a record, with any ETag.
+    pub async fn delete_provisioning_record(
+        &self,
+        collection: Collection,
+        id: &str,
+    ) -> Result<(), ClientError> {
+        self.fetch(Call::new(Method::DELETE, collection.path(id))).await.map(drop)
+    }
+
+    /// Returns the attestation of an enrollment or group, with its keys.
+    pub async fn attestation(
+        &self,
+        collection: Collection,
+        id: &str,
+    ) -> Result<Value, ClientError> {
+        self.fetch(Call::new(Method::POST, collection.path(id) + "/attestationmechanism")).await
+    }
+
+    /// Replaces an enrollment or group if it still has the ETag in `record`. Returns it with its keys.
+    pub async fn update_enrollment(
+        &self,
+        collection: Collection,
+        id: &str,
+        record: &Value,
+    ) -> Result<Value, ClientError> {
+        let call = Call::new(Method::PUT, collection.path(id)).if_match(record["etag"].as_str());
+        self.fetch(call.json(record)).await
+    }
+
+    /// Changes up to 100 enrollments or groups in a `mode` such as `create`. Returns the errors of single records.
+    pub async fn change_enrollments(
+        &self,
+        collection: Collection,
+        mode: &str,
+        records: &[Value],
+    ) -> Result<Vec<Value>, ClientError> {
+        let body = json!({ "mode": mode, collection.name(): records });
+        let call = Call::new(Method::POST, format!("/{}", collection.name())).json(&body);
+        self.to_list(self.fetch(call).await?["errors"].take())
+    }
+
+    /// Revokes the certificate with this serial number, or all certificates of a registration. Returns its state.
+    pub async fn revoke_certificates(
+        &self,
+        id: &str,
+        serial: Option<&str>,
+    ) -> Result<Value, ClientError> {
+        let query = serial.map(|it| format!("?serialNumber={}", encode(it))).unwrap_or_default();
+        let path = format!("{}/revoke{query}", Collection::Registrations.path(id));
+        self.fetch(Call::new(Method::POST, path)).await
+    }
+
+    /// Returns the certificate of the authority that issues device certificates, in PEM.
+    pub async fn device_authority(&self) -> Result<String, ClientError> {
+        let json = self.fetch(Call::new(Method::GET, "/provisioning/authority")).await?;
+        let pem = json["certificate"].as_str().map(str::to_owned);
+        pem.ok_or_else(|| self.bad_reply("the certificate is missing"))
+    }
+
+    /// Lists the linked hubs, without their keys.
+    pub async fn linked_hubs(&self) -> Result<Vec<Value>, ClientError> {
+        self.to_list(self.fetch(Call::new(Method::GET, "/provisioning/linkedHubs")).await?)
+    }
+
+    /// Links a hub, or replaces its link.
+    pub async fn link_hub(
+        &self,
+        host: &str,
+        connection_string: &str,
+        weight: u32,
+    ) -> Result<(), ClientError> {
+        let body = json!({ "connectionString": connection_string, "weight": weight });
+        self.fetch(Call::new(Method::PUT, link_path(host)).json(&body)).await.map(drop)
+    }
+
+    /// Deletes the link to a hub.
+    pub async fn unlink_hub(&self, host: &str) -> Result<(), ClientError> {
+        self.fetch(Call::new(Method::DELETE, link_path(host))).await.map(drop)
+    }
+
+    async fn fetch(&self, call: Call) -> Result<Value, ClientError> {
+        Ok(self.call(call).await?.json)
+    }
+
+    fn to_list(&self, json: Value) -> Result<Vec<Value>, ClientError> {
+        match json {
+            Value::Array(items) => Ok(items),
+            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
+        }
+    }
+}
+
+fn link_path(host: &str) -> String {
+    format!("/provisioning/linkedHubs/{}", encode(host))
+}

@@ -1,0 +1,24 @@
+//! The settings of device provisioning (docs/PROVISIONING.md).
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProvisioningSettings {
+    /// The text with which devices name the provisioning service. It is not a secret.
+    pub id_scope: String,
+    /// The limit of each node, for the registrations in the partitions that it leads.
+    pub registrations_per_second: u32,
+    /// The number of registrations from which on new devices are refused.
+    pub registrations_max: u64,
+    /// The validity of issued certificates.
+    pub certificate_hours: u64,
+}
+
+impl Default for ProvisioningSettings {
+    fn default() -> Self {
+        Self {
+            id_scope: "0ne00000000".into(),
+            registrations_per_second: 200,
+            registrations_max: 1_000_000,
+            certificate_hours: 90 * 24,
+        }
+    }
+}

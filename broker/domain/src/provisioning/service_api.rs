@@ -1,0 +1,148 @@
+//! The requests of services: enrollments, bulk operations, queries and registration states.
+
+use serde_json::{Value, json};
+
+use super::enrollment_json::read_id;
+use super::field::{Field, parse};
+use super::{
+    CertificateParser, CertificateStatus, ENROLLMENT_BYTES_MAX, Enrollment, EnrollmentId,
+    EnrollmentKind, Hubs, MESSAGE_BYTES_MAX, Registration,
+};
+use crate::error::{HubError, check_size, invalid, refuse, truncate};
+use crate::limits::{BULK_ITEMS_MAX, DEVICE_ID_CHARS_MAX};
+use crate::registry::{IfMatch, PutMode};
+use crate::time::UnixMs;
+
+/// The maximum size of a bulk request.
+pub const BULK_BYTES_MAX: usize = 1024 * 1024;
+
+/// Reads the body of `PUT /enrollments/{id}` or `PUT /enrollmentGroups/{id}`.
+pub fn read_enrollment(
+    kind: EnrollmentKind,
+    id: &str,
+    body: &[u8],
+    parse_certificate: CertificateParser,
+) -> Result<Enrollment, HubError> {
+    Enrollment::from_json(kind, Some(id), &parse(body, ENROLLMENT_BYTES_MAX)?, parse_certificate)
+}
+
+/// The change of one item of a bulk request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum EnrollmentChange {
+    Put(Box<Enrollment>, PutMode),
+    Delete(EnrollmentId),
+}
+
+/// An item of a bulk request: its id as the client wrote it, and its change or the reason why it is invalid.
+pub type BulkItem = (String, Result<EnrollmentChange, HubError>);
+
+#[derive(Clone, Copy)]
+enum BulkMode {
+    Create,
+    Update,
+    UpdateIfMatch,
+    CreateOrUpdate,
+    Delete,
+}
+
+/// Reads a bulk request. Azure accepts only 10 items, and does not have `createOrUpdate`.
+pub fn read_bulk(
+    kind: EnrollmentKind,
+    body: &[u8],
+    parse_certificate: CertificateParser,
+) -> Result<Vec<BulkItem>, HubError> {
+    let json = parse(body, BULK_BYTES_MAX)?;
+    let root = Field::root(&json);
+    let mode = root.get("mode")?.one_of(&[
+        ("create", BulkMode::Create),
+        ("update", BulkMode::Update),
+        ("updateIfMatchETag", BulkMode::UpdateIfMatch),
+        ("createOrUpdate", BulkMode::CreateOrUpdate),
+        ("delete", BulkMode::Delete),
+    ])?;
+    let mode = mode.ok_or_else(|| invalid("mode is required"))?;
+    let is_group = kind == EnrollmentKind::Group;
+    let member = root.get(if is_group { "enrollmentGroups" } else { "enrollments" })?;
+    let items = member.list()?;
+    if !(1..=BULK_ITEMS_MAX).contains(&items.len()) {
+        return Err(member.error(&format!("an array of 1 to {BULK_ITEMS_MAX} items")));
+    }
+    let items = items.iter().map(|item| {
+        let id = Field::root(item).get(kind.id_member()).and_then(Field::text);
+        let id = truncate(id.ok().flatten().unwrap_or_default(), DEVICE_ID_CHARS_MAX);
+        (id, read_item(kind, mode, item, parse_certificate))
+    });
+    Ok(items.collect())
+}
+
+fn read_item(
+    kind: EnrollmentKind,
+    mode: BulkMode,
+    item: &Value,
+    parse_certificate: CertificateParser,
+) -> Result<EnrollmentChange, HubError> {
+    check_size(item.to_string().len(), ENROLLMENT_BYTES_MAX)?;
+    let root = Field::root(item);
+    let mode = match mode {
+        BulkMode::Create => PutMode::Create,
+        BulkMode::Update => PutMode::Update(IfMatch::Any),
+        BulkMode::UpdateIfMatch => {
+            PutMode::Update(IfMatch::parse(root.get("etag")?.required_text()?))
+        }
+        BulkMode::CreateOrUpdate => PutMode::CreateOrUpdate(IfMatch::Any),
+        BulkMode::Delete => return read_id(kind, None, root).map(EnrollmentChange::Delete),
+    };
+    let enrollment = Enrollment::from_json(kind, None, item, parse_certificate)?;
+    Ok(EnrollmentChange::Put(Box::new(enrollment), mode))
+}
+
+/// The response to a bulk request, from the ids and errors of the items that failed.
+pub fn bulk_json(kind: EnrollmentKind, errors: &[(String, HubError)]) -> Value {
+    let errors = errors.iter().map(|(id, error)| {
+        json!({
+            kind.id_member(): id,
+            "errorCode": error.code().number,
+            "errorStatus": error.client_message(),
+        })
+    });
+    json!({ "isSuccessful": errors.len() == 0, "errors": errors.collect::<Vec<_>>() })
+}
+
+/// Checks that a query selects everything. Azure documents no other queries.
+pub fn check_query(body: &[u8]) -> Result<(), HubError> {
+    let json = parse(body, MESSAGE_BYTES_MAX)?;
+    let query = Field::root(&json).get("query")?.text()?.unwrap_or("*").to_ascii_lowercase();
+    match query.split_whitespace().collect::<Vec<_>>()[..] {
+        ["*"] | ["select", "*"] | ["select", "*", "from", _] => Ok(()),
+        _ => refuse("the query must be SELECT *; conditions are not supported"),
+    }
+}
+
+impl Registration {
+    /// The state for services, with the group and the issued certificates, which Azure does not show.
+    pub fn service_json(&self, hubs: Hubs<'_>, now: UnixMs) -> Value {
+        let mut state = self.state_json(hubs);
+        if let Some(group) = self.enrollment.group() {
+            state["enrollmentGroupId"] = group.into();
+        }
+        let certificates = self.certificates.iter().map(|certificate| {
+            let status = match certificate.status {
+                CertificateStatus::Active if certificate.expires < now => "expired",
+                CertificateStatus::Active => "active",
+                CertificateStatus::Replaced => "replaced",
+                CertificateStatus::Revoked => "revoked",
+            };
+            json!({
+                "serialNumber": certificate.serial,
+                "sha256Thumbprint": certificate.sha256,
+                "issuedDateTimeUtc": certificate.issued.iso8601(),
+                "notAfterUtc": certificate.expires.iso8601(),
+                "status": status,
+            })
+        });
+        if !self.certificates.is_empty() {
+            state["issuedCertificates"] = certificates.collect();
+        }
+        state
+    }
+}

@@ -1,0 +1,237 @@
+//! `/enrollments` and `/enrollmentGroups`. The keys of an enrollment create devices, so reading them needs RegistryWrite.
+
+use futures_util::future::join_all;
+use ironhub_api::requests::provisioning::{
+    DeleteEnrollment, EnrollmentView, GetEnrollment, ListEnrollments, PutEnrollment,
+};
+use ironhub_domain::HubError;
+use ironhub_domain::provisioning::EnrollmentKind::{self, Group, Individual};
+use ironhub_domain::provisioning::service_api::{
+    BULK_BYTES_MAX, EnrollmentChange, bulk_json, read_bulk, read_enrollment,
+};
+use ironhub_domain::provisioning::{
+    ENROLLMENT_BYTES_MAX, EnrolledCertificate, EnrollmentId, RegistrationId, Secrets,
+};
+use ironhub_domain::registry::{IfMatch, PutMode};
+use serde_json::Value;
+
+use super::pages::{self, Slice};
+use super::registrations::state_json;
+use crate::frontends::http::body::read_large;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Call, Content, DONE, Json, List, OBJECT, Operation, Path, Policy, READ, READ_WRITE, Subject,
+};
+use crate::frontends::http::service::request::{if_match, json_reply, no_content};
+use crate::net::x509::parse_enrolled;
+use crate::router::Router;
+
+const ENROLLMENT: &[(u16, Content)] = &[(200, Json("Enrollment"))];
+
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new(
+        "POST",
+        &["enrollments/query"],
+        "query_enrollments",
+        Policy(READ, Path("enrollments")),
+        |it| Box::pin(query(Individual, it)),
+    )
+    .doc("List enrollments, page by page", &[(200, List("Object"))])
+    .of_provisioning(),
+    Operation::new(
+        "POST",
+        &["enrollments"],
+        "change_enrollments",
+        Policy(READ_WRITE, Path("enrollments")),
+        |it| Box::pin(bulk(Individual, it)),
+    )
+    .doc("Create, update or delete up to 100 enrollments", OBJECT)
+    .body(Json("EnrollmentChanges"))
+    .changes(Subject::Device)
+    .of_provisioning(),
+    Operation::new(
+        "GET",
+        &["enrollments/{}"],
+        "get_enrollment",
+        Policy(READ, Path("enrollments")),
+        |it| Box::pin(get(Individual, it)),
+    )
+    .doc("Get an enrollment, without its keys", ENROLLMENT)
+    .of_provisioning(),
+    Operation::new(
+        "PUT",
+        &["enrollments/{}"],
+        "put_enrollment",
+        Policy(READ_WRITE, Path("enrollments")),
+        |it| Box::pin(put(Individual, it)),
+    )
+    .doc("Create or replace an enrollment", ENROLLMENT)
+    .body(Json("Enrollment"))
+    .conditional()
+    .changes(Subject::Device)
+    .of_provisioning(),
+    Operation::new(
+        "DELETE",
+        &["enrollments/{}"],
+        "delete_enrollment",
+        Policy(READ_WRITE, Path("enrollments")),
+        |it| Box::pin(delete(Individual, it)),
+    )
+    .doc("Delete an enrollment; its devices stay", DONE)
+    .conditional()
+    .changes(Subject::Device)
+    .of_provisioning(),
+    Operation::new(
+        "POST",
+        &["enrollments/{}/attestationmechanism"],
+        "get_enrollment_keys",
+        Policy(READ_WRITE, Path("enrollments")),
+        |it| Box::pin(attestation(Individual, it)),
+    )
+    .doc("Get the attestation of an enrollment, with its keys", OBJECT)
+    .of_provisioning(),
+    Operation::new(
+        "POST",
+        &["enrollmentGroups/query"],
+        "query_enrollment_groups",
+        Policy(READ, Path("enrollmentGroups")),
+        |it| Box::pin(query(Group, it)),
+    )
+    .doc("List enrollment groups, page by page", &[(200, List("Object"))])
+    .of_provisioning(),
+    Operation::new(
+        "POST",
+        &["enrollmentGroups"],
+        "change_enrollment_groups",
+        Policy(READ_WRITE, Path("enrollmentGroups")),
+        |it| Box::pin(bulk(Group, it)),
+    )
+    .doc("Create, update or delete up to 100 enrollment groups", OBJECT)
+    .body(Json("EnrollmentChanges"))
+    .changes(Subject::Hub)
+    .of_provisioning(),
+    Operation::new(
+        "GET",
+        &["enrollmentGroups/{}"],
+        "get_enrollment_group",
+        Policy(READ, Path("enrollmentGroups")),
+        |it| Box::pin(get(Group, it)),
+    )
+    .doc("Get an enrollment group, without its keys", ENROLLMENT)
+    .of_provisioning(),
+    Operation::new(
+        "PUT",
+        &["enrollmentGroups/{}"],
+        "put_enrollment_group",
+        Policy(READ_WRITE, Path("enrollmentGroups")),
+        |it| Box::pin(put(Group, it)),
+    )
+    .doc("Create or replace an enrollment group", ENROLLMENT)
+    .body(Json("Enrollment"))
+    .conditional()
+    .changes(Subject::Hub)
+    .of_provisioning(),
+    Operation::new(
+        "DELETE",
+        &["enrollmentGroups/{}"],
+        "delete_enrollment_group",
+        Policy(READ_WRITE, Path("enrollmentGroups")),
+        |it| Box::pin(delete(Group, it)),
+    )
+    .doc("Delete an enrollment group; its devices stay", DONE)
+    .conditional()
+    .changes(Subject::Hub)
+    .of_provisioning(),
+    Operation::new(
+        "POST",
+        &["enrollmentGroups/{}/attestationmechanism"],
+        "get_enrollment_group_keys",
+        Policy(READ_WRITE, Path("enrollmentGroups")),
+        |it| Box::pin(attestation(Group, it)),
+    )
+    .doc("Get the attestation of an enrollment group, with its keys", OBJECT)
+    .of_provisioning(),
+];
+
+async fn query(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let (item_type, partitions) = match kind {
+        Individual => ("Enrollment", router.partitions()),
+        Group => ("EnrollmentGroup", 1),
+    };
+    pages::answer(call, item_type, partitions, |Slice { partition, after, max }| async move {
+        let partition = (kind == Individual).then_some(partition);
+        let (views, last) = router.call(ListEnrollments { partition, after, max }).await?;
+        Ok((views.iter().map(|view| to_json(view, Secrets::Omit, router)).collect(), last))
+    })
+    .await
+}
+
+async fn bulk(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let body = read_large(call.body, BULK_BYTES_MAX, call.head.extensions.get()).await?;
+    let changes = read_bulk(kind, &body, parse_certificate)?.into_iter();
+    let results = changes.map(|(id, change)| async move {
+        let result = match change {
+            Ok(EnrollmentChange::Put(enrollment, mode)) => {
+                router.call(PutEnrollment { enrollment: *enrollment, mode }).await.map(drop)
+            }
+            Ok(EnrollmentChange::Delete(id)) => {
+                router.call(DeleteEnrollment { id, if_match: IfMatch::Any }).await
+            }
+            Err(error) => Err(error),
+        };
+        result.err().map(|error| (id, error))
+    });
+    let errors: Vec<_> =
+        join_all(results.collect::<Vec<_>>()).await.into_iter().flatten().collect();
+    Ok(json_reply(&bulk_json(kind, &errors)))
+}
+
+async fn get(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let view = router.call(GetEnrollment { id: read_id(kind, call.id())? }).await?;
+    Ok(json_reply(&to_json(&view, Secrets::Omit, router)))
+}
+
+async fn put(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = call.id();
+    let router = &call.context.router;
+    let mode = match if_match(&call.head.headers)? {
+        Some(IfMatch::Tags(tags)) if !tags.is_empty() => PutMode::Update(IfMatch::Tags(tags)),
+        _ => PutMode::CreateOrUpdate(IfMatch::Any),
+    };
+    let body = read_large(call.body, ENROLLMENT_BYTES_MAX, call.head.extensions.get()).await?;
+    let enrollment = read_enrollment(kind, id, &body, parse_certificate)?;
+    let view = router.call(PutEnrollment { enrollment, mode }).await?;
+    Ok(json_reply(&to_json(&view, Secrets::Include, router)))
+}
+
+async fn delete(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = read_id(kind, call.id())?;
+    let if_match = if_match(&call.head.headers)?.unwrap_or(IfMatch::Any);
+    call.context.router.call(DeleteEnrollment { id, if_match }).await?;
+    Ok(no_content())
+}
+
+async fn attestation(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = read_id(kind, call.id())?;
+    let view = call.context.router.call(GetEnrollment { id }).await?;
+    Ok(json_reply(&view.enrollment.attestation_json(Secrets::Include)))
+}
+
+fn read_id(kind: EnrollmentKind, text: &str) -> Result<EnrollmentId, HubError> {
+    Ok(EnrollmentId { kind, name: RegistrationId::new(text)? })
+}
+
+fn parse_certificate(text: &str) -> Result<EnrolledCertificate, HubError> {
+    parse_enrolled(text).map_err(|error| HubError::InvalidArgument(error.to_string()))
+}
+
+fn to_json(view: &EnrollmentView, secrets: Secrets, router: &Router) -> Value {
+    let mut json = view.enrollment.to_json(secrets);
+    if let Some(registration) = &view.registration {
+        json["registrationState"] = state_json(registration, router);
+    }
+    json
+}

@@ -1,0 +1,145 @@
+//! `/provisioning`: the ID scope, the log of registrations, linked hubs, and the authority for devices. [choice: Azure has
+//! these in its management API, or not at all]
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use ironhub_api::requests::provisioning::{
+    CountProvisioning, DeleteLinkedHub, GetDeviceAuthority, PutLinkedHub, RegistrationAttempt,
+};
+use ironhub_domain::HubError;
+use ironhub_domain::provisioning::linked_hub::read_link;
+use ironhub_domain::provisioning::{LinkedHub, RegistrationId};
+use serde_json::{Value, json};
+
+use crate::client::ServiceConnectionString;
+use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, Call, DONE, Json, List, OBJECT, OWNER, Operation, Path, Policy, READ, Subject,
+};
+use crate::frontends::http::service::devices::top;
+use crate::frontends::http::service::request::{json_reply, no_content, parameter};
+
+const READER: Access = Policy(READ, Path("provisioning"));
+const ADMINISTRATOR: Access = Policy(OWNER, Path("provisioning"));
+
+/// The bytes in a line of PEM, which has 64 characters (RFC 7468 2).
+const PEM_LINE_BYTES: usize = 48;
+
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", &["provisioning"], "get_provisioning", READER, |it| Box::pin(status(it)))
+        .doc("Get the ID scope, and the numbers of enrollments and registrations", OBJECT)
+        .of_provisioning(),
+    Operation::new("GET", &["provisioning/log"], "get_provisioning_log", READER, |it| {
+        Box::pin(log(it))
+    })
+    .doc("List the newest registration attempts, with the reasons of refusals", OBJECT)
+    .query(&[("registrationId", "Text"), ("top", "Top")])
+    .of_provisioning(),
+    Operation::new("GET", &["provisioning/authority"], "get_device_authority", READER, |it| {
+        Box::pin(authority(it))
+    })
+    .doc("Get the certificate of the authority that issues device certificates", OBJECT)
+    .of_provisioning(),
+    Operation::new("GET", &["provisioning/linkedHubs"], "list_linked_hubs", ADMINISTRATOR, |it| {
+        Box::pin(list_links(it))
+    })
+    .doc("List the linked hubs", &[(200, List("Object"))])
+    .of_provisioning(),
+    Operation::new("PUT", &["provisioning/linkedHubs/{}"], "put_linked_hub", ADMINISTRATOR, |it| {
+        Box::pin(link(it))
+    })
+    .doc("Link a hub to which devices can be assigned", OBJECT)
+    .body(Json("LinkedHub"))
+    .changes(Subject::Hub)
+    .of_provisioning(),
+    Operation::new(
+        "DELETE",
+        &["provisioning/linkedHubs/{}"],
+        "delete_linked_hub",
+        ADMINISTRATOR,
+        |it| Box::pin(unlink(it)),
+    )
+    .doc("Delete the link to a hub; its devices stay there", DONE)
+    .changes(Subject::Hub)
+    .of_provisioning(),
+];
+
+async fn status(call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let counts = router.call(CountProvisioning {}).await?;
+    let linked = router.leader().linked_hubs();
+    Ok(json_reply(&json!({
+        "idScope": router.live_settings().load().provisioning.id_scope,
+        "hostName": router.leader().hubs(&[]).own,
+        "enrollments": counts.enrollments,
+        "enrollmentGroups": counts.groups,
+        "registrations": counts.registrations,
+        "linkedHubs": linked.iter().map(|hub| &hub.host).collect::<Vec<_>>(),
+    })))
+}
+
+async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
+    let max = top(call.head.uri.query().unwrap_or_default())?;
+    let id =
+        parameter(call.head, "registrationId").map(|id| RegistrationId::new(&id)).transpose()?;
+    let (attempts, missing) = call.context.router.list_attempts(id, max).await;
+    let entries: Vec<Value> = attempts.iter().map(|(node, it)| attempt_json(*node, it)).collect();
+    Ok(json_reply(&json!({ "entries": entries, "missingNodes": missing })))
+}
+
+fn attempt_json(node: u64, attempt: &RegistrationAttempt) -> Value {
+    let RegistrationAttempt { time, id, client, result } = attempt;
+    let (label, message, fix) = match result {
+        Ok(text) => ("assigned", text, None),
+        Err(refusal) => (refusal.cause.label(), &refusal.detail, Some(refusal.cause.fix())),
+    };
+    json!({
+        "time": time.iso8601(),
+        "node": node,
+        "registrationId": id.as_ref().map(RegistrationId::as_str),
+        "result": label,
+        "problem": result.is_err(),
+        "message": message,
+        "fix": fix,
+        "address": client.map(|client| client.address.ip().to_canonical().to_string()),
+        "protocol": client.map(|client| client.protocol.label()),
+    })
+}
+
+async fn authority(call: Call<'_>) -> Result<Reply, HttpError> {
+    let der = call.context.router.call(GetDeviceAuthority {}).await?;
+    let lines: Vec<String> =
+        der.chunks(PEM_LINE_BYTES).map(|it| BASE64_STANDARD.encode(it)).collect();
+    let pem =
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"));
+    Ok(json_reply(&json!({ "certificate": pem })))
+}
+
+async fn list_links(call: Call<'_>) -> Result<Reply, HttpError> {
+    let linked = call.context.router.leader().linked_hubs();
+    Ok(json_reply(&linked.iter().map(LinkedHub::to_json).collect()))
+}
+
+async fn link(call: Call<'_>) -> Result<Reply, HttpError> {
+    let name = call.id();
+    let (text, weight) = read_link(&body::read(call.body, JSON_BODY_BYTES_MAX).await?)?;
+    let ServiceConnectionString { host, port, policy, key } = ServiceConnectionString::parse(&text)
+        .map_err(|error| HubError::InvalidArgument(error.to_string()))?;
+    let is_host = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    if !is_host || !host.eq_ignore_ascii_case(name) {
+        let why = "HostName must be a host name, and the one in the path";
+        return Err(HubError::InvalidArgument(why.into()).into());
+    }
+    let host = host.to_ascii_lowercase();
+    let hub = LinkedHub { host, port: port.map(u32::from), policy, key, weight };
+    let json = hub.to_json();
+    call.context.router.call(PutLinkedHub { hub }).await?;
+    Ok(json_reply(&json))
+}
+
+async fn unlink(call: Call<'_>) -> Result<Reply, HttpError> {
+    let host = call.id().to_ascii_lowercase();
+    call.context.router.call(DeleteLinkedHub { host }).await?;
+    Ok(no_content())
+}

@@ -1,0 +1,97 @@
+//! `/registrations`: the states of registered devices, and the revocation of their certificates.
+
+use ironhub_api::requests::provisioning::{
+    DeleteRegistration, GetRegistration, ListRegistrations, RevokeCertificates,
+};
+use ironhub_domain::provisioning::{Registration, RegistrationId};
+use ironhub_domain::registry::IfMatch;
+use serde_json::Value;
+
+use super::pages::{self, Slice};
+use crate::clock;
+use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::operation::{
+    Access, Call, Content, DONE, Json, List, Operation, Path, Policy, READ, READ_WRITE, Subject,
+};
+use crate::frontends::http::service::request::{if_match, json_reply, no_content, parameter};
+use crate::router::Router;
+
+const READER: Access = Policy(READ, Path("registrations"));
+const WRITER: Access = Policy(READ_WRITE, Path("registrations"));
+const STATE: &[(u16, Content)] = &[(200, Json("Registration"))];
+
+pub(crate) const OPERATIONS: &[Operation] = &[
+    Operation::new(
+        "POST",
+        &["registrations/query", "registrations/{}/query"],
+        "query_registrations",
+        READER,
+        |it| Box::pin(query(it)),
+    )
+    .doc(
+        "List all registrations, or those of a group, page by page",
+        &[(200, List("Registration"))],
+    )
+    .of_provisioning(),
+    Operation::new("GET", &["registrations/{}"], "get_registration", READER, |it| {
+        Box::pin(get(it))
+    })
+    .doc("Get a registration", STATE)
+    .of_provisioning(),
+    Operation::new("DELETE", &["registrations/{}"], "delete_registration", WRITER, |it| {
+        Box::pin(delete(it))
+    })
+    .doc("Delete a registration; its device stays", DONE)
+    .conditional()
+    .changes(Subject::Device)
+    .of_provisioning(),
+    Operation::new("POST", &["registrations/{}/revoke"], "revoke_certificates", WRITER, |it| {
+        Box::pin(revoke(it))
+    })
+    .doc("Revoke one or all of the certificates that the hub issued to a device", STATE)
+    .query(&[("serialNumber", "Text")])
+    .changes(Subject::Hub)
+    .of_provisioning(),
+];
+
+async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let group = &call.matched.ids.first().map(|id| RegistrationId::new(id)).transpose()?;
+    let partitions = router.partitions();
+    pages::answer(
+        call,
+        "DeviceRegistration",
+        partitions,
+        |Slice { partition, after, max }| async move {
+            let request = ListRegistrations { partition, group: group.clone(), after, max };
+            let (found, last) = router.call(request).await?;
+            Ok((found.iter().map(|registration| state_json(registration, router)).collect(), last))
+        },
+    )
+    .await
+}
+
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let registration = router.call(GetRegistration { id: RegistrationId::new(call.id())? }).await?;
+    Ok(json_reply(&state_json(&registration, router)))
+}
+
+async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = RegistrationId::new(call.id())?;
+    let if_match = if_match(&call.head.headers)?.unwrap_or(IfMatch::Any);
+    call.context.router.call(DeleteRegistration { id, if_match }).await?;
+    Ok(no_content())
+}
+
+async fn revoke(call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let id = RegistrationId::new(call.id())?;
+    let serial = parameter(call.head, "serialNumber");
+    let registration = router.call(RevokeCertificates { id, serial }).await?;
+    Ok(json_reply(&state_json(&registration, router)))
+}
+
+pub(super) fn state_json(registration: &Registration, router: &Router) -> Value {
+    registration.service_json(router.leader().hubs(&[]), clock::now())
+}

@@ -1,0 +1,188 @@
+//! The connection of a device that registers itself. It has no session, and one request at a time.
+//!
+//! Every CONNECT is accepted and each request is authenticated, because a CONNACK cannot say why a device is refused or when
+//! it should retry. Until a request has valid credentials, the limits of connections without a login apply.
+
+use std::future::poll_fn;
+use std::io;
+use std::num::NonZeroU16;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ironhub_domain::provisioning::device_api::DeviceAction;
+use ironhub_wire::mqtt::decode::decode;
+use ironhub_wire::mqtt::encode::{self, ConnackCode};
+use ironhub_wire::mqtt::filter::matches;
+use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, Parsed, next_frame};
+use ironhub_wire::mqtt::packet::{Delivery, Packet, PacketId, Publish, QoS};
+use ironhub_wire::provisioning::{RegistrationPath, RequestTopic};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::MqttContext;
+use super::connect::is_hub_host;
+use super::read_buffer::ReadBuffer;
+use crate::net::Peer;
+use crate::router::request::Credentials;
+
+/// Time for the next request, in addition to a time that the device was told to wait.
+const IDLE_TIME: Duration = Duration::from_secs(60);
+
+/// Time limit for writing a response.
+const WRITE_TIME: Duration = Duration::from_secs(10);
+
+/// The ids and credentials in the CONNECT of a device that registers.
+pub(super) struct Applicant {
+    id_scope: String,
+    id: String,
+    credentials: Credentials,
+}
+
+impl Applicant {
+    /// Returns `None` for all other packets. A device of the hub can be named `registrations`, but its user name starts with
+    /// the host name.
+    pub(super) fn read(frame: &Frame, peer: &Peer, context: &MqttContext) -> Option<Self> {
+        let Ok(Packet::Connect(connect)) = decode(frame) else { return None };
+        let path = RegistrationPath::parse(connect.username?)
+            .filter(|path| !is_hub_host(path.id_scope, context.router.hub_host()))?;
+        let credentials = Credentials {
+            token: connect.password.map(|token| String::from_utf8_lossy(token).into_owned()),
+            certificate: peer.certificate.clone(),
+            client: Some(peer.client()),
+        };
+        Some(Self { id_scope: path.id_scope.to_owned(), id: path.id.to_owned(), credentials })
+    }
+}
+
+struct ProvisioningConnection<'a, S> {
+    stream: S,
+    applicant: Applicant,
+    peer: &'a Peer,
+    context: &'a MqttContext,
+    output: Vec<u8>,
+    /// The QoS of the subscription for responses.
+    subscription: Option<QoS>,
+    next_packet: PacketId,
+    deadline: Instant,
+}
+
+/// Serves the connection after its CONNECT, until it ends.
+pub(super) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    read_buffer: ReadBuffer,
+    applicant: Applicant,
+    peer: &Peer,
+    context: &MqttContext,
+) {
+    let mut connection = ProvisioningConnection {
+        stream,
+        applicant,
+        peer,
+        context,
+        output: Vec::new(),
+        subscription: None,
+        next_packet: NonZeroU16::MIN,
+        deadline: Instant::now() + IDLE_TIME,
+    };
+    if let Err(reason) = connection.run(read_buffer).await {
+        tracing::debug!(%peer, %reason, "MQTT connection for provisioning closed");
+    }
+    let _ = timeout(WRITE_TIME, connection.stream.shutdown()).await;
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
+    async fn run(&mut self, mut read_buffer: ReadBuffer) -> io::Result<()> {
+        let mut draining = self.context.draining.clone();
+        // The C# SDK fails if a session is present.
+        encode::connack(&mut self.output, ConnackCode::Accepted, false);
+        loop {
+            self.flush().await?;
+            let read = poll_fn(|cx| read_buffer.poll_read(&mut self.stream, cx));
+            let mut input = tokio::select! {
+                input = timeout_at(self.deadline, read) => input??,
+                Ok(_) = draining.wait_for(|draining| *draining) => return Ok(()),
+            };
+            if input.is_empty() {
+                return Ok(());
+            }
+            // A request may wait for seconds, and must not keep the buffer of the thread.
+            input = Bytes::copy_from_slice(&input);
+            while let Parsed::Complete(frame) =
+                next_frame(&mut input, CONNECT_BYTES_MAX).map_err(io::Error::other)?
+            {
+                match decode(&frame).map_err(io::Error::other)? {
+                    Packet::Disconnect => return Ok(()),
+                    packet => self.handle(packet).await?,
+                }
+            }
+            read_buffer.keep(&input, CONNECT_BYTES_MAX);
+        }
+    }
+
+    async fn handle(&mut self, packet: Packet<'_>) -> io::Result<()> {
+        match packet {
+            Packet::Publish(publish) => return self.answer(publish).await,
+            Packet::Subscribe { id, filters } => {
+                let codes = filters.map(|(filter, qos)| {
+                    let is_valid = matches(filter, "$dps/registrations/res/200/?$rid=");
+                    is_valid.then_some(qos.min(QoS::AtLeastOnce))
+                });
+                let codes: Vec<_> = codes.collect();
+                self.subscription = codes.iter().copied().max().flatten().or(self.subscription);
+                encode::suback(&mut self.output, id, &codes);
+            }
+            Packet::Unsubscribe { id, .. } => {
+                self.subscription = None;
+                encode::unsuback(&mut self.output, id);
+            }
+            Packet::Pingreq => encode::pingresp(&mut self.output),
+            // A lost response is not sent again: the device repeats its request.
+            Packet::Puback(_) => {}
+            _ => return Err(io::Error::other("a second CONNECT")),
+        }
+        Ok(())
+    }
+
+    async fn answer(&mut self, publish: Publish<'_>) -> io::Result<()> {
+        let topic = RequestTopic::parse(publish.topic);
+        let topic = topic.ok_or_else(|| io::Error::other("unknown topic"))?;
+        match publish.delivery {
+            Delivery::AtMostOnce => {}
+            // The C# SDK fails if the response arrives first.
+            Delivery::AtLeastOnce(id) => encode::puback(&mut self.output, id),
+            Delivery::ExactlyOnce(_) => return Err(io::Error::other("QoS 2 is not supported")),
+        }
+        self.flush().await?;
+        let action = match topic.operation {
+            Some(operation) => DeviceAction::Poll { operation: operation.to_owned() },
+            None => DeviceAction::Register { body: publish.payload },
+        };
+        let Applicant { id_scope, id, credentials } = &self.applicant;
+        let path = RegistrationPath { id_scope, id };
+        let router = &self.context.router;
+        let response = router.provision(path, credentials.clone(), action, &self.peer.login).await;
+        let wait = Duration::from_secs(response.retry_seconds.unwrap_or(0).into());
+        self.deadline = Instant::now() + wait + IDLE_TIME;
+        let delivery = match self.subscription {
+            None => return Ok(()),
+            Some(QoS::AtMostOnce) => Delivery::AtMostOnce,
+            Some(_) => Delivery::AtLeastOnce(self.next_packet),
+        };
+        self.next_packet = self.next_packet.checked_add(1).unwrap_or(NonZeroU16::MIN);
+        let topic = topic.response(response.status, response.retry_seconds);
+        let body = response.body.as_bytes();
+        encode::publish_header(&mut self.output, &topic, delivery, false, false, body.len())
+            .map_err(io::Error::other)?;
+        self.output.extend_from_slice(body);
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        let output = std::mem::take(&mut self.output);
+        let write = async {
+            self.stream.write_all(&output).await?;
+            self.stream.flush().await
+        };
+        timeout(WRITE_TIME, write).await?
+    }
+}

@@ -1,0 +1,46 @@
+//! The recent registrations that this node has received, and their results.
+
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+
+use ironhub_api::requests::provisioning::RegistrationAttempt;
+use ironhub_domain::provisioning::{RefusalCause, RegistrationId};
+use parking_lot::Mutex;
+
+/// Entries of each queue.
+const ENTRIES_MAX: usize = 1000;
+
+/// Longest detail of a refusal, in bytes. Some repeat texts of clients.
+const DETAIL_BYTES_MAX: usize = 1024;
+
+/// Has separate queues for routine results, for problems of enrolled devices, and for clients without valid credentials.
+/// Neither a storm nor a stranger can then displace the problems of devices.
+#[derive(Default)]
+pub(super) struct AttemptLog(Mutex<[VecDeque<RegistrationAttempt>; 3]>);
+
+impl AttemptLog {
+    pub(super) fn push(&self, mut attempt: RegistrationAttempt) {
+        if let Err(refusal) = &mut attempt.result {
+            refusal.detail.truncate(refusal.detail.floor_char_boundary(DETAIL_BYTES_MAX));
+            refusal.detail.shrink_to_fit();
+        }
+        let queue = match attempt.result.as_ref().map_err(|refusal| refusal.cause) {
+            Ok(_) | Err(RefusalCause::Throttled) => 0,
+            Err(cause) if cause.is_authenticated() => 1,
+            Err(_) => 2,
+        };
+        let queue = &mut self.0.lock()[queue];
+        queue.truncate(ENTRIES_MAX - 1);
+        queue.push_front(attempt);
+    }
+
+    /// The newest entries first.
+    pub(super) fn list(&self, id: Option<&RegistrationId>, max: usize) -> Vec<RegistrationAttempt> {
+        let queues = self.0.lock();
+        let entries = queues.iter().flatten();
+        let mut entries: Vec<_> =
+            entries.filter(|it| id.is_none() || it.id.as_ref() == id).collect();
+        entries.sort_by_key(|entry| Reverse(entry.time));
+        entries.into_iter().take(max).cloned().collect()
+    }
+}

@@ -1,0 +1,98 @@
+//! Sends requests to allocation webhooks and linked hubs. Each request has its own connection.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1;
+use hyper::header::{CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::http::request::Builder;
+use hyper::{Request, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use ironhub_domain::provisioning::{Refusal, RefusalCause};
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::timeout;
+
+use crate::client::tls::{Connector, Stream};
+use crate::outbound::Outbound;
+
+/// Time limit of a request. The SDKs wait 30 s for a registration, which can need several requests.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+
+/// Requests of a node at the same time. Each one needs a socket, and memory for its response.
+const REQUESTS_MAX: usize = 128;
+
+pub(super) struct HttpClient {
+    outbound: Outbound,
+    tls: OnceCell<Connector>,
+    permits: Semaphore,
+}
+
+impl HttpClient {
+    pub(super) fn new(outbound: Outbound) -> Self {
+        Self { outbound, tls: OnceCell::new(), permits: Semaphore::new(REQUESTS_MAX) }
+    }
+
+    /// Sends JSON or an empty body to the URL of `request`. Returns the response, unless it means that the server may
+    /// work later. `server` names it in refusals, which never contain the URL.
+    pub(super) async fn send(
+        &self,
+        server: &str,
+        request: Builder,
+        body: String,
+        response_bytes_max: usize,
+    ) -> Result<(StatusCode, Bytes), Refusal> {
+        let _permit = self.permits.try_acquire().map_err(|_| {
+            let why = format!("{REQUESTS_MAX} requests to webhooks and linked hubs are running");
+            RefusalCause::Throttled.because(why)
+        })?;
+        let why = match timeout(TIME_LIMIT, self.exchange(request, body, response_bytes_max)).await
+        {
+            Ok(Ok((status, _)))
+                if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS =>
+            {
+                format!("status {status}")
+            }
+            Ok(Ok(response)) => return Ok(response),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no response within {} s", TIME_LIMIT.as_secs()),
+        };
+        Err(RefusalCause::ServerUnreachable.because(format!("{server}: {why}")))
+    }
+
+    async fn exchange(
+        &self,
+        request: Builder,
+        body: String,
+        response_bytes_max: usize,
+    ) -> anyhow::Result<(StatusCode, Bytes)> {
+        let url = request.uri_ref().context("the URL is not valid")?.clone();
+        let request: Request<Full<Bytes>> = request
+            .uri(url.path_and_query().map_or("/", |path| path.as_str()))
+            .header(HOST, url.authority().map_or("", |authority| authority.as_str()))
+            .header(USER_AGENT, concat!("ironhub/", env!("CARGO_PKG_VERSION")))
+            .header(CONTENT_TYPE, "application/json; charset=utf-8")
+            .body(body.into())?;
+        let stream = TokioIo::new(self.connect(&url).await?);
+        let (mut sender, connection) = http1::handshake(stream).await?;
+        // It ends with the sender, which also reports its errors.
+        tokio::spawn(connection);
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, response_bytes_max).collect().await;
+        Ok((head.status, body.map_err(anyhow::Error::from_boxed)?.to_bytes()))
+    }
+
+    async fn connect(&self, url: &Uri) -> anyhow::Result<Box<dyn Stream>> {
+        let is_tls = url.scheme_str() == Some("https");
+        let host = url.host().context("the URL has no host")?;
+        let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+        let stream = self.outbound.connect(host, port).await?;
+        if !is_tls {
+            return Ok(Box::new(stream));
+        }
+        let create = || async { Connector::new(self.outbound.trust(), &[b"http/1.1"]) };
+        let tls = self.tls.get_or_try_init(create).await?;
+        Ok(Box::new(tls.handshake(stream, host.trim_matches(['[', ']'])).await?))
+    }
+}
