@@ -21,6 +21,7 @@ pub mod device;
 pub mod device_log;
 pub mod duration;
 pub mod endpoint;
+pub mod enrollment;
 pub mod env;
 pub mod events;
 pub mod gateway;
@@ -99,6 +100,8 @@ pub enum Command {
     Job(job::JobArgs),
     /// Manage automatic device configurations
     Configuration(Box<configuration::ConfigurationArgs>),
+    /// Let devices register themselves, and issue their certificates
+    Enrollment(Box<enrollment::EnrollmentArgs>),
     /// Manage certificate authorities for devices
     Ca(ca::CaArgs),
     /// Show and change the settings of the hub
@@ -191,6 +194,7 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
         Command::C2d(args) => finish(run_client(c2d::run(&args))),
         Command::Configuration(args) => finish(run_client(configuration::run(&args))),
         Command::Job(args) => finish(run_client(job::run(&args))),
+        Command::Enrollment(args) => finish(run_client(enrollment::run(&args))),
         Command::Ca(args) => finish(run_client(ca::run(&args))),
         Command::Hub(args) => finish(run_client(hub::run(&args))),
         Command::Policy(args) => finish(run_client(policy::run(&args))),

@@ -1,0 +1,82 @@
+//! `ironhub enrollment certificate`: the certificates that the hub issues to devices.
+
+use clap::{Args, Subcommand};
+use ironhub_client::provisioning::Collection;
+use serde_json::Value;
+
+use super::batch::{RequestArgs, create_requests};
+use super::record::IdArgs;
+use crate::connection::ConnectionArgs;
+use crate::output::{println, text};
+use crate::resource::Listing;
+use crate::{CommandError, hint};
+
+pub(super) const EXAMPLES: &str = "\
+Let the devices of a group ask for certificates, and create their keys and requests:
+  ironhub enrollment group update sensors --issue-certificates
+  ironhub enrollment certificate request sn-001 sn-002 --out batch
+
+Close the connection of a device, and refuse its certificates:
+  ironhub enrollment certificate revoke sn-001";
+
+#[derive(Clone, Debug, Subcommand)]
+pub(super) enum CertificateCommand {
+    /// Create private keys and certificate requests for devices, without a hub
+    Request(RequestArgs),
+    /// List the last certificates of a device
+    List(ListArgs),
+    /// Revoke the certificates of a device, and close the connections that use them
+    Revoke(RevokeArgs),
+    /// Print the certificate of the authority that signs them
+    Authority(ConnectionArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct ListArgs {
+    /// Print a JSON array
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    target: IdArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct RevokeArgs {
+    /// Serial number of the certificate [default: all]
+    #[arg(long, value_name = "HEX")]
+    serial: Option<String>,
+    #[command(flatten)]
+    target: IdArgs,
+}
+
+const LISTING: Listing = Listing {
+    heading: &["SERIAL", "STATUS", "ISSUED", "EXPIRES"],
+    row: |certificate| {
+        let members = ["serialNumber", "status", "issuedDateTimeUtc", "notAfterUtc"];
+        members.map(|name| text(&certificate[name])).into()
+    },
+    empty_hint: Some("The hub has issued no certificate to this device."),
+};
+
+pub(super) async fn run(command: &CertificateCommand) -> Result<(), CommandError> {
+    match command {
+        CertificateCommand::Request(args) => create_requests(args),
+        CertificateCommand::List(ListArgs { json, target }) => {
+            let rest = target.connection.rest()?;
+            let state = rest.provisioning_record(Collection::Registrations, &target.id).await?;
+            let certificates = state["issuedCertificates"].as_array();
+            LISTING.print(certificates.map_or(&[] as &[Value], Vec::as_slice), *json)
+        }
+        CertificateCommand::Revoke(RevokeArgs { serial, target: IdArgs { id, connection } }) => {
+            connection.rest()?.revoke_certificates(id, serial.as_deref()).await?;
+            eprintln!("revoked {} of {id}", serial.as_deref().unwrap_or("all certificates"));
+            hint(
+                "The device can register for a new certificate. To prevent that: ironhub device disable ID",
+            );
+            Ok(())
+        }
+        CertificateCommand::Authority(connection) => {
+            println(connection.rest()?.device_authority().await?.trim_end())
+        }
+    }
+}

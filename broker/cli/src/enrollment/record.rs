@@ -1,0 +1,182 @@
+//! The commands that enrollments and groups share.
+
+use clap::{Args, Subcommand};
+use ironhub_client::provisioning::Collection;
+use ironhub_client::{ClientError, RestClient};
+use serde_json::{Value, json};
+
+use super::options::EnrollmentOptions;
+use super::print_all;
+use crate::connection::ConnectionArgs;
+use crate::output::{print_json, println, text};
+use crate::resource::{ListArgs, Listing, allow_missing, report_deletion};
+use crate::{CommandError, hint};
+
+/// Attempts to change a record that other clients change at the same time.
+const ATTEMPTS_MAX: usize = 5;
+
+pub(super) const GROUP_EXAMPLES: &str = "\
+Accept devices with derived keys, or with certificates from your authority:
+  ironhub enrollment group create sensors
+  ironhub enrollment group create cameras --certificate line1-ca.pem
+
+Refuse further registrations. Devices that have registered can still connect:
+  ironhub enrollment group disable sensors";
+
+#[derive(Clone, Debug, Subcommand)]
+pub(super) enum RecordCommand {
+    /// Create an enrollment. For one device with keys, print the primary key
+    Create(ChangeArgs),
+    /// Show an enrollment as JSON
+    Show(ShowArgs),
+    /// List enrollments
+    List(ListArgs),
+    /// Change the given options of an enrollment, for later registrations
+    Update(ChangeArgs),
+    /// Refuse further registrations; registered devices can still connect
+    Disable(IdArgs),
+    /// Accept registrations again
+    Enable(IdArgs),
+    /// Delete an enrollment without confirmation; its devices stay
+    Delete(IdArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct IdArgs {
+    /// Registration id of the device, or id of the group
+    #[arg(value_name = "ID")]
+    pub(super) id: String,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct ChangeArgs {
+    #[command(flatten)]
+    options: EnrollmentOptions,
+    #[command(flatten)]
+    target: IdArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct ShowArgs {
+    /// Include the keys
+    #[arg(long)]
+    keys: bool,
+    #[command(flatten)]
+    target: IdArgs,
+}
+
+const LISTING: Listing = Listing {
+    heading: &["ID", "STATUS", "CREDENTIAL", "ALLOCATION", "ASSIGNED HUB"],
+    row,
+    empty_hint: Some("No enrollments. See: ironhub enrollment --help"),
+};
+
+pub(super) async fn run(
+    collection: Collection,
+    command: &RecordCommand,
+) -> Result<(), CommandError> {
+    match command {
+        RecordCommand::Create(args) => create(collection, args).await,
+        RecordCommand::Show(ShowArgs { keys, target }) => {
+            let rest = target.connection.rest()?;
+            let mut record = rest.provisioning_record(collection, &target.id).await?;
+            if *keys {
+                record["attestation"] = rest.attestation(collection, &target.id).await?;
+            }
+            print_json(&record)
+        }
+        RecordCommand::List(args) => {
+            print_all(&args.connection.rest()?, collection, None, &LISTING, args.json).await
+        }
+        RecordCommand::Update(ChangeArgs { options, target }) => {
+            update(collection, target, "updated", |record| options.apply(collection, record)).await
+        }
+        RecordCommand::Disable(args) => set_status(collection, args, "disabled").await,
+        RecordCommand::Enable(args) => set_status(collection, args, "enabled").await,
+        RecordCommand::Delete(IdArgs { id, connection }) => {
+            let result = connection.rest()?.delete_provisioning_record(collection, id).await;
+            report_deletion(id, allow_missing(result)?);
+            Ok(())
+        }
+    }
+}
+
+/// Only a bulk request can refuse an id that exists.
+async fn create(collection: Collection, args: &ChangeArgs) -> Result<(), CommandError> {
+    let IdArgs { id, connection } = &args.target;
+    let is_group = collection == Collection::Groups;
+    let member = if is_group { "enrollmentGroupId" } else { "registrationId" };
+    let mut record = json!({ member: id, "attestation": { "type": "symmetricKey" } });
+    args.options.apply(collection, &mut record)?;
+    let has_keys = record["attestation"]["type"] == "symmetricKey";
+    let rest = connection.rest()?;
+    if let Some(error) = rest.change_enrollments(collection, "create", &[record]).await?.first() {
+        return Err(CommandError::Refused(text(&error["errorStatus"])));
+    }
+    eprintln!("created {id}");
+    match (has_keys, is_group) {
+        (true, false) => println(&primary_key(&rest, collection, id).await?)?,
+        (true, true) => hint(&format!(
+            "Print the keys of its devices: ironhub enrollment derive-keys {id} ID..."
+        )),
+        (false, _) => {}
+    }
+    Ok(())
+}
+
+pub(super) async fn primary_key(
+    rest: &RestClient,
+    collection: Collection,
+    id: &str,
+) -> Result<String, CommandError> {
+    let attestation = rest.attestation(collection, id).await?;
+    let key = attestation["symmetricKey"]["primaryKey"].as_str().map(str::to_owned);
+    key.ok_or_else(|| CommandError::Refused(format!("{id} has certificates, not keys")))
+}
+
+async fn set_status(
+    collection: Collection,
+    args: &IdArgs,
+    status: &str,
+) -> Result<(), CommandError> {
+    let change = |record: &mut Value| {
+        record["provisioningStatus"] = status.into();
+        Ok(())
+    };
+    update(collection, args, status, change).await
+}
+
+/// Starts again after a conflict, so that it never overwrites the change of another client.
+async fn update(
+    collection: Collection,
+    IdArgs { id, connection }: &IdArgs,
+    result: &str,
+    change: impl Fn(&mut Value) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let rest = connection.rest()?;
+    for _ in 0..ATTEMPTS_MAX {
+        let mut record = rest.provisioning_record(collection, id).await?;
+        change(&mut record)?;
+        match rest.update_enrollment(collection, id, &record).await {
+            Ok(_) => {
+                eprintln!("{result} {id}");
+                return Ok(());
+            }
+            Err(ClientError::Refused { status: 412, .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(CommandError::Refused(format!("other clients keep changing {id}; try again")))
+}
+
+fn row(record: &Value) -> Vec<String> {
+    vec![
+        text(record.get("enrollmentGroupId").unwrap_or(&record["registrationId"])),
+        text(&record["provisioningStatus"]),
+        text(&record["attestation"]["type"]),
+        record["allocationPolicy"].as_str().unwrap_or("hashed").to_owned(),
+        text(&record["registrationState"]["assignedHub"]),
+    ]
+}

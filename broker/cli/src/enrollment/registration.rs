@@ -1,0 +1,97 @@
+//! `ironhub enrollment registration`: the devices that have registered.
+
+use clap::{Args, Subcommand};
+use ironhub_client::Target;
+use ironhub_client::provisioning::Collection::Registrations;
+
+use super::print_all;
+use super::record::IdArgs;
+use crate::CommandError;
+use crate::output::{print_json, text};
+use crate::resource::{self, Listing, allow_missing, report_deletion};
+
+#[derive(Clone, Debug, Subcommand)]
+pub(super) enum RegistrationCommand {
+    /// List registrations
+    List(ListArgs),
+    /// Show a registration as JSON
+    Show(IdArgs),
+    /// Delete a registration without confirmation; the device can register again
+    Delete(DeleteArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct ListArgs {
+    /// Only the registrations of this enrollment group
+    #[arg(long, value_name = "ID")]
+    group: Option<String>,
+    #[command(flatten)]
+    list: resource::ListArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct DeleteArgs {
+    /// Also delete the device with its twin, if it is in this hub
+    #[arg(long)]
+    with_device: bool,
+    #[command(flatten)]
+    target: IdArgs,
+}
+
+const LISTING: Listing = Listing {
+    heading: &["ID", "GROUP", "DEVICE", "HUB", "UPDATED"],
+    row: |state| {
+        let members = [
+            "registrationId",
+            "enrollmentGroupId",
+            "deviceId",
+            "assignedHub",
+            "lastUpdatedDateTimeUtc",
+        ];
+        members.map(|name| text(&state[name])).into()
+    },
+    empty_hint: Some("No registrations. To see why devices were refused: ironhub enrollment log"),
+};
+
+pub(super) async fn run(command: &RegistrationCommand) -> Result<(), CommandError> {
+    match command {
+        RegistrationCommand::List(ListArgs { group, list }) => {
+            print_all(
+                &list.connection.rest()?,
+                Registrations,
+                group.as_deref(),
+                &LISTING,
+                list.json,
+            )
+            .await
+        }
+        RegistrationCommand::Show(IdArgs { id, connection }) => {
+            print_json(&connection.rest()?.provisioning_record(Registrations, id).await?)
+        }
+        RegistrationCommand::Delete(args) => delete(args).await,
+    }
+}
+
+/// Deletes the device first, because only the registration names it.
+async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
+    let IdArgs { id, connection } = &args.target;
+    let rest = connection.rest()?;
+    let state = match rest.provisioning_record(Registrations, id).await {
+        Err(error) if error.is_not_found() => Default::default(),
+        state => state?,
+    };
+    if let Some(device) = state["deviceId"].as_str().filter(|_| args.with_device) {
+        let hub = &state["assignedHub"];
+        if *hub != rest.provisioning().await?["hostName"] {
+            let why = format!(
+                "device {device} is in the hub {hub}; delete it there, and omit --with-device"
+            );
+            return Err(CommandError::Refused(why));
+        }
+        let existed = allow_missing(rest.delete_identity(Target::device(device)).await)?;
+        report_deletion(&format!("device {device}"), existed);
+    }
+    let existed = allow_missing(rest.delete_provisioning_record(Registrations, id).await)?;
+    report_deletion(&format!("registration {id}"), existed);
+    Ok(())
+}
