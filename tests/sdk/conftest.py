@@ -16,8 +16,8 @@ from service import Service, forget_ca
 from webhook import Webhook
 
 pytest_plugins = ["matrix", "shared_run"]
-# These tests have a command of their own, which installs their clients.
-collect_ignore = ["storage/clients"]
+# These tests have commands of their own, because they take long or need further clients.
+collect_ignore = ["provisioning/separate", "storage/clients"]
 
 names = itertools.count(1)
 

@@ -28,6 +28,21 @@
       <version>2.1.9</version>
     </dependency>
     <dependency>
+      <groupId>com.microsoft.azure.sdk.iot.provisioning</groupId>
+      <artifactId>provisioning-device-client</artifactId>
+      <version>2.1.3</version>
+    </dependency>
+    <dependency>
+      <groupId>com.microsoft.azure.sdk.iot.provisioning</groupId>
+      <artifactId>provisioning-service-client</artifactId>
+      <version>2.0.3</version>
+    </dependency>
+    <dependency>
+      <groupId>com.microsoft.azure.sdk.iot.provisioning.security</groupId>
+      <artifactId>x509-provider</artifactId>
+      <version>2.0.2</version>
+    </dependency>
+    <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
       <version>1.7.32</version>
