@@ -219,6 +219,7 @@ def test_settings_reach_the_hub_as_they_were_written():
     settings = tomllib.loads(job["command"][-1])
     assert settings["c2d"] == {"default_ttl_seconds": 7200}
     assert settings["fault_injection"] is True
+    assert settings["provisioning"] == {"id_scope": "0ne00AB12CD", "max_registrations": 2_000_000}
     assert settings["query"] == {"indexed_tags": ["floor", "location.building"]}
     node = only(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
     env = {variable["name"]: variable.get("value") for variable in node["env"]}

@@ -179,6 +179,8 @@ FIRING = [
     ("IronhubEndpointFailing", [('ironhub_routing_retried_total{endpoint="a"}', "0+6x60", "0+6x60"),
                                 ('ironhub_routing_delivered_total{endpoint="a"}', "5x60", "0+60x60")]),
     ("IronhubMessagesDropped", [('ironhub_routing_dropped_total{endpoint="a"}', "0+6x60", "0x60")]),
+    ("IronhubProvisioningFailing", [('ironhub_provisioning_requests_total{result="no_hub"}', "0+6x60", "0x60"),
+                                    ('ironhub_provisioning_requests_total{result="not_enrolled"}', "0x60", "0+6x60")]),
 ]
 
 

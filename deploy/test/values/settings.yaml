@@ -1,6 +1,7 @@
 settings:
   events: {retention_hours: 72, consumer_groups: [analytics, archive]}
   c2d: {default_ttl_seconds: 7200}
+  provisioning: {id_scope: 0ne00AB12CD, max_registrations: 2000000}
   query: {indexed_tags: [floor, location.building]}
   fault_injection: true
 nodeSettings:

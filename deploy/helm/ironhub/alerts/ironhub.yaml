@@ -219,3 +219,13 @@ groups:
         annotations:
           summary: Messages for the endpoint {{ $labels.endpoint }} of {{ $labels.job }} were dropped
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubMessagesDropped.md
+      - alert: IronhubProvisioningFailing
+        # Only devices with valid credentials cause these results, so that strangers cannot raise the alert.
+        expr: |
+          sum by (job, result) (rate(ironhub_provisioning_requests_total{
+            result=~"webhook_refused|no_hub|linked_hub_refused|server_unreachable|registration_limit"}[10m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Devices cannot register at {{ $labels.job }} ({{ $labels.result }})
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubProvisioningFailing.md
