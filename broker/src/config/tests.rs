@@ -76,6 +76,7 @@ fn every_setting_of_the_hub_is_a_flag_and_a_key_of_the_file() {
         let value = match setting.key {
             "hostname" => json!("a.example"),
             "limits.profile" => json!("classic"),
+            "provisioning.id_scope" => json!("0ne00AB12CD"),
             "query.indexed_tags" => json!(["floor", "place.building"]),
             "upload.device_quota_bytes" | "events.retention_bytes" => json!(100_000),
             key => match setting.read(&default) {

@@ -112,7 +112,9 @@ pub fn bulk_json(kind: EnrollmentKind, errors: &[(String, HubError)]) -> Value {
 pub fn check_query(body: &[u8]) -> Result<(), HubError> {
     let json = parse(body, MESSAGE_BYTES_MAX)?;
     let query = Field::root(&json).get("query")?.text()?.unwrap_or("*").to_ascii_lowercase();
-    match query.split_whitespace().collect::<Vec<_>>()[..] {
+    // `az iot dps` sends the text of a Python dictionary that contains the query.
+    let inner = query.split_once("'query': '").and_then(|(_, rest)| rest.strip_suffix("'}"));
+    match inner.unwrap_or(&query).split_whitespace().collect::<Vec<_>>()[..] {
         ["*"] | ["select", "*"] | ["select", "*", "from", _] => Ok(()),
         _ => refuse("the query must be SELECT *; conditions are not supported"),
     }

@@ -11,10 +11,12 @@ use tokio::sync::OwnedMutexGuard;
 /// Requests with one id that run or wait.
 const USERS_MAX: usize = 16;
 
-/// The locks that requests hold or wait for, with the number of these requests. Only authenticated requests get here, and the
-/// limits of connections bound their number.
+/// A lock, and the number of requests that hold it or wait for it.
+type Queue = (Arc<tokio::sync::Mutex<()>>, usize);
+
+/// The locks that are in use. Only authenticated requests get here, and the limits of connections bound their number.
 #[derive(Default)]
-pub(super) struct RegistrationLocks(Mutex<HashMap<DeviceId, (Arc<tokio::sync::Mutex<()>>, usize)>>);
+pub(super) struct RegistrationLocks(Mutex<HashMap<DeviceId, Queue>>);
 
 /// The place of one request in the queue of an id.
 pub(super) struct RegistrationLock<'a> {

@@ -23,6 +23,10 @@
 #include "iothubtransportmqtt.h"
 #include "iothubtransportmqtt_websockets.h"
 
+#if __has_include("c_logging/logger.h")
+#include "c_logging/logger.h"
+#endif
+
 static const struct transport {
     const char *name;
     PROV_DEVICE_TRANSPORT_PROVIDER_FUNCTION provisioning;
@@ -62,6 +66,10 @@ int main(int count, char **arguments) {
     const char *host = arguments[2], *scope = arguments[3], *ca = arguments[4], *id = arguments[5];
     bool has_key = count == 7;
 
+#if __has_include("c_logging/logger.h")
+    // Newer versions of the SDK abort at their first error unless the logger is initialized.
+    logger_init();
+#endif
     require(IoTHub_Init() == 0, "start");
     prov_dev_security_init(has_key ? SECURE_DEVICE_TYPE_SYMMETRIC_KEY : SECURE_DEVICE_TYPE_X509);
     if (has_key) prov_dev_set_symmetric_key_info(id, arguments[6]);

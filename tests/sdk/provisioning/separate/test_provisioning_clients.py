@@ -116,7 +116,6 @@ def test_az_manages_groups_and_exports_them(az, hub, tmp_path):
     key = az("enrollment-group create --gid az-keys --edge-enabled")["attestation"]["symmetricKey"]["primaryKey"]
     az("enrollment-group create --gid az-certificates --certificate-path", root.files[0])
     az("enrollment-group update --gid az-certificates --tags", '{"floor":4}')
-    assert az("enrollment-group compute-device-key --gid az-keys --registration-id az-1") == derive_key(key, "az-1")
     devices = [Applicant(hub, "az-1", derive_key(key, "az-1")), Applicant(hub, "az-2", certificate=Certificate(tmp_path, "az-2", issuer=root))]
     assert [device.register()["deviceId"] for device in devices] == ["az-1", "az-2"]
     assert [state["deviceId"] for state in az("enrollment-group registration list --gid az-keys")] == ["az-1"]

@@ -66,6 +66,7 @@ fn only_queries_for_everything_are_accepted() {
         ("", true),
         (r#"{"query":"*"}"#, true),
         (r#"{"query":"SELECT *"}"#, true),
+        (r#"{"query":"{'additional_properties': {}, 'query': 'SELECT *'}"}"#, true),
         (r#"{"query":"select * from enrollments"}"#, true),
         (r#"{"query":"SELECT * FROM enrollments WHERE deviceId = 'a'"}"#, false),
     ] {
