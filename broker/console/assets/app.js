@@ -10,6 +10,7 @@ import { message } from "./pages/message.js";
 import { messages } from "./pages/messages.js";
 import { outage } from "./pages/outage.js";
 import { overview } from "./pages/overview.js";
+import { provisioning } from "./pages/provisioning.js";
 import { routes } from "./pages/routes.js";
 import { settings } from "./pages/settings.js";
 import { signIn, useLink } from "./pages/sign_in.js";
@@ -30,6 +31,7 @@ const PAGES = [
   { path: "message", open: message, section: "messages", role: "operator" },
   { path: "routes", open: routes, label: "Routes", key: "r" },
   { path: "jobs", open: jobs, label: "Rollouts and jobs", key: "j", role: "operator" },
+  { path: "provisioning", open: provisioning, label: "Provisioning", key: "p", role: "operator" },
   { path: "cluster", open: cluster, label: "Cluster", key: "c" },
   { path: "access", open: access, label: "Access", key: "a", role: "owner" },
   { path: "settings", open: settings, label: "Settings", key: "s", role: "owner" },

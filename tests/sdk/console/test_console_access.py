@@ -26,7 +26,8 @@ PATCH /twins/x/modules/x|PUT /twins/x/modules/x|POST /twins/x/modules/x/methods|
 POST /devices/x/modules/x/messages/deviceBound|GET /devices/x/commands|DELETE /devices/x/commands|DELETE /devices/x/modules/x/commands
 POST /devices/x/disconnect|POST /devices/x/modules/x/disconnect|POST /devices/x/disable|POST /devices/x/enable|GET /devices/x/activity
 GET /messages|GET /devices/x/traces/x|GET /jobs/v2/query|GET /jobs/v2/x|PUT /jobs/v2/x|POST /jobs/v2/x/cancel|GET /configurations
-GET /configurations/x|PUT /configurations/x|DELETE /configurations/x"""
+GET /configurations/x|PUT /configurations/x|DELETE /configurations/x|GET /provisioning|GET /provisioning/log|POST /enrollments/query
+GET /enrollments/x|POST /enrollmentGroups/query|GET /enrollmentGroups/x|POST /registrations/query|POST /registrations/x/query|GET /registrations/x"""
 # These would bring keys to a browser.
 CLOSED = ["/backups", "/keys", "/policies/iothubowner", "/jobs"]
 

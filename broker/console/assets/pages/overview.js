@@ -12,7 +12,7 @@ import { outage } from "./outage.js";
 
 const TYPES = { eventLog: "event log", webhook: "webhook", storage: "blob storage" };
 /** The pages on which people can work on a problem. All others lead to the cluster. */
-const PLACES = { EndpointFailing: "routes", MessagesDropped: "routes", LoginsRefused: "", TelemetryRefused: "" };
+const PLACES = { ProvisioningFailing: "provisioning", EndpointFailing: "routes", MessagesDropped: "routes", LoginsRefused: "", TelemetryRefused: "" };
 const VERBS = { put: "saved", patch: "changed", delete: "deleted", regenerate: "renewed", renew: "renewed", drain: "drained",
   undrain: "undrained", transfer: "moved", begin: "began", create: "created", cancel: "canceled", reset: "reset" };
 /** A consumer group that is further behind counts as late. */

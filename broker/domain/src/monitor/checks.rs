@@ -189,6 +189,16 @@ pub(super) const CHECKS: &[Check] = &[
     })
     .critical()
     .keep(600),
+    warning("ProvisioningFailing", "`ironhub enrollment log` shows the cause and its fix.", |it| {
+        // Strangers can cause the other results.
+        let causes =
+            "webhook_refused no_hub linked_hub_refused server_unreachable registration_limit";
+        each(it.increases_by("ironhub_provisioning_requests_total", "result"), |result, count| {
+            let is_problem = count > 0.0 && causes.split(' ').any(|cause| cause == result);
+            is_problem.then(|| format!("Devices cannot register (`{result}`)"))
+        })
+    })
+    .keep(600),
 ];
 
 fn when(is_problem: bool, summary: String) -> Findings {

@@ -33,6 +33,7 @@ const CAUSES: &[(&str, &str)] = &[
     ("LoginsRefused", "ironhub_connects_refused_total{protocol=\"mqtt\",error=\"x\"} N"),
     ("TelemetryRefused", "ironhub_d2c_refused_total{error=\"busy\"} N"),
     ("MessagesDropped", "ironhub_routing_dropped_total{endpoint=\"alerts\"} N"),
+    ("ProvisioningFailing", "ironhub_provisioning_requests_total{result=\"no_hub\"} N"),
 ];
 
 /// Alerts without a check of the metrics, and the reason.

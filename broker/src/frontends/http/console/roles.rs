@@ -33,7 +33,9 @@ const ROLES: &[(Role, &str)] = &[
         "query get_twin patch_twin replace_twin invoke_method send_c2d list_c2d purge_c2d disconnect \
          disable_device enable_device watch_device find_messages trace_message \
          query_jobs get_job put_job cancel_job \
-         list_configurations get_configuration put_configuration delete_configuration",
+         list_configurations get_configuration put_configuration delete_configuration \
+         get_provisioning get_provisioning_log query_enrollments get_enrollment \
+         query_enrollment_groups get_enrollment_group query_registrations get_registration",
     ),
     (
         Role::Owner,
@@ -41,13 +43,16 @@ const ROLES: &[(Role, &str)] = &[
          get_routing put_routing put_routing_part delete_routing_part explain_routes test_route \
          list_consumer_groups put_consumer_group delete_consumer_group \
          list_policies put_policy delete_policy regenerate_policy_key get_settings patch_settings \
-         drain_node undrain_node verify_partition",
+         drain_node undrain_node verify_partition \
+         put_enrollment delete_enrollment get_enrollment_keys put_enrollment_group delete_enrollment_group \
+         delete_registration revoke_certificates list_linked_hubs put_linked_hub delete_linked_hub",
     ),
 ];
-/// Operations whose responses contain keys of policies. A browser never gets them.
-const POLICY_KEYS: &str = "list_policies put_policy regenerate_policy_key";
+/// Operations whose responses contain keys of policies or enrollment groups. A browser never gets them.
+const SHARED_KEYS: &str = "list_policies put_policy regenerate_policy_key put_enrollment_group";
 /// Operations whose responses contain keys of devices. An owner gets them with the query `keys=true`.
-const DEVICE_KEYS: &str = "list_devices get_device put_device list_modules put_module";
+const DEVICE_KEYS: &str =
+    "list_devices get_device put_device list_modules put_module put_enrollment get_enrollment_keys";
 
 /// The permitted request of a session. It is an extension of the request.
 #[derive(Clone)]
@@ -85,7 +90,7 @@ pub(crate) async fn admit(
     head.headers.insert(AUTHORIZATION, token);
     let wants_keys =
         session.role == Role::Owner && parameter(head, "keys").is_some_and(|it| it == "true");
-    let hides_keys = contains(POLICY_KEYS, operation.name)
+    let hides_keys = contains(SHARED_KEYS, operation.name)
         || contains(DEVICE_KEYS, operation.name) && !wants_keys;
     if wants_keys && contains(DEVICE_KEYS, operation.name) {
         info!(target: "ironhub::audit", path = head.uri.path(), policy, person, "keys requested");
@@ -149,7 +154,7 @@ mod tests {
                 assert!(is_permitted, "{name} for {role:?}");
             }
         }
-        for name in [POLICY_KEYS, DEVICE_KEYS].iter().flat_map(|names| names.split(' ')) {
+        for name in [SHARED_KEYS, DEVICE_KEYS].iter().flat_map(|names| names.split(' ')) {
             assert!(find_role(name).is_some(), "{name} is misspelled");
         }
     }

@@ -1,0 +1,108 @@
+// The forms of provisioning.
+
+import { call, ifMatch, path } from "../parts/api.js";
+import { button, snippet } from "../parts/controls.js";
+import { openDialog, openForm, readJson } from "../parts/dialog.js";
+import { command } from "../parts/format.js";
+import { h } from "../parts/render.js";
+import { content } from "../parts/twin.js";
+
+/** The two kinds of enrollments, as the page, the REST API and the command line name them. */
+export const KINDS = {
+  group: { title: "Enrollment groups", noun: "group", list: "enrollmentGroups", idField: "enrollmentGroupId", words: "enrollment group", certificates: "signingCertificates" },
+  individual: { title: "Individual enrollments", noun: "enrollment", list: "enrollments", idField: "registrationId", words: "enrollment", certificates: "clientCertificates" },
+};
+const REPROVISIONING = { migrate: "moves there with its twin", reset: "moves there with the first twin", never: "stays where it is" };
+
+/** @param {any} kind one of `KINDS` @param {any} record null for a new one @param {() => void} refresh */
+export function editEnrollment(kind, record, refresh) {
+  const isGroup = kind === KINDS.group;
+  const json = (/** @type {any} */ section) => JSON.stringify(content(section));
+  const { updateHubAssignment = true, migrateDeviceData = true } = record?.reprovisionPolicy ?? {};
+  const proofs = { key: "Keys that the hub generates", certificate: isGroup ? "A certificate that signs theirs" : "Its certificate", ...(isGroup && { ca: "An authority that the hub knows" }) };
+  /** @type {import("../parts/dialog.js").Field[]} */
+  const fields = [
+    { name: "id", label: isGroup ? "Name" : "Registration id", required: true, value: record?.[kind.idField], when: () => !record },
+    { name: "proof", label: "Proof", type: "select", options: proofs, when: () => !record },
+    { name: "certificate", label: "Certificate as PEM", type: "lines", required: true, when: ({ proof }) => proof === "certificate" },
+    { name: "ca", label: "Authority", required: true, hint: "Its name in: ironhub ca list", when: ({ proof }) => proof === "ca" },
+    { name: "tags", label: "Tags of a new device", hint: "JSON", value: json(record?.initialTwin?.tags) },
+    { name: "desired", label: "Desired properties of a new device", hint: "JSON", value: json(record?.initialTwin?.properties?.desired) },
+    { name: "edge", label: "Devices run IoT Edge", type: "checkbox", value: Boolean(record?.capabilities?.iotEdge) },
+    { name: "issue-certificates", label: "The hub signs their certificate requests", type: "checkbox", value: Boolean(record?.credentialPolicyName) },
+    { name: "hub", label: "Permitted hubs", hint: "Host names, separated by commas. Empty permits all.", value: record?.iotHubs?.join(",") || (record?.iotHubHostName ?? "") },
+    { name: "webhook", label: "Webhook that decides about each device", hint: "A URL, or empty", value: record?.customAllocationDefinition?.webhookUrl ?? "" },
+    { name: "reprovision", label: "A device that gets another hub", type: "select", options: REPROVISIONING, value: updateHubAssignment ? (migrateDeviceData ? "migrate" : "reset") : "never" },
+  ];
+  const options = (/** @type {any} */ values) => Object.fromEntries(fields.filter(({ name, value, when }) => !when && values[name] !== value)
+    .map(({ name }) => (values[name] === false ? [`${name}=false`, true] : [name, values[name]])));
+  openForm({
+    title: record ? `Edit the ${kind.noun} ${record[kind.idField]}` : `Create ${isGroup ? "an enrollment group" : "an individual enrollment"}`,
+    fields,
+    submit: "Save",
+    command: (values) => command(`${kind.words} ${record ? "update" : "create"}`, [values.id || "ID"],
+      { certificate: values.proof === "certificate" && "FILE", ca: values.proof === "ca" && (values.ca || "NAME"), ...options(values) }),
+    run: async (values) => {
+      const url = path`/${kind.list}/${values.id}`;
+      // The call would replace an enrollment with this id.
+      const isTaken = !record && (await call("GET", url).catch((error) => error.status !== 404 && Promise.reject(error)));
+      if (isTaken) throw new Error(`The ${kind.noun} ${values.id} exists already.`);
+      await call("PUT", url, { body: createRecord(kind, record, values), headers: ifMatch(record?.etag) }).finally(refresh);
+      return record || values.proof !== "key" ? `The ${kind.noun} ${values.id} is saved.` : keysView(kind, values.id);
+    },
+  });
+}
+
+/** @param {any} kind @param {any} record @param {any} values of the form */
+function createRecord(kind, record, values) {
+  const { id, proof, certificate, ca, tags, desired, edge, hub, webhook, reprovision } = values;
+  const x509 = proof === "ca" ? { caReferences: { primary: ca } } : { [kind.certificates]: { primary: { certificate } } };
+  const allocation = record?.allocationPolicy === "custom" ? "hashed" : record?.allocationPolicy;
+  return {
+    ...(record ?? { [kind.idField]: id, attestation: proof === "key" ? { type: "symmetricKey", symmetricKey: {} } : { type: "x509", x509 } }),
+    initialTwin: { tags: readJson("The tags", tags), properties: { desired: readJson("The desired properties", desired) } },
+    capabilities: { iotEdge: edge },
+    iotHubHostName: undefined,
+    credentialPolicyName: values["issue-certificates"] ? (record?.credentialPolicyName ?? "default") : undefined,
+    iotHubs: hub.split(",").map((/** @type {string} */ host) => host.trim()).filter(Boolean),
+    allocationPolicy: webhook ? "custom" : allocation,
+    customAllocationDefinition: webhook ? { apiVersion: "2021-10-01", ...record?.customAllocationDefinition, webhookUrl: webhook } : undefined,
+    reprovisionPolicy: { updateHubAssignment: reprovision !== "never", migrateDeviceData: reprovision === "migrate" },
+  };
+}
+
+/** The key of a group stands for all its devices, so it never reaches a browser. @param {any} kind @param {string} id */
+async function keysView(kind, id) {
+  if (kind === KINDS.group) {
+    return [h("p", "Each device needs a key that is derived from the key of the group. This command prints them:"),
+      snippet(command("enrollment derive-keys", [id, "REGISTRATION_ID"]), "the command")];
+  }
+  const { symmetricKey } = await call("POST", path`/enrollments/${id}/attestationmechanism`, { query: { keys: true } });
+  return [h("p", "The device registers with this key:"), snippet(symmetricKey.primaryKey, "the key")];
+}
+
+/** @param {any} kind @param {string} id */
+export async function showKeys(kind, id) {
+  const view = await keysView(kind, id);
+  openDialog(`Keys of ${id}`, ({ close }) => h("div.form", h("h2", `Keys of ${id}`), view, h("footer", button("Close", close, { style: "primary" }))));
+}
+
+/** @param {() => void} refresh */
+export function linkHub(refresh) {
+  openForm({
+    title: "Link a hub",
+    text: "Devices can then be assigned to it. It may be another Ironhub, or a hub in Azure.",
+    fields: [
+      { name: "connectionString", label: "Connection string", type: "password", required: true, hint: "Of a policy of that hub that may write devices and twins" },
+      { name: "weight", label: "Weight", type: "number", value: "0", hint: "This hub has 100. With 0, only enrollments and webhooks that name the hub send devices there." },
+    ],
+    submit: "Link",
+    command: ({ weight }) => command("enrollment hub create", ["CONNECTION_STRING"], { weight }),
+    run: async ({ connectionString, weight }) => {
+      const host = connectionString.match(/(?:^|;)HostName=([^;]+)/)?.[1];
+      if (!host) throw new Error("The connection string must contain HostName=.");
+      await call("PUT", path`/provisioning/linkedHubs/${host}`, { body: { connectionString, weight: Number(weight) }, seconds: 60 }).finally(refresh);
+      return `The hub ${host} is linked.`;
+    },
+  });
+}
