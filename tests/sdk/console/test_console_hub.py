@@ -31,7 +31,7 @@ def test_overview_and_trace_explain_a_failing_webhook(hub, owner, webhook):
         client.send_message(json_message('{"t":-11.4}', "m-1", level="high"))
         reader.wait_for(1)
         owner.open("")
-        owner.sees("The endpoint alerts is failing", "h1")
+        owner.sees("The endpoint alerts is failing", ".problems")
         owner.sees("HTTP status 503", "Where messages go")
         owner.sees("Reading", "Where messages go")
         owner.sees("Saved routing", "Changes")
@@ -83,8 +83,14 @@ def test_trace_tells_a_lost_message_from_a_delivered_one(hub, webhook):
             until(lambda: states(word) == [state], lambda: f"{state}: {states(word)}")
     # Nobody has watched this device, so only the receipt remains.
     with sdk_device(hub.device("unwatched")) as client:
+        def find_receipt():
+            # The log is trimmed only after a later delivery.
+            client.send_message(json_message('"good"'))
+            [message] = hub.registry.request("GET", "/messages?messageId=gone").json["messages"]
+            return "body" not in message
+
         client.send_message(json_message('"good"', "gone"))
-    until(lambda: any("body" not in it for it in hub.registry.request("GET", "/messages?messageId=gone").json["messages"]), "the receipt")
+        until(find_receipt, "the receipt")
     assert "\tdelivered" in run(hub, "message", "trace", "unwatched", "gone").stdout
     assert "matched no route" in run(hub, "message", "trace", device.id, "never-sent").stderr
     assert [line.split("\t")[3] for line in run(hub, "message", "list", "--device", device.id).stdout.splitlines()] == ["good", "bad"]

@@ -146,7 +146,7 @@ export class Stream {
     return h("section.stream", { "aria-label": "Activity" },
       h("h2.hidden", "Activity"),
       h("div.tools",
-        h("input", { id: "filter", type: "search", "aria-label": "Filter the activity", placeholder: "Filter by word or property", value: this.initialFilter, oninput }),
+        h("input", { id: "filter", type: "search", "aria-label": "Filter the activity", placeholder: "Filter", value: this.initialFilter, oninput }),
         segmented("Kind", TABS, tab, (chosen) => this.visit.setParams({ tab: chosen })),
         button(this.#frozen ? "Continue" : "Pause", () => this.togglePause())),
       h("p.status", status),
