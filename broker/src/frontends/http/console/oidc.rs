@@ -181,7 +181,8 @@ fn redirect_uri(head: &Parts) -> anyhow::Result<String> {
 impl Provider {
     /// Without a secret, the hub is a public client.
     pub fn new(outbound: Outbound, client_secret: Option<String>) -> Self {
-        let (turns, hasher) = (std::array::from_fn(|_| Mutex::default()), RandomState::new());
+        let turns = std::array::from_fn(|_| Mutex::default());
+        let hasher = RandomState::new();
         Self { outbound, client_secret, discovery: Mutex::default(), turns, hasher }
     }
 
