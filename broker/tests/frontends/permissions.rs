@@ -235,7 +235,9 @@ fn policy_token(hub: &HubProcess, policy: &str) -> String {
 fn is_permitted(hub: &HubProcess, operation: &str, senders: &str, authorization: &str) -> bool {
     // Only the module `$edgeHub` has operations that no policy permits.
     let module = if senders == "key" { "modules/$edgeHub" } else { "modules/x" };
-    let request = operation.replace("modules/{}", module).replace("{}", "x");
+    // Later requests need the device `x`, so it must stay enabled.
+    let request = operation.replace("{}/disable", "other/disable");
+    let request = request.replace("modules/{}", module).replace("{}", "x");
     let mut client = Https::connect(hub);
     client.send(head(&request, authorization, "Content-Length: 2\r\n\r\n{}").as_bytes());
     !summary(&client.rest()).starts_with("401")

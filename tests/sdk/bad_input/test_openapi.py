@@ -32,7 +32,7 @@ def test_openapi_document_contains_the_operations_of_the_sdks(hub):
         "/devices/query": {"post"},
         "/twins/{deviceId}": {"get", "put", "patch"},
         "/twins/{deviceId}/methods": {"post"},
-        "/devices/{deviceId}/commands": {"delete"},
+        "/devices/{deviceId}/commands": {"get", "delete"},
         "/digitaltwins/{deviceId}": {"get", "patch"},
         "/jobs/v2/{jobId}": {"get", "put"},
         "/configurations/{configurationId}": {"get", "put", "delete"},

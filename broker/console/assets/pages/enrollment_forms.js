@@ -97,7 +97,7 @@ export function linkHub(refresh) {
       { name: "weight", label: "Weight", type: "number", value: "0", hint: "This hub has 100. With 0, only enrollments and webhooks that name the hub send devices there." },
     ],
     submit: "Link",
-    command: ({ weight }) => command("enrollment hub create", ["CONNECTION_STRING"], { weight }),
+    command: ({ weight }) => command("enrollment hub create", ["HostName=HOST;SharedAccessKeyName=POLICY;SharedAccessKey=KEY="], { weight }),
     run: async ({ connectionString, weight }) => {
       const host = connectionString.match(/(?:^|;)HostName=([^;]+)/)?.[1];
       if (!host) throw new Error("The connection string must contain HostName=.");

@@ -43,7 +43,7 @@ export function provisioning(visit) {
     enrollmentsView(KINDS.individual, enrollments, "An individual enrollment admits one device."),
     section("Registrations", null, listView(registrations, "Registrations", ["Id", "Device", "Hub", "Group", "Last time", "~Actions"],
       (/** @type {any} */ it) => registrationRow(it, summary.data?.hostName, refresh), "No device has registered.")),
-    hubs && section("Linked hubs", button("Link hub…", () => linkHub(refresh), { command: "ironhub enrollment hub create CONNECTION_STRING" }),
+    hubs && section("Linked hubs", button("Link hub…", () => linkHub(refresh), { command: "ironhub enrollment hub list" }),
       whenLoaded(hubs, (list) => table("Linked hubs", ["Hub", "Policy", ">Weight", "~Actions"], list.map((/** @type {any} */ it) => hubRow(it, refresh)), "All devices are assigned to this hub."))),
   ];
   return { title: "Provisioning", parent: id && address("provisioning"), command: () => command("enrollment log", id ? [id] : []), view };
