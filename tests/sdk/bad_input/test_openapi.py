@@ -79,7 +79,8 @@ def test_responses_match_the_openapi_document(hub):
             assert str(answer.status_code) in documented(document, operation), message
             if answer.status_code >= 400 and answer.content:
                 body = json.loads(answer.text)
-                assert "Message" in body or "isSuccessful" in body, message
+                # Provisioning has the errors of Azure's provisioning service.
+                assert body.keys() & {"Message", "isSuccessful", "trackingId"}, message
 
         send()
 

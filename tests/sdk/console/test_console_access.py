@@ -88,6 +88,8 @@ def test_team_signs_in_with_its_own_accounts_and_the_hub_enforces_roles(hub, pro
 
     document = hub.registry.request("GET", "/openapi.json").json
     operations = [f"{method.upper()} {re.sub('{.*?}', 'x', path)}" for path, item in document["paths"].items() for method in item]
+    # WebSocket connections carry MQTT and AMQP, which have logins of their own.
+    operations = [it for it in operations if not it.endswith("/websocket")]
     permitted = set()
     people = {}
     for name, role, more in [("vera", "viewer", VIEWER), ("otto", "operator", OPERATOR), ("olga", "owner", "")]:
