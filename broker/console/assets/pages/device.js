@@ -3,7 +3,7 @@
 import { call, exchange, path } from "../parts/api.js";
 import { button, facts, failure, head, needsRole, section, segmented, state, table, waiting, whenLoaded } from "../parts/controls.js";
 import { readJson } from "../parts/dialog.js";
-import { ago, capital, clock, colored, command, count, duration, messageBody, sentence, visible } from "../parts/format.js";
+import { ago, capital, clock, colored, command, count, duration, messageBody, sentence, shorten, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, hasRole, now, redraw } from "../parts/state.js";
 import { compareProperties, leaves } from "../parts/twin.js";
@@ -135,7 +135,7 @@ function methodForm(id, module) {
     const start = performance.now();
     const url = module ? path`/twins/${id}/modules/${module}/methods` : path`/twins/${id}/methods`;
     const { json: { status, payload } } = await exchange("POST", url, { body, seconds: METHOD_SECONDS + 10, keepsNumbers: true });
-    return h("p.answer", state(status < 400 ? "good" : "bad", status), h("code", colored(JSON.stringify(payload ?? null))),
+    return h("p.answer", state(status < 400 ? "good" : "bad", status), h("code", colored(shorten(JSON.stringify(payload ?? null)))),
       h("span.quiet", `${duration((performance.now() - start) / 1000)}, ${clock(now(), 6)}`));
   };
   const onsubmit = async (/** @type {Event} */ event) => {

@@ -31,7 +31,7 @@ export function editEnrollment(kind, record, refresh) {
     { name: "edge", label: "Devices run IoT Edge", type: "checkbox", value: Boolean(record?.capabilities?.iotEdge) },
     { name: "issue-certificates", label: "The hub signs their certificate requests", type: "checkbox", value: Boolean(record?.credentialPolicyName) },
     { name: "hub", label: "Permitted hubs", hint: "Host names, separated by commas. Empty permits all.", value: record?.iotHubs?.join(",") || (record?.iotHubHostName ?? "") },
-    { name: "webhook", label: "Webhook that decides about each device", hint: "A URL, or empty", value: record?.customAllocationDefinition?.webhookUrl ?? "" },
+    { name: "webhook", label: "Webhook that decides about each device", hint: "A URL, or empty", value: record?.allocationPolicy === "custom" ? record.customAllocationDefinition.webhookUrl : "" },
     { name: "reprovision", label: "A device that gets another hub", type: "select", options: REPROVISIONING, value: updateHubAssignment ? (migrateDeviceData ? "migrate" : "reset") : "never" },
   ];
   const options = (/** @type {any} */ values) => Object.fromEntries(fields.filter(({ name, value, when }) => !when && values[name] !== value)

@@ -2,7 +2,7 @@
 
 import { call, path } from "../parts/api.js";
 import { copyButton, deviceLink, facts, head, state, table, whenLoaded } from "../parts/controls.js";
-import { bytes, capital, clock, command, count, duration, messageBody, visible, word } from "../parts/format.js";
+import { bytes, capital, clock, command, count, duration, messageBody, shorten, visible, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address } from "../parts/state.js";
 
@@ -79,9 +79,9 @@ function traceView(trace) {
       message && h("div.content",
         h("header", h("h2", "Body"), copyButton(message.body, "Copy the body")),
         h("pre.block", { tabindex: 0, role: "group", "aria-label": "Body" }, message.bytes ? messageBody(message) : h("span.quiet", "empty")),
-        message.properties.length > 0 && [h("h2", "Properties"), facts("pairs", message.properties.map(([name, value]) => [visible(name), h("code", visible(value ?? "null"))]))],
+        message.properties.length > 0 && [h("h2", "Properties"), facts("pairs", message.properties.map(([name, value]) => [visible(shorten(name)), h("code", visible(shorten(value ?? "null")))]))],
         h("h2", "System properties"),
-        facts("pairs.stacked", Object.entries(message.systemProperties).map(([name, value]) => [name, h("code", visible(value))])))),
+        facts("pairs.stacked", Object.entries(message.systemProperties).map(([name, value]) => [name, h("code", visible(shorten(value)))])))),
   ];
 }
 

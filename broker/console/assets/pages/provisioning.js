@@ -79,7 +79,7 @@ function idLink(id) {
 /** @param {any} attempt */
 function attemptRow({ time, registrationId, problem, message, fix, address: client, protocol }) {
   return { cells: [clock(time, 6), registrationId ? idLink(registrationId) : "–",
-    h("span.wrap", state(problem ? "bad" : "good", sentence(capital(message))), fix && h("small", sentence(fix))), [client, h("small", protocol)]] };
+    h("span.wrap", state(problem ? "bad" : "good", visible(capital(message))), fix && h("small", sentence(fix))), [client, h("small", protocol)]] };
 }
 
 /** @param {any} kind @param {any} record @param {() => void} refresh */

@@ -6,7 +6,7 @@ import { now } from "./state.js";
 const WORDS = ["no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine"];
 /** Longer texts get no colors, because each color is an element. */
 const COLORED_CHARS_MAX = 20_000;
-/** A browser needs seconds to lay out a long text of combining marks. */
+/** A browser needs seconds to lay out a long text that changes its direction often. */
 const SHOWN_CHARS_MAX = 8000;
 const JSON_TOKEN = /("(?:[^"\\]|\\.)*"?)(\s*:)?|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/g;
 
@@ -59,9 +59,9 @@ export function clock(time, digits = 4) {
   return day + whole.slice(0, { 4: 5, 6: 8, 9: 12 }[digits]);
 }
 
-/** Shows characters that would hide or reorder text, such as the right-to-left override. @param {string} text */
+/** Shows characters that would hide or reorder text, such as the right-to-left override, and cuts piles of combining marks. @param {string} text */
 export function visible(text) {
-  return text.replace(/[^\P{C}\n\t]/gu, (char) => `\\u{${char.codePointAt(0).toString(16)}}`);
+  return text.replace(/(\p{M}{8})\p{M}+/gu, "$1…").replace(/[^\P{C}\n\t]/gu, (char) => `\\u{${char.codePointAt(0).toString(16)}}`);
 }
 
 /** Shows the parts of a sentence in backticks as code. @param {string} text */
@@ -83,18 +83,22 @@ export function colored(source) {
   return [parts, text.slice(end)];
 }
 
+/** The start of a text that a device may have made very long. @param {string} text */
+export function shorten(text) {
+  return text.length > SHOWN_CHARS_MAX ? `${text.slice(0, SHOWN_CHARS_MAX)}…` : text;
+}
+
 /** The body of a message. @param {{body: string, bodyEncoding: string, isTruncated: boolean}} message */
 export function messageBody({ body, bodyEncoding, isTruncated }) {
   if (body === undefined) return h("span.quiet", "not kept after its delivery");
-  const start = body.slice(0, SHOWN_CHARS_MAX);
-  return [bodyEncoding === "hex" ? [h("span.quiet", "binary "), start] : colored(start), (isTruncated || start !== body) && "…"];
+  return [bodyEncoding === "hex" ? [h("span.quiet", "binary "), shorten(body)] : colored(shorten(body)), isTruncated && "…"];
 }
 
 /** Quotes a word for a shell. Ids come from strangers, and people paste these commands. @param {string} text */
 function quote(text) {
   // A pasted control character could end the line in the terminal.
   const safe = text.replace(/\s*\n\s*/g, " ").replace(/\p{C}/gu, "?");
-  if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(safe)) return safe;
+  if (/^[\w@+:,./-][\w@%+=:,./-]*$/.test(safe)) return safe;
   // The shell fish reads backslashes as escapes also inside of single quotes.
   return safe.includes("'") && !/["$`\\!]/.test(safe) ? `"${safe}"` : `'${safe.replace(/['\\]/g, "'\\$&'")}'`;
 }
