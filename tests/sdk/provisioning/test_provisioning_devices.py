@@ -134,11 +134,13 @@ def test_java_reports_a_refusal(hub, java):
 @pytest.mark.one_node("each node has its own limit")
 def test_python_and_node_retry_when_they_are_throttled(hub):
     group = Enrollment(hub, group=True)
-    devices = [(group.device(), transport) for transport in NODE_TRANSPORTS * 2]
+    # Over HTTPS, the SDK for Node passes the status 429 on to its program.
+    devices = [(group.device(), transport) for transport in NODE_TRANSPORTS * 2 if transport != "Http"]
     others = [group.device() for _ in range(5)]
     ironhub(hub, "hub", "set", "provisioning.registrations_per_second=2")
     with ThreadPoolExecutor(len(others) + 1) as pool:
         by_node = pool.submit(register_with_node, hub, devices)
         assert [result.status for result, _ in pool.map(register_with_python, others)] == ["assigned"] * len(others)
-        assert all("state" in result for result in by_node.result()), by_node.result()
+        failed = [(transport, result) for (_, transport), result in zip(devices, by_node.result()) if "state" not in result]
+        assert not failed, str(failed)
     ironhub(hub, "hub", "set", "provisioning.registrations_per_second=default")
