@@ -1,4 +1,4 @@
-// Provisioning: who may register, who has, and why a device was refused.
+// Provisioning: enrollments, registrations, and the causes of refusals.
 
 import { call, ifMatch, path, readPage } from "../parts/api.js";
 import { button, deviceLink, facts, head, section, snippet, state, table, whenLoaded } from "../parts/controls.js";

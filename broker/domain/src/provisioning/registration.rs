@@ -268,7 +268,7 @@ impl Registration {
         self.certificates.iter().find(|it| it.sha256 == sha256).map(|it| it.status)
     }
 
-    /// Whether these credentials are certificates of this registration, or what remains after their revocation.
+    /// Whether these credentials are certificates of this registration, or their replacement after a revocation.
     fn has_issued(&self, authentication: &AuthenticationRequest) -> bool {
         match authentication {
             AuthenticationRequest::SelfSigned(_) => {
