@@ -52,7 +52,7 @@ class Sessions:
         self.outages = defaultdict(list)
         for fault in faults:
             is_long = fault["whole"] - fault["start"] >= ISOLATION_SECONDS * SECOND
-            for node in fault["stopped"] + (fault["isolated"] if is_long else []):
+            for node in fault["stopped"] + fault.get("rebuilt", []) + (fault["isolated"] if is_long else []):
                 self.outages[node].append((fault["start"], fault["end"]))
 
     def is_out(self, node, start, end):

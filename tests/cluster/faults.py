@@ -187,6 +187,17 @@ def hanging_disk(cluster, machine, random):
     return f"the disk of node {machine.number} does not respond"
 
 
+@fault("slow-bridge", "two nodes reach only the third, whose disk is slow", 0, 6, recovery=until_served)
+def slow_bridge(cluster, machine, random):
+    machine.disk.slow_down(0.3)
+    until(lambda: not cluster.count_leaders()[machine.number - 1], f"node {machine.number} hands its leaders over")
+    first, second = (other.number for other in cluster.others(machine))
+    cluster.network.cut(first, second)
+    cluster.network.cut(second, first)
+    until(lambda: cluster.count_leaders()[machine.number - 1], f"node {machine.number} leads again")
+    return f"the link between nodes {first} and {second} is cut, and the disk of node {machine.number} is slow"
+
+
 @fault("lost-disk", "a node continues with an empty disk", 0, 4, outage=NODE)
 def lost_disk(cluster, machine, random):
     machine.lose_disk()

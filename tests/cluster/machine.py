@@ -52,6 +52,10 @@ class Machine(Node):
             path = self.data / name
             shutil.rmtree(path) if path.is_dir() else path.unlink()
 
+    def count_rebuilds(self):
+        """Returns how often the node has restarted by itself to rebuild damaged state."""
+        return self.log.read_bytes().count(b"starting again to rebuild it")
+
     def heal(self):
         """Ends all faults of this node, and starts it if it does not run."""
         self.resume()

@@ -7,6 +7,7 @@ import signal
 import sys
 import time
 from collections import Counter
+from itertools import takewhile
 
 from check import check_all
 from clients import Clients
@@ -105,6 +106,7 @@ class Campaign:
         stopped = {NODE: [machine], HUB: self.cluster.machines}.get(fault.outage, [])
         record = {"kind": fault.name, "description": fault.name, "run": self.state["runs"], "start": self.clients.now(), **shares,
                   "stopped": [one.number for one in stopped], "isolated": [machine.number] if fault.outage == CONTACT else []}
+        damaged = {one: one.count_rebuilds() for one in self.cluster.machines if self.has_flipped_bit(one)}
         try:
             description = record["description"] = fault.inject(self.cluster, machine, self.random)
             show(description, len(self.state["faults"]) + 1, faults)
@@ -126,8 +128,15 @@ class Campaign:
         finally:
             record["end"] = self.clients.now()
             record.setdefault("whole", record["end"])
+            record["rebuilt"] = [one.number for one, rebuilds in damaged.items() if one.count_rebuilds() > rebuilds]
             self.state["faults"].append(record)
             self.save()
+
+    def has_flipped_bit(self, machine):
+        """Returns whether a bit was flipped on this node since its last rebuild. A compaction may reach the bit minutes later,
+        and the node then restarts as it should."""
+        faults = takewhile(lambda fault: machine.number not in fault.get("rebuilt", []), reversed(self.state["faults"]))
+        return any(fault["kind"] == "flipped-bit" and machine.number in fault["stopped"] for fault in faults)
 
     def check(self):
         """Returns (problems, details) for the faults and requests of all runs."""

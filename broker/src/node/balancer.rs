@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::placement::{Lead, Move, NodeCondition, balance};
 use ironhub_cluster::{GroupId, NodeId};
@@ -136,6 +137,21 @@ impl Cluster {
                 moved.map_err(|error| error.to_string())
             }
         }
+    }
+
+    /// Lets this node lead in spite of a slow disk while it is the bridge between nodes that cannot reach each other. Takes
+    /// the previous result, and returns whether it is such a bridge.
+    pub(super) async fn update_bridge(&self, was_bridge: bool) -> bool {
+        // Only the rare node with a bad disk needs the reports of the others.
+        if !was_bridge && !self.statuses().iter().any(|(_, status)| status.reluctant) {
+            return false;
+        }
+        let reachable = self.list_steady(true);
+        let reports = join_all(reachable.iter().map(|node| self.report_of(NodeId(*node)))).await;
+        let mut missed = reports.iter().flatten().flat_map(|report| &report.unreachable);
+        let is_bridge = self.is_spread() && missed.any(|node| reachable.contains(node));
+        let is_set = self.engine.get().is_some_and(|engine| engine.set_bridge(is_bridge).is_ok());
+        if is_set { is_bridge } else { was_bridge }
     }
 
     /// Hands the partitions of this node to the leader of the system partition, because a node cannot work with spread leaders.

@@ -194,7 +194,9 @@ pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions)
 /// Looks after the replicas of the partitions that this node leads. Always knows the state of the cluster.
 pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
     let mut balancer = Balancer::default();
+    let mut is_bridge = false;
     loop {
+        is_bridge = cluster.update_bridge(is_bridge).await;
         let leader = cluster.leader();
         if leader != Some(cluster.node) {
             balancer = Balancer::default();

@@ -73,6 +73,7 @@ pub(super) enum Event<M> {
     Snapshots(SnapshotOutput),
     StorageFull(bool),
     Draining(bool),
+    Bridge(bool),
     Stop,
 }
 
@@ -231,6 +232,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             Event::Snapshots(out) => self.take_snapshots(out),
             Event::StorageFull(full) => self.engine.set_storage_full(full),
             Event::Draining(draining) => self.engine.set_draining(draining),
+            Event::Bridge(is_bridge) => self.engine.set_bridge(is_bridge),
             Event::Stop => {
                 stopping.get_or_insert(0);
                 self.engine.set_draining(true);

@@ -64,6 +64,7 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) compaction: Compaction,
     is_storage_full: bool,
     pub(super) is_draining: bool,
+    pub(super) is_bridge: bool,
     pub(super) disk_speed: DiskSpeed,
     pub(super) peers: Peers,
     pub(super) report: NodeReport,
@@ -99,6 +100,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             compaction,
             is_storage_full: false,
             is_draining: false,
+            is_bridge: false,
             disk_speed: DiskSpeed::default(),
             peers: Peers::default(),
             report: NodeReport::default(),
@@ -253,6 +255,12 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     /// Sets whether the node is draining. A draining node transfers its leaderships and avoids new ones.
     pub fn set_draining(&mut self, draining: bool) {
         self.is_draining = draining;
+    }
+
+    /// Sets whether this node reaches nodes that cannot reach each other. It then leads even with a slow disk: every write
+    /// waits for this disk anyway, and no other leader could serve all nodes.
+    pub fn set_bridge(&mut self, is_bridge: bool) {
+        self.is_bridge = is_bridge;
     }
 
     /// Whether a log write is in flight, so that new commands can only be queued.

@@ -75,7 +75,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             has_unusable_disk: self.is_storage_full()
                 || self.disk_speed.is_hanging()
                 || self.groups().any(|group| group.stalled.is_some()),
-            has_slow_disk: self.disk_speed.is_slow(),
+            has_slow_disk: self.disk_speed.is_slow() && !self.is_bridge,
             is_draining: self.is_draining,
             is_incomplete: self.shared.config.leaders_together && !self.has_all_votes(),
         }

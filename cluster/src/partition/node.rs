@@ -217,6 +217,14 @@ impl<M: StateMachine> Node<M> {
         self.inbox.send(Event::Draining(draining))
     }
 
+    /// Sets whether the node is the only one that reaches all others; see [`Engine::set_bridge`].
+    ///
+    /// # Errors
+    /// As [`create`](Self::create).
+    pub fn set_bridge(&self, is_bridge: bool) -> Result<(), ProposeError> {
+        self.inbox.send(Event::Bridge(is_bridge))
+    }
+
     /// Waits until a fatal error stops the node, and returns the error.
     pub async fn wait_for_failure(&self) -> Arc<NodeError> {
         let mut failure = self.failure.subscribe();
