@@ -88,6 +88,11 @@ pub struct ServeArgs {
     #[arg(long, env = "IRONHUB_WORKERS", value_name = "N")]
     pub workers: Option<usize>,
 
+    /// Shortest time between two disk syncs of a busy node in milliseconds, 0 to 50; a longer one saves CPU time and delays
+    /// acknowledgements [default: 1]
+    #[arg(long, env = "IRONHUB_SYNC_INTERVAL_MS", value_name = "N")]
+    pub sync_interval_ms: Option<u64>,
+
     /// The place of this node in its cluster.
     #[command(flatten)]
     pub cluster: ClusterArgs,

@@ -21,6 +21,7 @@ pub(super) struct FileConfig {
     pub data_dir: Option<PathBuf>,
     pub hostname: Option<String>,
     pub workers: Option<usize>,
+    pub sync_interval_ms: Option<u64>,
     pub fault_injection: Option<bool>,
     pub hub: Option<HubSection>,
     pub listen: Option<ListenFile>,

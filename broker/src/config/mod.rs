@@ -30,6 +30,7 @@ pub use live_settings::LiveSettings;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ironhub_cluster::partition::limits::SYNC_INTERVAL;
 use ironhub_traces::Collector;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -74,6 +75,8 @@ pub struct Config {
     pub disk_reserve: Option<u64>,
     /// Number of threads for sessions and device actors.
     pub workers: usize,
+    /// Shortest time between two syncs of the log on a busy node.
+    pub sync_interval: Duration,
     /// Storage for uploaded files.
     pub upload_storage: UploadStorage,
     /// Rules for requests to webhooks and external storage.
@@ -146,6 +149,7 @@ impl Config {
             memory_max,
             disk_reserve: args.limits_disk_reserve_bytes.or(limits.disk_reserve_bytes),
             workers: args.workers.or(file.workers).unwrap_or_else(cores).clamp(1, 256),
+            sync_interval: sync_interval(args.sync_interval_ms.or(file.sync_interval_ms))?,
             upload_storage: upload::storage(args.upload, file.upload.unwrap_or_default())?,
             outbound: outbound(
                 args.outbound_allow.or(outbound_file.allow),
@@ -163,6 +167,16 @@ impl Config {
             hostname,
             uploads: &self.upload_storage,
             outbound: &self.outbound,
+        }
+    }
+}
+
+fn sync_interval(milliseconds: Option<u64>) -> Result<Duration, ConfigError> {
+    match milliseconds {
+        None => Ok(SYNC_INTERVAL),
+        Some(valid @ 0..=50) => Ok(Duration::from_millis(valid)),
+        Some(other) => {
+            Err(ConfigError(format!("sync_interval_ms: must be 0 to 50, found {other}")))
         }
     }
 }

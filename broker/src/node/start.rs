@@ -249,6 +249,7 @@ fn start_replicas(
     let Cluster { node: id, partitions, store, watermarks, .. } = cluster;
     let founders = node_file.is_creating().then(|| vec![*id]);
     let mut node_config = NodeConfig::new(*id, founders);
+    node_config.sync_interval = config.sync_interval;
     node_config.engine.hub = cluster.hub;
     node_config.engine.incarnation = node_file.incarnation.into();
     node_config.engine.leaders_together = config.cluster.leaders == Leaders::Together;

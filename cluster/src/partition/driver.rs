@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, select_biased};
+use crossbeam_channel::Sender;
 use tokio::sync::oneshot;
 
 use super::engine::Engine;
@@ -15,6 +16,7 @@ use super::handle::{Inbox, Views, uptime};
 use super::limits::{POLL_INPUTS_MAX, TICK};
 use super::membership::MemberChange;
 use super::output::{Output, WriteRequest, WriteToken};
+use super::pacing::Pacing;
 use super::snapshot::SnapshotOutput;
 use super::transport::{Envelope, PeerMessage, Transport};
 use super::views::ViewReply;
@@ -58,6 +60,8 @@ pub(super) struct Proposal<O> {
 
 /// All other inputs of the engine thread.
 pub(super) enum Event<M> {
+    /// A proposal has arrived while the thread waited for one.
+    Wake,
     Barrier(GroupId, DoneReply),
     Membership(GroupId, Vec<MemberChange>, DoneReply),
     Transfer(GroupId, NodeId),
@@ -83,10 +87,11 @@ type OutputOf<M> =
 /// The engine thread.
 pub(super) struct Driver<M: StateMachine, T> {
     pub(super) engine: Engine<M, ProposalReply<M::Outcome>, DoneReply>,
-    pub(super) proposals: Receiver<Proposal<M::Outcome>>,
+    pub(super) proposals: crossbeam_channel::Receiver<Proposal<M::Outcome>>,
     pub(super) events: Receiver<Event<M>>,
     pub(super) inbox: Arc<Inbox<M>>,
-    pub(super) writer: Sender<WriteRequest>,
+    pub(super) writer: SyncSender<WriteRequest>,
+    pub(super) pacing: Pacing,
     pub(super) flush_jobs: Sender<FlushJob>,
     pub(super) snapshots: Sender<SnapshotCommand>,
     pub(super) transport: T,
@@ -105,8 +110,15 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             if !more {
                 self.wait(next_tick, &mut stopping)?;
             }
-            self.take_inputs(&mut stopping)?;
+            self.take_events(&mut stopping)?;
             let now = Instant::now();
+            if self.pacing.take_release(now) {
+                self.engine.hold_writes(false);
+            }
+            if self.pacing.take_announcement(now) {
+                self.engine.announce_commits();
+            }
+            self.take_proposals();
             if now >= next_tick {
                 let uptime = uptime();
                 let passed = (uptime - ticked_at).as_millis() / TICK.as_millis();
@@ -123,6 +135,12 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             }
             let out = self.engine.poll()?;
             let applied = out.applied;
+            if out.write.is_some() {
+                self.pacing.on_write_started(now);
+            }
+            if out.has_unannounced_commits {
+                self.pacing.on_commit(now);
+            }
             more = self.execute(out)?;
             if applied > 0 {
                 crate::metrics::record_apply_round(now.elapsed().as_secs_f64() / applied as f64);
@@ -142,60 +160,46 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         self.state.flush().map_err(NodeError::Storage)
     }
 
-    /// Sleeps until the next input or tick. During a log write, proposals do not wake this thread: they could only be
-    /// queued, and a wakeup for each of them would be most of the thread's cost.
+    /// Sleeps until the next input or deadline. While no log write can start, proposals do not wake this thread: they could
+    /// only be queued, and a wakeup for each of them would be most of the thread's cost.
     fn wait(&mut self, next_tick: Instant, stopping: &mut Option<u32>) -> Result<(), NodeError> {
-        let deadline = if self.engine.waits_for_storage() {
-            next_tick.min(Instant::now() + BACKPRESSURE_PAUSE)
-        } else {
-            next_tick
-        };
-        if self.takes_proposals() {
-            let timeout = deadline.saturating_duration_since(Instant::now());
-            select_biased! {
-                recv(self.events) -> event => if let Ok(event) = event {
-                    self.take_event(event, stopping)?;
-                },
-                recv(self.proposals) -> proposal => if let Ok(proposal) = proposal {
-                    self.take_proposal(proposal);
-                },
-                default(timeout) => {}
-            }
-        } else {
-            match self.events.recv_deadline(deadline) {
-                Ok(event) => self.take_event(event, stopping)?,
-                Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {}
-            }
+        let mut timeout = self.pacing.deadline(next_tick).saturating_duration_since(Instant::now());
+        if self.engine.waits_for_storage() {
+            timeout = timeout.min(BACKPRESSURE_PAUSE);
         }
-        Ok(())
+        // Set before the check, so that a proposal is either seen here or sends `Event::Wake`.
+        self.inbox.wants_wake.store(self.takes_proposals(), Ordering::SeqCst);
+        if self.takes_proposals() && !self.proposals.is_empty() {
+            timeout = Duration::ZERO;
+        }
+        let event = self.events.recv_timeout(timeout);
+        self.inbox.wants_wake.store(false, Ordering::SeqCst);
+        event.map_or(Ok(()), |event| self.take_event(event, stopping))
     }
 
     fn takes_proposals(&self) -> bool {
-        !self.engine.is_writing() || self.engine.is_storage_full()
+        self.engine.may_write() || self.engine.is_storage_full()
     }
 
-    fn take_inputs(&mut self, stopping: &mut Option<u32>) -> Result<(), NodeError> {
+    fn take_events(&mut self, stopping: &mut Option<u32>) -> Result<(), NodeError> {
         for _ in 0..POLL_INPUTS_MAX {
             let Ok(event) = self.events.try_recv() else { break };
             self.take_event(event, stopping)?;
         }
-        if self.takes_proposals() {
-            for _ in 0..POLL_INPUTS_MAX {
-                let Ok(proposal) = self.proposals.try_recv() else { break };
-                self.take_proposal(proposal);
-            }
-        }
         Ok(())
     }
 
-    fn take_proposal(&mut self, proposal: Proposal<M::Outcome>) {
-        let Proposal { group, term, command, reply } = proposal;
-        self.inbox.bytes.fetch_sub(command.len(), Ordering::Relaxed);
-        self.engine.propose(group, command, term, reply);
+    fn take_proposals(&mut self) {
+        let count = if self.takes_proposals() { POLL_INPUTS_MAX } else { 0 };
+        for Proposal { group, term, command, reply } in self.proposals.try_iter().take(count) {
+            self.inbox.bytes.fetch_sub(command.len(), Ordering::Relaxed);
+            self.engine.propose(group, command, term, reply);
+        }
     }
 
     fn take_event(&mut self, event: Event<M>, stopping: &mut Option<u32>) -> Result<(), NodeError> {
         match event {
+            Event::Wake => {}
             Event::Barrier(group, reply) => self.engine.read_barrier(group, reply),
             Event::Membership(group, changes, reply) => {
                 self.engine.change_membership(group, &changes, reply);
@@ -216,7 +220,13 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             }
             Event::Unreachable(node) => self.engine.on_unreachable(node),
             Event::Disconnected(node) => self.engine.on_disconnected(node),
-            Event::Written(token, Ok(())) => self.engine.on_persisted(token),
+            Event::Written(token, Ok(())) => {
+                self.engine.on_persisted(token);
+                let is_busy = !self.proposals.is_empty() || self.engine.has_queued_changes();
+                if self.pacing.on_write_finished(Instant::now(), is_busy) {
+                    self.engine.hold_writes(true);
+                }
+            }
             Event::Written(
                 token,
                 Err(
@@ -256,7 +266,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
 
     /// Whether no proposer waits and no group needs this node as its leader.
     fn may_stop(&self) -> bool {
-        self.engine.is_idle() && !self.engine.leads_replicated_group()
+        self.engine.is_idle() && self.engine.may_write() && !self.engine.leads_replicated_group()
     }
 
     fn send(&mut self, messages: Vec<(NodeId, PeerMessage)>) {

@@ -54,6 +54,8 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) waiting_for_storage: Vec<usize>,
     pub(super) out: Output<M::Outcome, P, D>,
     pub(super) in_flight: Option<InFlight>,
+    /// See [`Engine::hold_writes`].
+    pub(super) holds_writes: bool,
     pub(super) next_token: u64,
     /// Slots whose log the next write removes.
     pub(super) removals: Vec<usize>,
@@ -93,6 +95,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             waiting_for_storage: Vec::new(),
             out: Output::default(),
             in_flight: None,
+            holds_writes: false,
             next_token: 1,
             removals: Vec::new(),
             fatal: None,
@@ -263,11 +266,6 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.is_bridge = is_bridge;
     }
 
-    /// Whether a log write is in flight, so that new commands can only be queued.
-    pub fn is_writing(&self) -> bool {
-        self.in_flight.is_some()
-    }
-
     /// Whether no proposer waits for an answer and nothing waits for the disk.
     pub fn is_idle(&self) -> bool {
         self.in_flight.is_none() && self.groups().all(|group| group.is_idle())
@@ -303,11 +301,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                     self.out.delete.push(self.slots[slot].id);
                 }
                 // Commands may wait in groups that were not part of this write.
-                for slot in 0..self.slots.len() {
-                    if self.at(slot).is_some_and(|group| group.has_queued_changes()) {
-                        self.mark_dirty(slot);
-                    }
-                }
+                self.mark_queued_dirty();
             }
             other => self.in_flight = other,
         }

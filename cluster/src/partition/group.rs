@@ -72,6 +72,8 @@ pub(crate) struct Group<M: StateMachine, P, D> {
     pub(super) members_index: u64,
     /// Index of the last committed entry that Raft has delivered.
     pub(super) committed: u64,
+    /// The commit index in the last append to a follower.
+    pub(super) announced: u64,
     /// A batch that could not be written because the disk is full. It is retried with each tick.
     pub(super) stalled: Option<Batch<M::Outcome, P>>,
     /// A part of the state is damaged; see [`damage`](super::damage).
@@ -130,6 +132,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             member_waiter: None,
             persistence,
             committed: plan.applied.index,
+            announced: 0,
             members: Arc::new(Membership::of(&plan.applied.members)),
             members_index: plan.applied.index,
             fetching: is_partial.then(Fetching::partial),
@@ -347,6 +350,8 @@ fn raft_node(
         max_committed_size_per_ready: APPLY_BYTES_MAX,
         check_quorum: true,
         pre_vote: true,
+        // See `announce_commit`. Changes of group 0 wait until all nodes have applied them.
+        skip_bcast_commit: id != GroupId(0),
         // With `batch_append`, raft 0.7.0 merges appends that are not contiguous.
         batch_append: shared.config.defects.has(Defect::AppendWithGap),
         ..Config::default()

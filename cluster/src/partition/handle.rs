@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,7 +41,10 @@ impl Views {
 /// The inputs of the engine thread.
 pub(super) struct Inbox<M: StateMachine> {
     pub(super) proposals: Sender<Proposal<M::Outcome>>,
-    pub(super) events: Sender<Event<M>>,
+    /// Whether the next proposal must send [`Event::Wake`].
+    pub(super) wants_wake: AtomicBool,
+    /// A channel of the standard library, because those of crossbeam spin and yield before their receiver sleeps.
+    pub(super) events: SyncSender<Event<M>>,
     pub(super) snapshots: Sender<SnapshotMessage>,
     /// Bytes of the commands in `proposals`.
     pub(super) bytes: AtomicUsize,
@@ -220,6 +224,9 @@ impl<M: StateMachine> PartitionHandle<M> {
         if let Err((_, error)) = &result {
             self.inbox.bytes.fetch_sub(bytes, Ordering::Relaxed);
             crate::metrics::count_refusal(error);
+        } else if self.inbox.wants_wake.swap(false, Ordering::SeqCst) {
+            // A full inbox wakes the thread anyway.
+            let _ = self.send(Event::Wake);
         }
         result
     }
@@ -232,8 +239,8 @@ impl<M: StateMachine> PartitionHandle<M> {
 impl<M: StateMachine> Inbox<M> {
     pub(super) fn send(&self, event: Event<M>) -> Result<(), ProposeError> {
         self.events.try_send(event).map_err(|error| match error {
-            TrySendError::Full(_) => ProposeError::Busy,
-            TrySendError::Disconnected(_) => ProposeError::Stopped,
+            mpsc::TrySendError::Full(_) => ProposeError::Busy,
+            mpsc::TrySendError::Disconnected(_) => ProposeError::Stopped,
         })
     }
 }

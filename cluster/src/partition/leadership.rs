@@ -56,6 +56,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             let raft = &mut self.raft.raft;
             raft.election_elapsed = raft.election_elapsed.min(LEASE_TICKS);
         }
+        self.announce_commit();
         self.raft.tick();
         if self.leads() {
             self.activity.record(&self.raft, self.ticks);

@@ -4,6 +4,11 @@ use std::time::Duration;
 
 /// Length of one engine tick.
 pub const TICK: Duration = Duration::from_millis(50);
+/// Default of [`NodeConfig::sync_interval`](super::NodeConfig::sync_interval). No device notices this delay, and it saves a
+/// quarter of the CPU time at 5,000 messages per second.
+pub const SYNC_INTERVAL: Duration = Duration::from_millis(1);
+/// Longest time until a leader tells its followers of a commit, unless an append does. Only consumers on other nodes wait for it.
+pub const COMMIT_DELAY: Duration = Duration::from_millis(10);
 /// Ticks between two heartbeats of a leader.
 pub const HEARTBEAT_TICKS: usize = 3;
 /// Ticks without contact after which a leader steps down and followers may vote for another one. Five heartbeats, so

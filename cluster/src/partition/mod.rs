@@ -39,6 +39,7 @@ mod logger;
 mod membership;
 mod node;
 mod output;
+mod pacing;
 mod peers;
 mod persist;
 mod poll;

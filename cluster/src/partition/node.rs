@@ -2,8 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::mpsc::sync_channel;
 use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
 
 use crossbeam_channel::{bounded, unbounded};
 use parking_lot::Mutex;
@@ -14,7 +16,8 @@ use super::driver::{Driver, Event};
 use super::engine::Engine;
 use super::error::{NodeError, ProposeError, panic_message};
 use super::handle::{Inbox, PartitionHandle, Views, uptime};
-use super::limits::{INBOX_INPUTS_MAX, PEER_INBOX_BYTES_MAX};
+use super::limits::{INBOX_INPUTS_MAX, PEER_INBOX_BYTES_MAX, SYNC_INTERVAL};
+use super::pacing::Pacing;
 use super::snapshot::{SnapshotConfig, Snapshots};
 use super::transport::{Envelope, MessageKind, Transport};
 use super::workers::{SnapshotMessage, flush_state, run_snapshots, write_log};
@@ -32,6 +35,8 @@ const SNAPSHOT_MESSAGES_MAX: usize = 64;
 pub struct NodeConfig {
     /// Settings of its engine.
     pub engine: EngineConfig,
+    /// Shortest time between the starts of two log writes, if changes have arrived during the first one.
+    pub sync_interval: Duration,
 }
 
 impl NodeConfig {
@@ -42,7 +47,7 @@ impl NodeConfig {
 
     /// A node that bootstraps its groups together with the other `founders`, or joins later (`None`).
     pub fn new(node: NodeId, founders: Option<Vec<NodeId>>) -> Self {
-        Self { engine: EngineConfig::new(node, founders) }
+        Self { engine: EngineConfig::new(node, founders), sync_interval: SYNC_INTERVAL }
     }
 }
 
@@ -83,14 +88,15 @@ impl<M: StateMachine> Node<M> {
         snapshot_config.defects = defects;
         let snapshots = Snapshots::new(Arc::clone(&state), snapshot_config);
         let (proposals_in, proposals) = bounded(INBOX_INPUTS_MAX);
-        let (events_in, events) = bounded(INBOX_INPUTS_MAX);
+        let (events_in, events) = sync_channel(INBOX_INPUTS_MAX);
         let (messages_in, messages) = bounded(SNAPSHOT_MESSAGES_MAX);
-        let (writer, requests) = bounded(1);
+        let (writer, requests) = sync_channel(1);
         let (flush_jobs, work) = bounded(FLUSH_JOBS_MAX);
         // Bounded in practice: each group has at most one fetch and one deletion.
         let (commands_in, commands) = unbounded();
         let inbox = Arc::new(Inbox {
             proposals: proposals_in,
+            wants_wake: AtomicBool::new(false),
             events: events_in.clone(),
             snapshots: messages_in,
             bytes: AtomicUsize::new(0),
@@ -103,6 +109,7 @@ impl<M: StateMachine> Node<M> {
             events,
             inbox: Arc::clone(&inbox),
             writer,
+            pacing: Pacing::new(config.sync_interval),
             flush_jobs,
             snapshots: commands_in,
             transport,

@@ -126,6 +126,8 @@ pub struct Output<O, P, D> {
     pub leadership: Vec<(GroupId, Leadership)>,
     /// Replicas that have stopped.
     pub failed: Vec<(GroupId, Arc<ReplicaError>)>,
+    /// Followers do not know that entries are committed. Call `announce_commits` soon.
+    pub has_unannounced_commits: bool,
     /// Apply rounds in this output.
     pub applied: usize,
     /// The engine has more work: poll again as soon as this output is dispatched.
@@ -146,6 +148,7 @@ impl<O, P, D> Default for Output<O, P, D> {
             progress: Vec::new(),
             leadership: Vec::new(),
             failed: Vec::new(),
+            has_unannounced_commits: false,
             applied: 0,
             more: false,
         }

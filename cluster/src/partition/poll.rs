@@ -15,7 +15,7 @@ use crate::machine::StateMachine;
 /// The conditions that apply to all groups during one poll.
 #[derive(Clone, Copy)]
 struct PollContext {
-    /// No log write is in flight.
+    /// See [`Engine::may_write`].
     may_write: bool,
     /// The state store accepts writes.
     has_room: bool,
@@ -31,7 +31,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
         let dirty = std::mem::take(&mut self.dirty);
         let context = PollContext {
-            may_write: self.in_flight.is_none(),
+            may_write: self.may_write(),
             has_room: self.shared.state.has_room(),
             retry_stalled: std::mem::take(&mut self.retry_stalled),
         };
@@ -77,6 +77,41 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         match self.fatal.take() {
             Some(error) => Err(error),
             None => Ok(std::mem::take(&mut self.out)),
+        }
+    }
+
+    /// Whether a log write can start. Otherwise, new commands can only be queued.
+    pub fn may_write(&self) -> bool {
+        self.in_flight.is_none() && !self.holds_writes
+    }
+
+    /// Sets whether the next log write must wait, so that more changes share it.
+    pub fn hold_writes(&mut self, holds: bool) {
+        self.holds_writes = holds;
+        if !holds {
+            self.mark_queued_dirty();
+        }
+    }
+
+    /// Whether changes wait for the next log write.
+    pub fn has_queued_changes(&self) -> bool {
+        self.groups().any(Group::has_queued_changes)
+    }
+
+    pub(super) fn mark_queued_dirty(&mut self) {
+        for slot in 0..self.slots.len() {
+            if self.at(slot).is_some_and(Group::has_queued_changes) {
+                self.mark_dirty(slot);
+            }
+        }
+    }
+
+    /// Tells followers the commit indexes that no append has carried yet. Each tick does this too.
+    pub fn announce_commits(&mut self) {
+        for slot in 0..self.slots.len() {
+            if self.with(slot, |group, _| Ok(group.announce_commit())) == Some(true) {
+                self.mark_dirty(slot);
+            }
         }
     }
 

@@ -1,10 +1,11 @@
 //! The worker threads of the engine: one writes the log, one flushes the state, one sends and fetches snapshots.
 
 use std::sync::Arc;
+use std::sync::mpsc::{self, SyncSender};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use crossbeam_channel::{Receiver, Sender, select};
+use crossbeam_channel::{Receiver, select};
 
 use super::driver::Event;
 use super::error::NodeError;
@@ -41,10 +42,10 @@ pub(super) struct SnapshotMessage {
 
 /// The log writer thread: executes one write at a time and reports its result.
 pub(super) fn write_log<M: StateMachine>(
-    requests: Receiver<WriteRequest>,
+    requests: mpsc::Receiver<WriteRequest>,
     log: Arc<dyn LogStore>,
     state: Arc<dyn StateStore>,
-    events: Sender<Event<M>>,
+    events: SyncSender<Event<M>>,
 ) -> Result<(), NodeError> {
     for request in requests {
         let start = Instant::now();
@@ -67,7 +68,7 @@ pub(super) fn flush_state<M: StateMachine>(
     work: Receiver<FlushJob>,
     log: Arc<dyn LogStore>,
     state: Arc<dyn StateStore>,
-    events: Sender<Event<M>>,
+    events: SyncSender<Event<M>>,
 ) -> Result<(), NodeError> {
     for work in work {
         match work {
@@ -94,7 +95,7 @@ pub(super) fn run_snapshots<M: StateMachine>(
     mut snapshots: Snapshots,
     commands: Receiver<SnapshotCommand>,
     messages: Receiver<SnapshotMessage>,
-    events: Sender<Event<M>>,
+    events: SyncSender<Event<M>>,
 ) -> Result<(), NodeError> {
     let mut next_tick = Instant::now() + TICK;
     let mut has_backpressure = false;

@@ -28,6 +28,7 @@ const NODE_SETTINGS: &[&str] = &[
     "limits.pending_per_address",
     "listen",
     "outbound",
+    "sync_interval_ms",
     "tls",
     "traces",
     "upload.key",

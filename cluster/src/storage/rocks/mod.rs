@@ -1,6 +1,6 @@
 //! [`StateStore`] on RocksDB, without a write-ahead log of its own.
 //!
-//! **After a crash.** Batches go to memtables only. All column families are flushed together (`atomic_flush`), each
+//! **After a crash.** Batches go to a [`buffer`] and to memtables only. All column families are flushed together (`atomic_flush`), each
 //! flush up to one point of the write order, so the disk always has a prefix of whole batches over both areas.
 //!
 //! **Deleted event ranges.** A `DeleteRange` over events is a tombstone, which is as durable as any other change.
@@ -22,6 +22,8 @@
 //!
 //! **Damaged files.** See [`salvage`].
 
+mod buffer;
+mod error;
 mod ranges;
 mod read;
 mod salvage;
@@ -34,9 +36,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use rocksdb::{Cache, ColumnFamilyDescriptor, DB, FlushOptions, WriteBatch, WriteOptions};
 
+use self::buffer::WriteBuffer;
+use self::error::{engine_error, open_error};
 use self::ranges::{DeletedRanges, KeyRange};
 use self::read::{RocksView, family};
 use self::tuning::{database_options, events_options, records_options, unused_options};
@@ -102,6 +106,7 @@ impl Damage {
 /// An open database; dropping it flushes and closes.
 pub struct RocksStore {
     db: Arc<DB>,
+    buffer: RwLock<WriteBuffer>,
     unlogged: WriteOptions,
     /// Bytes of memtables above which writers should wait for a flush.
     memtables_max: u64,
@@ -161,6 +166,7 @@ impl RocksStore {
         Ok(RocksStore {
             db: Arc::new(db),
             damage: Arc::new(Damage { path: path.to_path_buf(), groups: DamagedGroups::default() }),
+            buffer: RwLock::default(),
             unlogged,
             memtables_max: options.memtable_bytes as u64 * 2,
             unchecked: AtomicU64::new(0),
@@ -177,9 +183,32 @@ impl RocksStore {
         self.db.property_int_value("rocksdb.background-errors").ok().flatten().unwrap_or(0)
     }
 
+    /// Moves the buffered rows to RocksDB. After an error, they stay in the buffer.
+    fn write_buffer(&self) -> Result<(), StorageError> {
+        // Readers continue during the write, because both places have the same rows.
+        let buffer = self.buffer.upgradable_read();
+        if buffer.is_empty() {
+            return Ok(());
+        }
+        let mut batch = WriteBatch::with_capacity_bytes(buffer.encoded_bytes());
+        for area in [Area::Records, Area::Events] {
+            let family = family(&self.db, area)?;
+            for (key, value) in buffer.iter(area) {
+                match value {
+                    Some(value) => batch.put_cf(family, key, value),
+                    None => batch.delete_cf(family, key),
+                }
+            }
+        }
+        self.write_batch(batch)?;
+        let written = std::mem::take(&mut *RwLockUpgradableReadGuard::upgrade(buffer));
+        drop(written);
+        Ok(())
+    }
+
     fn write_batch(&self, batch: WriteBatch) -> Result<(), StorageError> {
         let bytes = batch.size_in_bytes() as u64;
-        self.db.write_opt(batch, &self.unlogged).map_err(engine_error)?;
+        self.damage.mark(self.db.write_opt(batch, &self.unlogged).map_err(engine_error))?;
         if self.unchecked.fetch_add(bytes, Ordering::Relaxed) + bytes > MEMTABLE_CHECK_BYTES {
             self.unchecked.store(0, Ordering::Relaxed);
             if !self.has_backpressure.load(Ordering::Relaxed)
@@ -244,6 +273,15 @@ impl RocksStore {
 
 impl StateStore for RocksStore {
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
+        let deleted = self.ranges.before_write(changes);
+        if WriteBuffer::accepts(changes) {
+            if self.buffer.read().is_full() {
+                self.write_buffer()?;
+            }
+            self.buffer.write().add(changes);
+            return Ok(());
+        }
+        self.write_buffer()?;
         let records = family(&self.db, Area::Records)?;
         let events = family(&self.db, Area::Events)?;
         let family = |area: &Area| match area {
@@ -262,13 +300,13 @@ impl StateStore for RocksStore {
                 }
             }
         }
-        let deleted = self.ranges.before_write(changes);
-        self.damage.mark(self.write_batch(batch))?;
+        self.write_batch(batch)?;
         self.ranges.add(deleted);
         Ok(())
     }
 
     fn flush(&self) -> Result<(), StorageError> {
+        self.write_buffer()?;
         let mut paused = self.paused.lock();
         let ranges = self.ranges.list();
         let unlink = !ranges.is_empty()
@@ -289,7 +327,7 @@ impl StateStore for RocksStore {
     }
 
     fn view(&self) -> Result<Box<dyn StateView>, StorageError> {
-        Ok(Box::new(RocksView::new(&self.db, &self.views, &self.damage)))
+        Ok(Box::new(RocksView::new(self)))
     }
 
     fn has_room(&self) -> bool {
@@ -326,6 +364,13 @@ impl StateStore for RocksStore {
     }
 }
 
+impl Drop for RocksStore {
+    fn drop(&mut self) {
+        // After an error, the next start restores the rows from the log.
+        let _ = self.write_buffer();
+    }
+}
+
 /// A key just below `end`. If `end` ends with a zero byte, it is the direct predecessor.
 fn key_before(end: &[u8]) -> Vec<u8> {
     let mut key = end.to_vec();
@@ -336,27 +381,4 @@ fn key_before(end: &[u8]) -> Vec<u8> {
         key.extend_from_slice(&[0xff; 16]);
     }
     key
-}
-
-fn open_error(path: &Path, error: rocksdb::Error) -> StorageError {
-    let words: &str = error.as_ref();
-    // "While lock file: …/LOCK: Resource temporarily unavailable", or "lock hold by current process …/LOCK".
-    if words.contains("/LOCK") && words.contains("lock ") {
-        let path = path.display();
-        let message = format!("another ironhub uses this data directory ({path})");
-        return StorageError::Engine { message, full: false };
-    }
-    engine_error(error)
-}
-
-fn engine_error(error: rocksdb::Error) -> StorageError {
-    let message = error.into_string();
-    // Besides corruption, a missing file and an unreadable sector are damage.
-    let damaged = ["No such file", "While pread"];
-    if message.starts_with("Corruption") || damaged.iter().any(|words| message.contains(words)) {
-        return StorageError::Damaged(message);
-    }
-    let full = ["No space left", "NoSpace", "Space limit reached", "Disk quota exceeded"];
-    let full = full.iter().any(|words| message.contains(words));
-    StorageError::Engine { message, full }
 }

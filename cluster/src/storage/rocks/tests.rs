@@ -79,3 +79,46 @@ fn a_manifest_with_the_record_type_of_a_recycled_log_is_damage() {
     assert!(dir.join("state.damaged-1").exists());
     std::fs::remove_dir_all(&dir).unwrap();
 }
+
+/// All results of reads in the range `[from]..[to]`.
+fn read_all(view: &dyn StateView, from: u8, to: u8) -> Vec<Option<Vec<u8>>> {
+    let mut found: Vec<_> =
+        (from..to).map(|key| view.get(Area::Records, &[key]).unwrap()).collect();
+    let visit = &mut |key: &[u8], value: &[u8]| {
+        found.push(Some([key, value].concat()));
+        std::ops::ControlFlow::Continue(())
+    };
+    view.scan(Area::Records, &[from], &[to], visit).unwrap();
+    view.scan_back(Area::Records, &[from], &[to], visit).unwrap();
+    found
+}
+
+#[test]
+fn reads_and_views_combine_buffered_and_stored_rows() {
+    use rand::{Rng as _, SeedableRng as _};
+    let path = std::env::temp_dir().join(format!("ironhub-buffer-{}", std::process::id()));
+    let store = RocksStore::open(&path, RocksOptions::default()).unwrap();
+    let model = MemoryStore::new();
+    let mut random = rand::rngs::StdRng::seed_from_u64(1);
+    let mut views = (store.view().unwrap(), model.view().unwrap());
+    for step in 0..3000_u32 {
+        let key = vec![random.random_range(0..16)];
+        let change = [match random.random_range(0..3) {
+            0 => Change::Delete(Area::Records, key),
+            _ => Change::Put(Area::Records, key, step.to_be_bytes().to_vec()),
+        }];
+        store.write(&change).unwrap();
+        model.write(&change).unwrap();
+        match random.random_range(0..20) {
+            0 => views = (store.view().unwrap(), model.view().unwrap()),
+            1 | 2 => store.write_buffer().unwrap(),
+            _ => {}
+        }
+        let from = random.random_range(0..17);
+        let to = random.random_range(0..17);
+        assert_eq!(read_all(&store, from, to), read_all(&model, from, to), "step {step}");
+        assert_eq!(read_all(&*views.0, from, to), read_all(&*views.1, from, to), "step {step}");
+    }
+    drop((views, store));
+    std::fs::remove_dir_all(&path).unwrap();
+}

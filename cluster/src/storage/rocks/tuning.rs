@@ -20,6 +20,8 @@ pub(super) fn database_options(options: &RocksOptions) -> Options {
     database.create_if_missing(true);
     database.create_missing_column_families(true);
     database.set_atomic_flush(true);
+    // A single writer continues its search at the previous key, which is fast for the sorted rows of the buffer.
+    database.set_allow_concurrent_memtable_write(false);
     database.set_db_write_buffer_size(options.memtable_bytes);
     database.set_max_open_files(options.open_files_max);
     database.set_max_background_jobs(options.background_jobs);
