@@ -1,5 +1,6 @@
 """Starts the programs that produce the load, with their devices."""
 
+import contextlib
 import json
 import os
 import subprocess
@@ -78,6 +79,9 @@ class Clients:
                 self.processes[program] = subprocess.Popen(
                     [*command, str(HERE / program), json.dumps(settings)], stdin=subprocess.PIPE, stderr=log,
                     stdout=subprocess.PIPE if program == FLEET else log, bufsize=0, env=environment, cwd=SDK)
+        # Each fault ends with a roll call of the fleet. On a busy machine, its one thread would otherwise double the campaign's time.
+        with contextlib.suppress(PermissionError):
+            os.setpriority(os.PRIO_PROCESS, self.processes[FLEET].pid, -12)
 
     def until_served(self, after):
         """Waits until each device of the fleet is connected, has read its twin, and has received all that was sent to it."""
