@@ -20,8 +20,7 @@ UNAUDITED = {
     "send_c2d", "receive_c2d", "complete_c2d", "abandon_c2d", "receive_feedback", "complete_feedback", "abandon_feedback",
     "send_d2c", "announce_upload", "finish_upload", "not_built", "list_scope", "get_scope_identity",
     "put_module_below", "get_module_below", "list_modules_below", "delete_module_below",
-    "explain_routes", "query_enrollments", "query_enrollment_groups", "query_registrations", "get_enrollment_keys",
-    "get_enrollment_group_keys", "register", "look_up_registration",
+    "explain_routes", "query_enrollments", "query_enrollment_groups", "query_registrations", "register", "look_up_registration",
 }
 
 

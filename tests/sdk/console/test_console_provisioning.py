@@ -3,7 +3,7 @@
 import json
 
 from browser import chromium, expect, new_person, owner  # noqa: F401
-from enrollments import Applicant, IssuedCertificate, derive_key
+from enrollments import Applicant, Enrollment, IssuedCertificate, by_key, derive_key, new_key
 
 
 def test_devices_are_enrolled_and_their_attempts_explained(hub, owner, tmp_path):
@@ -69,3 +69,15 @@ def test_devices_are_enrolled_and_their_attempts_explained(hub, owner, tmp_path)
     owner.check_commands()
     owner.click("Link")
     expect(owner.scope.get_by_role("alert")).to_contain_text("nowhere.invalid")
+
+
+def test_owner_neither_chooses_the_keys_of_a_group_nor_reads_the_secret_of_a_webhook(hub, owner):
+    owner.expected_failures = {403}
+    assert owner.request("PUT", "/enrollmentGroups/backdoor", {"attestation": by_key(new_key())})[0] == 403
+    url = "https://example.org/allocate?code=secret"
+    for is_group in (True, False):
+        enrollment = Enrollment(hub, group=is_group, customAllocationDefinition={"webhookUrl": url})
+        record = hub.registry.request("GET", enrollment.path).json
+        status, text = owner.request("PUT", f"{enrollment.path}?keys=true", record)
+        assert status == 200 and "secret" not in text
+        assert hub.registry.request("PUT", enrollment.path, record).json["customAllocationDefinition"]["webhookUrl"] == url

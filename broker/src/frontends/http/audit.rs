@@ -1,7 +1,7 @@
 //! The audit log: a line for each request that changes the hub or its devices, with the policy that sent it.
 //!
-//! Changes of the hub itself and all changes from the console have the level `info`. Other changes of single devices have
-//! `debug`, because there can be thousands per second.
+//! Changes of the hub itself, all changes from the console, and requests for the keys of enrollments have the level `info`.
+//! Other changes of single devices have `debug`, because there can be thousands per second.
 //! Requests without valid credentials are not in the log, so that nobody can fill it; metrics count them.
 
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Returns `None` if the request changes nothing, or if its sender has no valid token of a shared access policy.
+    /// Returns `None` if the operation is not audited, or if its sender has no valid token of a shared access policy.
     pub(super) fn of(matched: &Matched, head: &Parts, context: &HttpContext) -> Option<Self> {
         let subject = matched.operation.changes?;
         let visit = head.extensions.get::<Visit>();
@@ -53,12 +53,14 @@ impl Entry {
         let message = match (status < 400, subject) {
             (true, Subject::Hub) => "hub changed",
             (true, Subject::Device) => "device changed",
+            (true, Subject::Keys) => "keys read",
+            (false, Subject::Keys) => "reading keys refused",
             (false, _) => "change refused",
         };
         if subject == Subject::Hub && status < 400 {
             changes::record(operation, &ids, &policy, person.as_deref());
         }
-        if subject == Subject::Hub || is_of_console {
+        if subject != Subject::Device || is_of_console {
             info!(target: "ironhub::audit", operation, ids, policy, person, client, status, message)
         } else {
             debug!(target: "ironhub::audit", operation, ids, policy, client, status, message)

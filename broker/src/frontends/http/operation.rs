@@ -79,11 +79,13 @@ impl<'a> Call<'a> {
 /// Executes an operation.
 pub(super) type Handler = for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<Reply, HttpError>>;
 
-/// The subject of a change, for the audit log.
+/// The subject of a request, for the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     Hub,
     Device,
+    /// The request changes nothing, but returns keys that create devices.
+    Keys,
 }
 
 /// Content of a request or response body.
@@ -197,6 +199,10 @@ impl Operation {
 
     pub(super) const fn changes(self, subject: Subject) -> Self {
         Self { changes: Some(subject), ..self }
+    }
+
+    pub(super) const fn reads_keys(self) -> Self {
+        self.changes(Subject::Keys)
     }
 
     pub(super) const fn of_provisioning(self) -> Self {

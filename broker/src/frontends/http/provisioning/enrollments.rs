@@ -10,7 +10,7 @@ use ironhub_domain::provisioning::service_api::{
     BULK_BYTES_MAX, EnrollmentChange, bulk_json, read_bulk, read_enrollment,
 };
 use ironhub_domain::provisioning::{
-    ENROLLMENT_BYTES_MAX, EnrolledCertificate, EnrollmentId, RegistrationId, Secrets,
+    Attestation, ENROLLMENT_BYTES_MAX, EnrolledCertificate, EnrollmentId, RegistrationId, Secrets,
 };
 use ironhub_domain::registry::{IfMatch, PutMode};
 use serde_json::Value;
@@ -18,6 +18,7 @@ use serde_json::Value;
 use super::pages::{self, Slice};
 use super::registrations::state_json;
 use crate::frontends::http::body::read_large;
+use crate::frontends::http::console::roles::Visit;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Call, Content, DONE, Json, List, OBJECT, Operation, Path, Policy, READ, READ_WRITE, Subject,
@@ -89,6 +90,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         |it| Box::pin(attestation(Individual, it)),
     )
     .doc("Get the attestation of an enrollment, with its keys", OBJECT)
+    .reads_keys()
     .of_provisioning(),
     Operation::new(
         "POST",
@@ -150,6 +152,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         |it| Box::pin(attestation(Group, it)),
     )
     .doc("Get the attestation of an enrollment group, with its keys", OBJECT)
+    .reads_keys()
     .of_provisioning(),
 ];
 
@@ -203,7 +206,17 @@ async fn put(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     };
     let body = read_large(call.body, ENROLLMENT_BYTES_MAX, call.head.extensions.get()).await?;
     let enrollment = read_enrollment(kind, id, &body, parse_certificate)?;
-    let view = router.call(PutEnrollment { enrollment, mode }).await?;
+    let is_of_console = call.head.extensions.get::<Visit>().is_some();
+    // A person who chooses the key of a group could create devices after the end of their role.
+    let has_keys = matches!(&enrollment.attestation, Attestation::Keys(keys)
+        if !keys.primary.is_empty() || !keys.secondary.is_empty());
+    if is_of_console && kind == Group && has_keys {
+        return Err(HttpError::Role("the console cannot choose keys; omit them".into()));
+    }
+    let mut view = router.call(PutEnrollment { enrollment, mode }).await?;
+    if is_of_console && let Some(webhook) = &mut view.enrollment.webhook {
+        webhook.url = webhook.public_url().to_owned();
+    }
     Ok(json_reply(&to_json(&view, Secrets::Include, router)))
 }
 
