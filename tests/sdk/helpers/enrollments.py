@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import contextlib
 import hashlib
 import hmac
 import http.client
@@ -189,6 +190,23 @@ class Requester(Mqtt):
 
     async def ask_to_register(self, **body):
         return await self.ask("$dps/registrations/PUT/iotdps-register/?$rid=1", body)
+
+
+@contextlib.asynccontextmanager
+async def fill_queue(device):
+    """Sends more registrations of a device than the hub queues, at a rate limit of one per second. Yields their tasks."""
+    clients = [await device.connect() for _ in range(20)]
+    ironhub(device.hub, "hub", "set", "provisioning.registrations_per_second=1")
+    requests = [asyncio.create_task(client.ask_to_register()) for client in clients]
+    try:
+        for request in asyncio.as_completed(requests):
+            if "/429/" in (await request)[0]:
+                break
+        yield requests
+    finally:
+        ironhub(device.hub, "hub", "set", "provisioning.registrations_per_second=default")
+        await asyncio.gather(*requests)
+        await asyncio.gather(*(client.disconnect() for client in clients))
 
 
 class IssuedCertificate:

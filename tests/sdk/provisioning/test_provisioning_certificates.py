@@ -7,7 +7,7 @@ import pytest
 from azure.iot.device import X509, IoTHubDeviceClient
 from cryptography import x509
 
-from enrollments import Applicant, Enrollment, IssuedCertificate, Requester, ironhub, new_id
+from enrollments import Applicant, Enrollment, IssuedCertificate, Requester, fill_queue, ironhub, new_id
 from hub import Device
 
 RENEW = "$iothub/credentials/POST/issueCertificate/?$rid=7"
@@ -100,6 +100,16 @@ async def test_revocation_closes_the_connection(hub, group, tmp_path):
     await (await connect(device, request_certificate(device, tmp_path))).disconnect()
     assert statuses(device) == ["active", "revoked", "revoked"]
     await connect(device, second, expect=5)
+
+
+async def test_device_cannot_delay_its_revocation_with_requests(hub, group, tmp_path):
+    device = group.device()
+    client = await connect(device, request_certificate(device, tmp_path))
+    async with fill_queue(device):
+        assert hub.registry.request("POST", f"/registrations/{device.id}/revoke").status == 200
+        await client.until_closed()
+        # Most requests of the device are still waiting.
+        assert [entry["result"] for entry in device.log()].count("assigned") < 12
 
 
 async def test_device_gets_no_certificate_for_another_name(hub, group, tmp_path):

@@ -1,6 +1,8 @@
 """The rules of registration, with plain clients."""
 
 import asyncio
+import contextlib
+import http.client
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -8,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from certificates import Certificate
-from enrollments import Applicant, Enrollment, by_certificate, by_key, derive_key, enroll, ironhub, new_id, new_key
+from enrollments import Applicant, Enrollment, by_certificate, by_key, derive_key, enroll, fill_queue, ironhub, new_id, new_key
 from hub import Device
 from mqtt import Mqtt
 
@@ -151,6 +153,45 @@ def test_disabled_device_stays_disabled(hub):
     device.register()
     ironhub(hub, "device", "disable", device.id)
     device.expect_refusal(403202, "device_disabled")
+
+
+@pytest.mark.parametrize("kind", ["group-key", "group-certificate"])
+def test_imported_device_gets_no_second_identity_with_another_letter_case(hub, tmp_path, kind):
+    device = enroll(hub, kind, tmp_path)
+    if device.key:
+        authentication = {"type": "sas", "symmetricKey": {"primaryKey": device.key, "secondaryKey": new_key()}}
+    else:
+        authentication = {"type": "selfSigned", "x509Thumbprint": {"primaryThumbprint": device.certificate.thumbprint()}}
+    hub.registry.create(device.id, authentication=authentication)
+    upper = Applicant(hub, device.id.upper(), device.key, device.certificate)
+    ironhub(hub, "device", "disable", device.id)
+    upper.expect_refusal(403202, "device_disabled")
+    ironhub(hub, "device", "enable", device.id)
+    assert [upper.register()["deviceId"], device.register()["deviceId"]] == [device.id] * 2
+    assert hub.registry.get(upper.id).status == 404
+
+
+async def test_disabled_enrollment_also_refuses_waiting_registrations(hub):
+    group = Enrollment(hub, group=True)
+    device = group.device()
+    async with fill_queue(device) as requests:
+        group.update(provisioningStatus="disabled")
+        responses = await asyncio.gather(*requests)
+    assert "disabled" in [body.get("status") for _, body in responses]
+
+
+@pytest.mark.one_node("each node has its own log")
+async def test_one_address_does_not_displace_the_refusals_of_others(hub):
+    device = Applicant(hub, new_id(), new_key())
+    with contextlib.closing(http.client.HTTPSConnection(hub.hostname, context=device.context, source_address=("127.0.0.2", 0))) as connection:
+        connection.request("PUT", f"/{device.resource}/register", "{}")
+        assert connection.getresponse().status == 401
+    # An invalid id is refused without a delay.
+    stranger = await Applicant(hub, "in*valid", new_key()).connect()
+    for _ in range(1001):
+        await stranger.ask_to_register()
+    await stranger.disconnect()
+    assert [entry["address"] for entry in device.log()] == ["127.0.0.2"]
 
 
 def test_new_keys_of_a_group_reach_the_identity(hub):

@@ -13,6 +13,7 @@ use crate::auth::symmetric_keys::BASE64;
 use crate::auth::{Authority, PeerCertificate, SasToken, SymmetricKeys};
 use crate::device::Thumbprints;
 use crate::error::truncate;
+use crate::ids::DeviceId;
 use crate::registry::AuthenticationRequest;
 use crate::time::UnixMs;
 
@@ -47,6 +48,24 @@ pub struct Attested<'a> {
     pub credential: Credential<'a>,
     /// The credentials of a new identity for this device.
     pub authentication: AuthenticationRequest,
+}
+
+impl Attested<'_> {
+    /// The spelling of `id` for which a device of a group got its credential, if it may differ from the one that the device
+    /// sent: the common name of its certificate, or the lower-case form if its key is derived from that.
+    pub fn find_spelling(&self, id: &RegistrationId) -> Option<DeviceId> {
+        self.enrollment.id.group()?;
+        match (&self.credential, &self.enrollment.attestation) {
+            (Credential::Certificate(certificate), _) => {
+                DeviceId::new(certificate.common_name.as_deref()?).ok()
+            }
+            (Credential::Key(key), Attestation::Keys(keys)) => [&keys.primary, &keys.secondary]
+                .into_iter()
+                .any(|it| derive_key(it, id.key().as_str()).as_ref() == Some(key))
+                .then(|| id.key().clone()),
+            (Credential::Key(_), _) => None,
+        }
+    }
 }
 
 /// The credential that a device has used.

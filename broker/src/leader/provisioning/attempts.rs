@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
+use std::net::IpAddr;
 
 use ironhub_api::requests::provisioning::RegistrationAttempt;
 use ironhub_domain::provisioning::{RefusalCause, RegistrationId};
@@ -9,6 +10,9 @@ use parking_lot::Mutex;
 
 /// Entries of each queue.
 const ENTRIES_MAX: usize = 1000;
+
+/// In a full queue, an address with this many entries displaces only its own.
+const ADDRESS_ENTRIES_MAX: usize = 100;
 
 /// Longest detail of a refusal, in bytes. Some repeat texts of clients.
 const DETAIL_BYTES_MAX: usize = 1024;
@@ -30,7 +34,12 @@ impl AttemptLog {
             Err(_) => 2,
         };
         let queue = &mut self.0.lock()[queue];
-        queue.truncate(ENTRIES_MAX - 1);
+        if queue.len() >= ENTRIES_MAX {
+            let address = find_address(&attempt);
+            let own = queue.iter().enumerate().filter(|(_, it)| find_address(it) == address);
+            let oldest = own.skip(ADDRESS_ENTRIES_MAX - 1).last().map(|(at, _)| at);
+            queue.remove(oldest.unwrap_or(ENTRIES_MAX - 1));
+        }
         queue.push_front(attempt);
     }
 
@@ -43,4 +52,8 @@ impl AttemptLog {
         entries.sort_by_key(|entry| Reverse(entry.time));
         entries.into_iter().take(max).cloned().collect()
     }
+}
+
+fn find_address(attempt: &RegistrationAttempt) -> Option<IpAddr> {
+    attempt.client.map(|client| client.address.ip())
 }

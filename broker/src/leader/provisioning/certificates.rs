@@ -109,7 +109,7 @@ impl Leader {
         id: &RegistrationId,
         serial: Option<&str>,
     ) -> Result<Registration, HubError> {
-        let _lock = self.state.provisioning.locks.lock(id).await.map_err(to_error)?;
+        let _lock = self.state.provisioning.locks.lock_for_service(id).await;
         let mut registration = self.registration(id)?;
         let count = registration.revoke(serial);
         if count == 0 {

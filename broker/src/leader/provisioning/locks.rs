@@ -8,11 +8,19 @@ use ironhub_domain::provisioning::{Refusal, RefusalCause, RegistrationId};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-/// Requests with one id that run or wait.
+/// Requests of one device that run or wait.
 const USERS_MAX: usize = 16;
 
-/// A lock, and the number of requests that hold it or wait for it.
-type Queue = (Arc<tokio::sync::Mutex<()>>, usize);
+/// The locks of one id.
+#[derive(Clone, Default)]
+struct Queue {
+    /// Only requests of the device take it. They hold it while they wait for their turn.
+    device: Arc<tokio::sync::Mutex<()>>,
+    /// Held while a request reads and writes the records.
+    records: Arc<tokio::sync::Mutex<()>>,
+    /// The number of requests that hold a lock or wait for one.
+    users: usize,
+}
 
 /// The locks that are in use. Only authenticated requests get here, and the limits of connections bound their number.
 #[derive(Default)]
@@ -22,36 +30,52 @@ pub(super) struct RegistrationLocks(Mutex<HashMap<DeviceId, Queue>>);
 pub(super) struct RegistrationLock<'a> {
     locks: &'a RegistrationLocks,
     key: DeviceId,
-    guard: Option<OwnedMutexGuard<()>>,
+    queue: Queue,
+    guards: Vec<OwnedMutexGuard<()>>,
 }
 
 impl RegistrationLocks {
+    /// Waits for the earlier requests of the device. The caller then needs [`RegistrationLock::lock_records`].
     pub(super) async fn lock(&self, id: &RegistrationId) -> Result<RegistrationLock<'_>, Refusal> {
-        let key = id.key().clone();
-        let mutex = {
-            let mut locks = self.0.lock();
-            let (mutex, users) = locks.entry(key.clone()).or_default();
-            if *users >= USERS_MAX {
-                let why = format!("more than {USERS_MAX} requests of this device at the same time");
-                return Err(RefusalCause::Throttled.because(why));
-            }
-            *users += 1;
-            mutex.clone()
-        };
-        // Created first, so that a caller that stops waiting leaves the queue.
-        let mut lock = RegistrationLock { locks: self, key, guard: None };
-        lock.guard = Some(mutex.lock_owned().await);
+        let mut lock = self.join(id);
+        if lock.queue.users > USERS_MAX {
+            let why = format!("more than {USERS_MAX} requests of this device at the same time");
+            return Err(RefusalCause::Throttled.because(why));
+        }
+        lock.guards.push(lock.queue.device.clone().lock_owned().await);
         Ok(lock)
+    }
+
+    /// Waits only for the request that is running, so that a device cannot delay its revocation by filling the queue.
+    pub(super) async fn lock_for_service(&self, id: &RegistrationId) -> RegistrationLock<'_> {
+        let mut lock = self.join(id);
+        lock.lock_records().await;
+        lock
+    }
+
+    /// The result exists before any wait, so that a caller that stops waiting leaves the queue.
+    fn join(&self, id: &RegistrationId) -> RegistrationLock<'_> {
+        let key = id.key().clone();
+        let mut locks = self.0.lock();
+        let queue = locks.entry(key.clone()).or_default();
+        queue.users += 1;
+        RegistrationLock { locks: self, key, queue: queue.clone(), guards: Vec::new() }
+    }
+}
+
+impl RegistrationLock<'_> {
+    pub(super) async fn lock_records(&mut self) {
+        self.guards.push(self.queue.records.clone().lock_owned().await);
     }
 }
 
 impl Drop for RegistrationLock<'_> {
     fn drop(&mut self) {
-        self.guard.take();
+        self.guards.clear();
         let mut locks = self.locks.0.lock();
-        if let Some((_, users)) = locks.get_mut(&self.key) {
-            *users -= 1;
-            if *users == 0 {
+        if let Some(queue) = locks.get_mut(&self.key) {
+            queue.users -= 1;
+            if queue.users == 0 {
                 locks.remove(&self.key);
             }
         }

@@ -185,7 +185,7 @@ impl Leader {
     /// therefore has only one turn at a time, and cannot take those of others.
     async fn wait_for_turn(&self, id: &RegistrationId) -> Result<RegistrationLock<'_>, Refusal> {
         let state = &self.state.provisioning;
-        let lock = state.locks.lock(id).await?;
+        let mut lock = state.locks.lock(id).await?;
         let rate = self.facts().settings.load().provisioning.registrations_per_second;
         let turn = state.throttle.lock().admit(state.started.elapsed(), rate);
         let wait = turn.map_err(|seconds| {
@@ -195,6 +195,22 @@ impl Leader {
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }
+        lock.lock_records().await;
         Ok(lock)
+    }
+
+    /// Fails if the enrollment was changed or deleted since it was read. The router then repeats the request.
+    fn check_unchanged(&self, enrollment: &Enrollment) -> Result<(), Refusal> {
+        let is_same = |it: &Enrollment| it.id == enrollment.id && it.etag == enrollment.etag;
+        let is_unchanged = if enrollment.id.group().is_some() {
+            self.facts().provisioning.groups.load().iter().any(is_same)
+        } else {
+            self.load(DocumentKind::Enrollment, &enrollment.id.name)?.as_ref().is_some_and(is_same)
+        };
+        if is_unchanged {
+            return Ok(());
+        }
+        let why = format!("{} was changed while the registration waited", enrollment.id);
+        Err(RefusalCause::Unavailable.because(why))
     }
 }

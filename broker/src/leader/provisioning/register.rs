@@ -43,6 +43,7 @@ impl Leader {
             return Err(RefusalCause::CertificateRefused.because(why));
         }
         let _lock = self.wait_for_turn(id).await?;
+        self.check_unchanged(attested.enrollment)?;
         let stored: Option<Registration> = self.load(DocumentKind::Registration, id)?;
         let max = self.facts().settings.load().provisioning.registrations_max;
         if stored.is_none() && self.count_documents(DocumentKind::Registration)? >= max {
@@ -76,9 +77,21 @@ impl Registrar<'_> {
             None => None,
         };
         let Allocation { hub, initial_twin, payload } = self.allocate(current).await?;
-        let target = self.choose_placement(hub, current);
+        let mut target = self.choose_placement(hub, current);
         let stays = current == Some(&target);
-        let existing = if stays { former.take() } else { self.read_identity(&target).await? };
+        let mut existing = if stays { former.take() } else { self.read_identity(&target).await? };
+        // Otherwise a disabled device could get a second identity by changing the letter case of its id.
+        if current.is_none()
+            && existing.is_none()
+            && let Some(device) = self.attested.find_spelling(&self.registration.id)
+            && device != target.device
+        {
+            let other = Placement { hub: target.hub.clone(), device };
+            existing = self.read_identity(&other).await?;
+            if existing.is_some() {
+                target = other;
+            }
+        }
         let moved = current.zip(former);
 
         let before = existing.as_ref().or(moved.as_ref().map(|(_, identity)| identity));
