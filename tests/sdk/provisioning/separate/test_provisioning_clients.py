@@ -1,5 +1,6 @@
-"""Provisioning with the C SDKs and with `az iot dps`. tests/sdk/provisioning/clients runs these tests."""
+"""Provisioning with the C SDKs, the identity service of IoT Edge, and `az iot dps`. tests/sdk/provisioning/clients runs these tests."""
 
+import contextlib
 import json
 import os
 import shlex
@@ -9,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from certificates import Certificate
-from enrollments import KINDS, SCOPE, Applicant, derive_key, enroll, ironhub, new_id, new_key
+from enrollments import KINDS, SCOPE, Applicant, Requester, derive_key, enroll, ironhub, new_id, new_key
+from identity_service import IdentityService
 from java_client import JavaHub
 from waiting import LIMIT
 
@@ -81,6 +83,35 @@ def test_embedded_c(register_with_embedded_c, hub, events, tmp_path, kind, schem
 
 def test_embedded_c_reports_a_refusal(register_with_embedded_c, hub):
     assert "failed to register: 401002" in register_with_embedded_c(Applicant(hub, new_id(), new_key()), "ssl").stdout
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_identity_service(hub, events, tmp_path, kind):
+    program = read_variable("IRONHUB_AZIOTD")
+    device = enroll(hub, kind, tmp_path, capabilities={"iotEdge": True})
+    with contextlib.closing(IdentityService(program, device)) as service:
+        assert service.start(), (service.log.read_text(), device.log())
+        own = service.call("identityd", "/identities/device", {"type": "aziot"})["spec"]
+        assert (own["hubName"], own["deviceId"]) == (hub.hostname, device.id)
+        # For this, the service itself logs in to the hub with the new identity.
+        module = service.call("identityd", "/identities/modules", {"type": "aziot", "moduleId": "sensor"})["spec"]
+        for identity, client_id in ((own, device.id), (module, f"{device.id}/sensor")):
+            path = f"devices/{client_id.replace('/', '/modules/')}"
+            token = service.create_token(f"{hub.hostname}/{path}", identity) if identity["auth"]["type"] == "sas" else None
+            client = await Requester.open_with(hub.hostname, Applicant(hub, device.id).context if token else device.context)
+            client.send_connect(client_id, f"{hub.hostname}/{client_id}/?api-version=2021-04-12", token)
+            assert await client.return_code() == 0
+            await client.send_acked(f"{path}/messages/events/", "registered")
+            await client.disconnect()
+    events.wait_for(device.id, 2)
+
+
+def test_identity_service_reports_a_refusal(hub):
+    device = Applicant(hub, new_id(), new_key())
+    with contextlib.closing(IdentityService(read_variable("IRONHUB_AZIOTD"), device)) as service:
+        assert not service.start()
+        assert "Unauthorized" in service.log.read_text()
+    assert device.log()[0]["result"] == "not_enrolled"
 
 
 @pytest.fixture
