@@ -1,9 +1,10 @@
-"""Provisioning with the C SDKs, the identity service of IoT Edge, and `az iot dps`. tests/sdk/provisioning/clients runs these tests."""
+"""Provisioning with the SDKs for C and .NET, the identity service of IoT Edge, and `az iot dps`. tests/sdk/provisioning/clients runs these tests."""
 
 import contextlib
 import json
 import os
 import shlex
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from waiting import LIMIT
 
 # The C SDK needs a host name with a dot.
 HUB = JavaHub
-C_TRANSPORTS = ["mqtt", "mqtt-ws", "amqp", "amqp-ws", "https"]
+TRANSPORTS = ["mqtt", "mqtt-ws", "amqp", "amqp-ws", "https"]
 
 
 def read_variable(name):
@@ -56,7 +57,7 @@ def register_with_embedded_c(tmp_path_factory):
     return register
 
 
-@pytest.mark.parametrize("transport", C_TRANSPORTS)
+@pytest.mark.parametrize("transport", TRANSPORTS)
 @pytest.mark.parametrize("kind", KINDS)
 def test_c(register_with_c, hub, events, tmp_path, kind, transport):
     device = enroll(hub, kind, tmp_path)
@@ -65,7 +66,7 @@ def test_c(register_with_c, hub, events, tmp_path, kind, transport):
     events.wait_for(device.id, 1)
 
 
-@pytest.mark.parametrize("transport", C_TRANSPORTS)
+@pytest.mark.parametrize("transport", TRANSPORTS)
 def test_c_reports_a_refusal(register_with_c, hub, transport):
     device = Applicant(hub, new_id(), new_key())
     assert "failed to register" in register_with_c(device, transport).stdout
@@ -83,6 +84,39 @@ def test_embedded_c(register_with_embedded_c, hub, events, tmp_path, kind, schem
 
 def test_embedded_c_reports_a_refusal(register_with_embedded_c, hub):
     assert "failed to register: 401002" in register_with_embedded_c(Applicant(hub, new_id(), new_key()), "ssl").stdout
+
+
+@pytest.fixture(scope="module")
+def register_with_dotnet(tmp_path_factory):
+    read_variable("IRONHUB_DOTNET_SDK")
+    folder = shutil.copytree(Path(__file__).with_name("dotnet"), tmp_path_factory.mktemp("dotnet") / "project")
+    # The SDK adds intermediate certificates to a store in the home directory.
+    variables = {**os.environ, "HOME": str(folder.parent), "DOTNET_CLI_TELEMETRY_OPTOUT": "1"}
+    result = run("dotnet", "build", folder, "--output", folder / "out", "--disable-build-servers", env=variables)
+    assert result.returncode == 0, result.stdout
+
+    def register(device, transport):
+        credentials = [device.key] if device.key else device.certificate.files
+        return run("dotnet", folder / "out/Register.dll", transport, device.hub.hostname, SCOPE, device.id, *credentials,
+                   env={**variables, "SSL_CERT_FILE": device.hub.ca})
+
+    return register
+
+
+@pytest.mark.parametrize("transport", TRANSPORTS)
+@pytest.mark.parametrize("kind", KINDS)
+def test_dotnet(register_with_dotnet, hub, events, tmp_path, kind, transport):
+    device = enroll(hub, kind, tmp_path)
+    result = register_with_dotnet(device, transport)
+    assert result.returncode == 0, (result.stdout, result.stderr, device.log())
+    events.wait_for(device.id, 1)
+
+
+@pytest.mark.parametrize("transport", TRANSPORTS)
+def test_dotnet_reports_a_refusal(register_with_dotnet, hub, transport):
+    device = Applicant(hub, new_id(), new_key())
+    assert "Unauthorized" in register_with_dotnet(device, transport).stdout
+    assert device.log()[0]["result"] == "not_enrolled"
 
 
 @pytest.mark.parametrize("kind", KINDS)
