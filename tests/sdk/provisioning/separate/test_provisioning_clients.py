@@ -1,21 +1,24 @@
-"""Provisioning with the C SDKs and with `az iot dps`. tests/sdk/provisioning/clients runs these tests."""
+"""Provisioning with the SDKs for C and .NET, the identity service of IoT Edge, and `az iot dps`. tests/sdk/provisioning/clients runs these tests."""
 
+import contextlib
 import json
 import os
 import shlex
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from certificates import Certificate
-from enrollments import KINDS, SCOPE, Applicant, derive_key, enroll, ironhub, new_id, new_key
+from enrollments import KINDS, SCOPE, Applicant, Requester, derive_key, enroll, ironhub, new_id, new_key
+from identity_service import IdentityService
 from java_client import JavaHub
 from waiting import LIMIT
 
 # The C SDK needs a host name with a dot.
 HUB = JavaHub
-C_TRANSPORTS = ["mqtt", "mqtt-ws", "amqp", "amqp-ws", "https"]
+TRANSPORTS = ["mqtt", "mqtt-ws", "amqp", "amqp-ws", "https"]
 
 
 def read_variable(name):
@@ -54,7 +57,7 @@ def register_with_embedded_c(tmp_path_factory):
     return register
 
 
-@pytest.mark.parametrize("transport", C_TRANSPORTS)
+@pytest.mark.parametrize("transport", TRANSPORTS)
 @pytest.mark.parametrize("kind", KINDS)
 def test_c(register_with_c, hub, events, tmp_path, kind, transport):
     device = enroll(hub, kind, tmp_path)
@@ -63,7 +66,7 @@ def test_c(register_with_c, hub, events, tmp_path, kind, transport):
     events.wait_for(device.id, 1)
 
 
-@pytest.mark.parametrize("transport", C_TRANSPORTS)
+@pytest.mark.parametrize("transport", TRANSPORTS)
 def test_c_reports_a_refusal(register_with_c, hub, transport):
     device = Applicant(hub, new_id(), new_key())
     assert "failed to register" in register_with_c(device, transport).stdout
@@ -81,6 +84,68 @@ def test_embedded_c(register_with_embedded_c, hub, events, tmp_path, kind, schem
 
 def test_embedded_c_reports_a_refusal(register_with_embedded_c, hub):
     assert "failed to register: 401002" in register_with_embedded_c(Applicant(hub, new_id(), new_key()), "ssl").stdout
+
+
+@pytest.fixture(scope="module")
+def register_with_dotnet(tmp_path_factory):
+    read_variable("IRONHUB_DOTNET_SDK")
+    folder = shutil.copytree(Path(__file__).with_name("dotnet"), tmp_path_factory.mktemp("dotnet") / "project")
+    # The SDK adds intermediate certificates to a store in the home directory.
+    variables = {**os.environ, "HOME": str(folder.parent), "DOTNET_CLI_TELEMETRY_OPTOUT": "1"}
+    result = run("dotnet", "build", folder, "--output", folder / "out", "--disable-build-servers", env=variables)
+    assert result.returncode == 0, result.stdout
+
+    def register(device, transport):
+        credentials = [device.key] if device.key else device.certificate.files
+        return run("dotnet", folder / "out/Register.dll", transport, device.hub.hostname, SCOPE, device.id, *credentials,
+                   env={**variables, "SSL_CERT_FILE": device.hub.ca})
+
+    return register
+
+
+@pytest.mark.parametrize("transport", TRANSPORTS)
+@pytest.mark.parametrize("kind", KINDS)
+def test_dotnet(register_with_dotnet, hub, events, tmp_path, kind, transport):
+    device = enroll(hub, kind, tmp_path)
+    result = register_with_dotnet(device, transport)
+    assert result.returncode == 0, (result.stdout, result.stderr, device.log())
+    events.wait_for(device.id, 1)
+
+
+@pytest.mark.parametrize("transport", TRANSPORTS)
+def test_dotnet_reports_a_refusal(register_with_dotnet, hub, transport):
+    device = Applicant(hub, new_id(), new_key())
+    assert "Unauthorized" in register_with_dotnet(device, transport).stdout
+    assert device.log()[0]["result"] == "not_enrolled"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_identity_service(hub, events, tmp_path, kind):
+    program = read_variable("IRONHUB_AZIOTD")
+    device = enroll(hub, kind, tmp_path, capabilities={"iotEdge": True})
+    with contextlib.closing(IdentityService(program, device)) as service:
+        assert service.start(), (service.log.read_text(), device.log())
+        own = service.call("identityd", "/identities/device", {"type": "aziot"})["spec"]
+        assert (own["hubName"], own["deviceId"]) == (hub.hostname, device.id)
+        # For this, the service itself logs in to the hub with the new identity.
+        module = service.call("identityd", "/identities/modules", {"type": "aziot", "moduleId": "sensor"})["spec"]
+        for identity, client_id in ((own, device.id), (module, f"{device.id}/sensor")):
+            path = f"devices/{client_id.replace('/', '/modules/')}"
+            token = service.create_token(f"{hub.hostname}/{path}", identity) if identity["auth"]["type"] == "sas" else None
+            client = await Requester.open_with(hub.hostname, Applicant(hub, device.id).context if token else device.context)
+            client.send_connect(client_id, f"{hub.hostname}/{client_id}/?api-version=2021-04-12", token)
+            assert await client.return_code() == 0
+            await client.send_acked(f"{path}/messages/events/", "registered")
+            await client.disconnect()
+    events.wait_for(device.id, 2)
+
+
+def test_identity_service_reports_a_refusal(hub):
+    device = Applicant(hub, new_id(), new_key())
+    with contextlib.closing(IdentityService(read_variable("IRONHUB_AZIOTD"), device)) as service:
+        assert not service.start()
+        assert "Unauthorized" in service.log.read_text()
+    assert device.log()[0]["result"] == "not_enrolled"
 
 
 @pytest.fixture
