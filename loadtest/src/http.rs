@@ -1,174 +1,59 @@
-//! A small HTTP/1.1 client with persistent connections and without pipelining.
+//! An HTTP/1.1 client with a pool of connections.
 
-use std::time::Duration;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use anyhow::{Context as _, anyhow};
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use tokio::sync::Mutex;
 
-/// Includes the time to connect.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum size of the status line and the headers.
-const HEAD_BYTES_MAX: usize = 32 * 1024;
+use crate::session;
+use crate::target::Target;
+
 /// Enough for a page of 1,000 twins.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-#[derive(Debug, thiserror::Error)]
-pub enum HttpError {
-    #[error(transparent)]
-    Io(#[from] std::io::Error),
-    #[error("connection closed before the response was complete")]
-    Closed,
-    #[error("malformed HTTP/1.1 response")]
-    Malformed,
-    #[error("response is too long")]
-    TooLong,
-    #[error("no response within {} s", REQUEST_TIMEOUT.as_secs())]
-    Timeout,
+/// Opens a connection whenever all others are in use, so callers must limit their concurrent requests.
+pub struct Client {
+    target: Target,
+    /// Selects the address of the next connection.
+    next: AtomicUsize,
+    idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub struct Response {
-    pub status: u16,
-    /// The connection can be used for another request.
-    pub keep_alive: bool,
-    /// The header `x-ms-continuation`.
-    pub continuation: Option<String>,
-    pub body: Vec<u8>,
-}
-
-pub struct HttpConnection<S> {
-    stream: S,
-    buffer: Vec<u8>,
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> HttpConnection<S> {
-    /// `stream` must be connected.
-    pub fn new(stream: S) -> Self {
-        Self { stream, buffer: Vec::with_capacity(4096) }
+impl Client {
+    /// `first` selects the address of the first connection.
+    pub fn new(target: Target, first: usize) -> Self {
+        Self { target, next: first.into(), idle: Mutex::default() }
     }
 
-    /// Sends a request and waits for the response.
-    pub async fn exchange(&mut self, request: &[u8]) -> Result<Response, HttpError> {
-        self.buffer.clear();
-        self.stream.write_all(request).await?;
-        self.stream.flush().await?;
-        let head_end = loop {
-            if let Some(at) = find(&self.buffer, b"\r\n\r\n") {
-                break at + 4;
-            }
-            if self.buffer.len() > HEAD_BYTES_MAX {
-                return Err(HttpError::TooLong);
-            }
-            self.read_more().await?;
-        };
-        let head = Head::parse(&self.buffer[..head_end])?;
-        self.buffer.drain(..head_end);
-        let body = match head.length {
-            Length::Known(length) => self.read_exact(length).await?,
-            Length::Chunked => self.read_chunks().await?,
-        };
-        let Head { status, keep_alive, continuation, .. } = head;
-        Ok(Response { status, keep_alive, continuation, body })
+    /// Has no time limit.
+    pub async fn send(&self, request: Request<Bytes>) -> anyhow::Result<Response<Bytes>> {
+        let mut connection = self.take_connection().await?;
+        let response = connection.send_request(request.map(Full::new)).await.context("http")?;
+        let (head, body) = response.into_parts();
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| anyhow!("http: {error}"))?.to_bytes();
+        self.idle.lock().await.push(connection);
+        Ok(Response::from_parts(head, body))
     }
 
-    async fn read_more(&mut self) -> Result<(), HttpError> {
-        if self.stream.read_buf(&mut self.buffer).await? == 0 {
-            return Err(HttpError::Closed);
-        }
-        Ok(())
-    }
-
-    async fn read_exact(&mut self, length: usize) -> Result<Vec<u8>, HttpError> {
-        if length > BODY_BYTES_MAX {
-            return Err(HttpError::TooLong);
-        }
-        while self.buffer.len() < length {
-            self.read_more().await?;
-        }
-        Ok(self.buffer.drain(..length).collect())
-    }
-
-    async fn read_line(&mut self) -> Result<String, HttpError> {
-        let at = loop {
-            if let Some(at) = find(&self.buffer, b"\r\n") {
-                break at;
-            }
-            if self.buffer.len() > HEAD_BYTES_MAX {
-                return Err(HttpError::TooLong);
-            }
-            self.read_more().await?;
-        };
-        let line = self.buffer.drain(..at + 2).collect::<Vec<u8>>();
-        String::from_utf8(line).map_err(|_| HttpError::Malformed)
-    }
-
-    async fn read_chunks(&mut self) -> Result<Vec<u8>, HttpError> {
-        let mut body = Vec::new();
+    async fn take_connection(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
         loop {
-            let line = self.read_line().await?;
-            let digits = line.trim().split(';').next().unwrap_or_default();
-            let length = usize::from_str_radix(digits, 16).map_err(|_| HttpError::Malformed)?;
-            if length == 0 {
-                // Skip the trailers, which end with an empty line.
-                while self.read_line().await? != "\r\n" {}
-                return Ok(body);
-            }
-            body.extend(self.read_exact(length).await?);
-            if body.len() > BODY_BYTES_MAX {
-                return Err(HttpError::TooLong);
-            }
-            if self.read_line().await? != "\r\n" {
-                return Err(HttpError::Malformed);
+            let Some(mut connection) = self.idle.lock().await.pop() else { break };
+            if connection.ready().await.is_ok() {
+                return Ok(connection);
             }
         }
+        let index = self.next.fetch_add(1, Ordering::Relaxed);
+        let stream = session::open(&self.target, index, None).await;
+        let stream = stream.map_err(|error| anyhow!(error.kind()))?;
+        let (sender, connection) = handshake(TokioIo::new(stream)).await?;
+        // Requests report the errors of their connection.
+        tokio::spawn(connection);
+        Ok(sender)
     }
 }
-
-fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
-    haystack.windows(needle.len()).position(|window| window == needle)
-}
-
-enum Length {
-    Known(usize),
-    Chunked,
-}
-
-struct Head {
-    status: u16,
-    keep_alive: bool,
-    continuation: Option<String>,
-    length: Length,
-}
-
-impl Head {
-    fn parse(bytes: &[u8]) -> Result<Self, HttpError> {
-        let text = std::str::from_utf8(bytes).map_err(|_| HttpError::Malformed)?;
-        let mut lines = text.split("\r\n");
-        let status = lines.next().and_then(|line| line.strip_prefix("HTTP/1.1 "));
-        let status = status.and_then(|rest| rest.get(..3)).and_then(|code| code.parse().ok());
-        let status: u16 = status.ok_or(HttpError::Malformed)?;
-        let keep_alive = true;
-        let length = Length::Known(0);
-        let mut head = Self { status, keep_alive, continuation: None, length };
-        for line in lines.filter(|line| !line.is_empty()) {
-            let (name, value) = line.split_once(':').ok_or(HttpError::Malformed)?;
-            let value = value.trim();
-            if name.eq_ignore_ascii_case("content-length") {
-                let length = value.parse().map_err(|_| HttpError::Malformed)?;
-                head.length = Length::Known(length);
-            } else if name.eq_ignore_ascii_case("transfer-encoding") {
-                if !value.eq_ignore_ascii_case("chunked") {
-                    return Err(HttpError::Malformed);
-                }
-                head.length = Length::Chunked;
-            } else if name.eq_ignore_ascii_case("x-ms-continuation") {
-                head.continuation = Some(value.to_owned());
-            } else if name.eq_ignore_ascii_case("connection") {
-                head.keep_alive = !value.eq_ignore_ascii_case("close");
-            }
-        }
-        Ok(head)
-    }
-}
-
-#[cfg(test)]
-mod tests;

@@ -1,34 +1,43 @@
 //! Load generator for Ironhub and other MQTT 3.1.1 brokers.
 //!
 //! Uses only public protocols and shares no code with the broker, so that it does not repeat the broker's errors. Each
-//! subcommand is a module of [`scenario`]. [`session`] and [`mqtt`] connect to the broker, and [`report`] formats the
-//! results.
+//! subcommand is a module of [`scenario`]. For `run`, start reading at [`plan`], then [`coordinator`] and [`engine`].
 
 use std::process::ExitCode;
 
 use clap::Parser as _;
 
+mod channel;
+mod coordinator;
+mod engine;
 mod gateway_api;
 mod http;
+mod hub;
 mod mqtt;
+mod page;
+mod plan;
 mod process;
 mod registry;
 mod report;
+mod results;
 mod sas;
 mod scenario;
 mod service;
 mod session;
 mod target;
+mod timer;
 mod tls;
 mod websocket;
 
 const EXAMPLES: &str = "\
 Examples:
+  ironhub-loadtest run telemetry consumers --rate 2000 --data-dir /var/lib/ironhub --create --html run.html
+  ironhub-loadtest run fleet.toml --data-dir /var/lib/ironhub --create --pid $(pgrep -x ironhub)
+  ironhub-loadtest compare mosquitto --data-dir /var/lib/ironhub --create --pid $(pgrep -x ironhub)
   ironhub-loadtest d2c --data-dir /var/lib/ironhub --create --pid $(pgrep -x ironhub)
   ironhub-loadtest connect --tls --data-dir /var/lib/ironhub --create --connections 10000 --pid $(pgrep -x ironhub)
   ironhub-loadtest registry --data-dir /var/lib/ironhub --devices 1000000 --pid $(pgrep -x ironhub)
   ironhub-loadtest disk --dir /var/lib/ironhub
-  ironhub-loadtest d2c --no-auth --port 1884 --json          # mosquitto, for comparison
 
 Exit status: 0 on success, 1 if messages or connections failed or the run could not start, 2 for invalid
 options. The report is printed to standard output, and progress to standard error.";
@@ -43,6 +52,10 @@ struct Cli {
 
 #[derive(Debug, clap::Subcommand)]
 enum Scenario {
+    Run(Box<scenario::run::RunArgs>),
+    Compare(Box<scenario::compare::CompareArgs>),
+    Report(scenario::render::ReportArgs),
+    Agent(Box<scenario::agent::AgentArgs>),
     D2c(Box<scenario::d2c::D2cArgs>),
     Gateway(Box<scenario::gateway::GatewayArgs>),
     Connect(Box<scenario::connect::ConnectArgs>),
@@ -60,6 +73,10 @@ fn main() -> ExitCode {
         .and_then(|runtime| {
             runtime.block_on(async {
                 match cli.scenario {
+                    Scenario::Run(args) => scenario::run::run(*args).await,
+                    Scenario::Compare(args) => scenario::compare::run(*args).await,
+                    Scenario::Report(args) => scenario::render::run(args),
+                    Scenario::Agent(args) => scenario::agent::run(*args).await,
                     Scenario::D2c(args) => scenario::d2c::run(*args).await,
                     Scenario::Gateway(args) => scenario::gateway::run(*args).await,
                     Scenario::Connect(args) => scenario::connect::run(*args).await,

@@ -34,6 +34,23 @@ pub fn usage(pids: &[u32]) -> Result<Usage, ProcessError> {
     Ok(sum)
 }
 
+/// Returns the bytes that a process has written to storage. `None` for processes of other users.
+pub fn written_bytes(pid: u32) -> Option<u64> {
+    let io = read(pid, "io").ok()?;
+    io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())
+}
+
+/// Returns the CPU time of the calling thread, and the time for which it has waited for a CPU, in seconds. The second
+/// value is 0 if the kernel does not report it.
+pub fn thread_times() -> (f64, f64) {
+    let mut cpu = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the pointer refers to a valid, writable timespec.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut cpu) };
+    let statistics = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    let wait = statistics.split(' ').nth(1).and_then(|field| field.parse::<f64>().ok());
+    (cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9, wait.unwrap_or(0.0) / 1e9)
+}
+
 fn read(pid: u32, file: &'static str) -> Result<String, ProcessError> {
     fs::read_to_string(format!("/proc/{pid}/{file}")).map_err(|cause| ProcessError::Read {
         pid,

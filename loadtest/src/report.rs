@@ -48,7 +48,14 @@ impl Latencies {
         }
     }
 
-    fn quantile_ms(&self, quantile: f64) -> f64 {
+    /// Returns [`Self::pairs`] and empties the histogram.
+    pub fn take_pairs(&mut self) -> Vec<(u64, u64)> {
+        let pairs = self.pairs();
+        self.0.reset();
+        pairs
+    }
+
+    pub fn quantile_ms(&self, quantile: f64) -> f64 {
         self.0.value_at_quantile(quantile) as f64 / 1_000.0
     }
 
@@ -65,7 +72,7 @@ impl Latencies {
 }
 
 /// Percentiles in milliseconds.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LatencySummary {
     pub messages: u64,
     pub p50: f64,
@@ -102,7 +109,11 @@ impl Errors {
         self.0.values().sum()
     }
 
-    fn text(&self) -> String {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.0.iter().map(|(kind, count)| (kind.as_str(), *count))
+    }
+
+    pub fn text(&self) -> String {
         if self.0.is_empty() {
             return "none".to_owned();
         }

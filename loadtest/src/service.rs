@@ -1,110 +1,101 @@
-//! A client for the service REST API of a hub.
+//! A client for the REST API of a hub.
 
-use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use bytes::Bytes;
+use http::request::Builder;
+use http::{Request, Response};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::client::TlsStream;
 
-use crate::http::{HttpConnection, Response};
-use crate::target::TlsTarget;
+use crate::http::Client;
+use crate::sas;
+use crate::target::{API_VERSION, Fleet, Target, TargetError};
 
 /// Enough for a query that scans the whole registry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A connection to the hub, which is reopened after it was closed.
+/// Clones share their connections.
+#[derive(Clone)]
 pub struct Service {
-    address: SocketAddr,
-    tls: TlsTarget,
+    client: Arc<Client>,
     host: String,
     token: String,
-    open: Option<HttpConnection<TlsStream<TcpStream>>>,
 }
 
 impl Service {
-    /// Connects at the first request. `token` is a SAS token of a policy for the hub `host`.
-    pub fn new(address: SocketAddr, tls: TlsTarget, host: String, token: String) -> Self {
-        Self { address, tls, host, token, open: None }
+    /// `token` is a SAS token for the hub `host`, or empty if the client has a certificate.
+    pub fn new(client: Client, host: String, token: String) -> Self {
+        Self { client: Arc::new(client), host, token }
     }
 
-    /// Returns a client with the same settings, but with its own connection.
-    pub fn with_new_connection(&self) -> Self {
-        Self {
-            tls: self.tls.clone(),
-            host: self.host.clone(),
-            token: self.token.clone(),
-            open: None,
-            ..*self
-        }
+    /// Returns a client that signs in with the policy of a fleet.
+    pub fn with_policy(target: Target, fleet: &Fleet) -> Result<Self, TargetError> {
+        let (host, token) = fleet.registry_login(sas::expiry_from_now())?;
+        Ok(Self::new(Client::new(target, 0), host, token))
     }
 
-    async fn exchange(
-        &mut self,
-        method: &str,
-        path: &str,
-        headers: &str,
-        body: &str,
-    ) -> anyhow::Result<Response> {
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns a request with the API version and the credentials.
+    pub fn prepare(&self, method: &str, path: &str) -> Builder {
         let separator = if path.contains('?') { '&' } else { '?' };
-        let host = &self.host;
-        let token = &self.token;
-        let request = format!(
-            "{method} {path}{separator}api-version=2021-04-12 HTTP/1.1\r\nHost: {host}\r\nAuthorization: {token}\r\n\
-             Content-Type: application/json; charset=utf-8\r\nContent-Length: {}\r\n{headers}\r\n{body}",
-            body.len()
-        );
-        let mut open = match self.open.take() {
-            Some(open) => open,
-            None => {
-                let tcp = TcpStream::connect(self.address).await?;
-                tcp.set_nodelay(true)?;
-                let name = self.tls.server.clone();
-                HttpConnection::new(self.tls.connector.connect(name, tcp).await?)
-            }
-        };
-        let response = timeout(REQUEST_TIMEOUT, open.exchange(request.as_bytes()))
-            .await
-            .with_context(|| format!("no response to {method} {path}"))??;
-        if response.keep_alive {
-            self.open = Some(open);
-        }
-        Ok(response)
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("{path}{separator}api-version={API_VERSION}"))
+            .header("host", &self.host)
+            .header("user-agent", "ironhub-loadtest");
+        if self.token.is_empty() { request } else { request.header("authorization", &self.token) }
+    }
+
+    /// Sends a JSON body. Returns responses with any status.
+    pub async fn exchange(
+        &self,
+        request: Builder,
+        body: String,
+    ) -> anyhow::Result<Response<Bytes>> {
+        let request = request.header("content-type", "application/json; charset=utf-8");
+        let response = self.client.send(request.body(body.into())?);
+        timeout(REQUEST_TIMEOUT, response).await.context("no response")?
     }
 
     /// Returns the response body. Any status except 2xx is an error.
-    pub async fn request(&mut self, method: &str, path: &str, body: &str) -> anyhow::Result<Value> {
-        let response = self.exchange(method, path, "", body).await?;
-        let text = String::from_utf8_lossy(&response.body);
+    pub async fn request(&self, method: &str, path: &str, body: &str) -> anyhow::Result<Value> {
+        let response = self.exchange(self.prepare(method, path), body.to_owned()).await;
+        let response = response.with_context(|| format!("{method} {path}"))?;
+        let text = String::from_utf8_lossy(response.body());
         ensure!(
-            (200..300).contains(&response.status),
+            response.status().is_success(),
             "{method} {path}: {} {}",
-            response.status,
+            response.status().as_u16(),
             text.chars().take(500).collect::<String>()
         );
         if text.is_empty() { Ok(Value::Null) } else { Ok(serde_json::from_str(&text)?) }
     }
 
     /// Runs a query and reads all pages. Returns the number of rows and the first row.
-    pub async fn query(&mut self, text: &str) -> anyhow::Result<(u64, Option<Value>)> {
+    pub async fn query(&self, text: &str) -> anyhow::Result<(u64, Option<Value>)> {
         let body = json!({ "query": text }).to_string();
         let mut count = 0;
         let mut first = None;
-        let mut continuation = None::<String>;
+        let mut continuation = None;
         loop {
-            let mut headers = "x-ms-max-item-count: 1000\r\n".to_owned();
-            if let Some(token) = &continuation {
-                headers += &format!("x-ms-continuation: {token}\r\n");
+            let mut request =
+                self.prepare("POST", "/devices/query").header("x-ms-max-item-count", 1000);
+            if let Some(token) = continuation {
+                request = request.header("x-ms-continuation", token);
             }
-            let response = self.exchange("POST", "/devices/query", &headers, &body).await?;
-            let page = String::from_utf8_lossy(&response.body);
-            ensure!(response.status == 200, "{text}: {} {page}", response.status);
+            let response = self.exchange(request, body.clone()).await?;
+            let page = String::from_utf8_lossy(response.body());
+            ensure!(response.status() == 200, "{text}: {} {page}", response.status().as_u16());
             let rows: Vec<Value> = serde_json::from_str(&page)?;
             count += rows.len() as u64;
             first = first.or_else(|| rows.into_iter().next());
-            continuation = response.continuation;
+            continuation = response.headers().get("x-ms-continuation").cloned();
             if continuation.is_none() {
                 return Ok((count, first));
             }

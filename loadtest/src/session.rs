@@ -1,4 +1,4 @@
-//! Opens and closes MQTT connections over TCP, TLS or WebSocket.
+//! Opens connections over TCP, TLS or WebSocket, and opens and closes MQTT sessions.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -6,12 +6,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::BytesMut;
+use rumqttc::{Connect, ConnectReturnCode, Packet};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
-use crate::mqtt::{self, MqttError, Reply, ReplyDecoder};
+use crate::mqtt::{self, MqttError};
 use crate::target::{Identity, Target};
 use crate::websocket::WebSocket;
 
@@ -66,6 +68,7 @@ fn innermost(error: &io::Error) -> String {
     }
 }
 
+#[derive(Debug)]
 pub enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
@@ -124,29 +127,41 @@ pub async fn connect(
     keep_alive: u16,
     source: Option<IpAddr>,
 ) -> Result<Transport, ConnectError> {
-    let login = identity.login.as_ref().map(|(name, password)| (name.as_str(), password.as_str()));
-    let connect = mqtt::connect(&identity.client_id, login, keep_alive)?;
+    let packet = mqtt::connect(&identity.client_id, identity.login.as_ref(), keep_alive);
     let connecting = async {
-        let tcp = connect_tcp(target.address(index), source).await.map_err(ConnectError::Tcp)?;
-        tcp.set_nodelay(true).map_err(ConnectError::Tcp)?;
-        let mut stream = match &target.tls {
-            None => Transport::Plain(tcp),
-            Some(tls) => {
-                let stream = tls.connector.connect(tls.server.clone(), tcp).await;
-                Transport::Tls(Box::new(stream.map_err(ConnectError::Tls)?))
-            }
-        };
-        if target.websocket {
-            let host = target.address(index).to_string();
-            let upgraded = WebSocket::open(stream, &host).await;
-            stream = Transport::WebSocket(Box::new(upgraded.map_err(ConnectError::WebSocket)?));
-        }
-        stream.write_all(&connect).await.map_err(ConnectError::BeforeConnack)?;
-        stream.flush().await.map_err(ConnectError::BeforeConnack)?;
-        receive_connack(&mut stream).await?;
+        let mut stream = open_with(target, index, source, "mqtt").await?;
+        log_in(&mut stream, packet).await?;
         Ok(stream)
     };
     timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| ConnectError::Timeout)?
+}
+
+/// Opens a TCP or TLS connection to the address of device `index`. Ignores [`Target::websocket`].
+pub async fn open(
+    target: &Target,
+    index: usize,
+    source: Option<IpAddr>,
+) -> Result<Transport, ConnectError> {
+    let tcp = connect_tcp(target.address(index), source).await.map_err(ConnectError::Tcp)?;
+    tcp.set_nodelay(true).map_err(ConnectError::Tcp)?;
+    let Some(tls) = &target.tls else { return Ok(Transport::Plain(tcp)) };
+    let stream = tls.connector.connect(tls.server.clone(), tcp).await;
+    Ok(Transport::Tls(Box::new(stream.map_err(ConnectError::Tls)?)))
+}
+
+/// Opens a connection, and a WebSocket with this subprotocol if the target requires one.
+pub async fn open_with(
+    target: &Target,
+    index: usize,
+    source: Option<IpAddr>,
+    subprotocol: &str,
+) -> Result<Transport, ConnectError> {
+    let stream = open(target, index, source).await?;
+    if !target.websocket {
+        return Ok(stream);
+    }
+    let upgraded = WebSocket::open(stream, &target.address(index).to_string(), subprotocol).await;
+    Ok(Transport::WebSocket(Box::new(upgraded.map_err(ConnectError::WebSocket)?)))
 }
 
 async fn connect_tcp(address: SocketAddr, source: Option<IpAddr>) -> io::Result<TcpStream> {
@@ -156,36 +171,34 @@ async fn connect_tcp(address: SocketAddr, source: Option<IpAddr>) -> io::Result<
     socket.connect(address).await
 }
 
-async fn receive_connack(stream: &mut Transport) -> Result<(), ConnectError> {
-    let mut decoder = ReplyDecoder::default();
-    let mut code = None;
-    while code.is_none() {
-        // CONNACK has four bytes. The broker sends no other packet before the next one of the client.
-        let mut bytes = [0u8; 4];
-        let read = stream.read(&mut bytes).await.map_err(ConnectError::BeforeConnack)?;
-        if read == 0 {
-            return Err(ConnectError::Closed);
-        }
-        decoder.feed(&bytes[..read], |reply| match reply {
-            Reply::ConnAck(found) => {
-                code = Some(found);
-                Ok(())
-            }
-            Reply::PubAck(_) => Err(ConnectError::Mqtt(MqttError::Unexpected(0x40))),
-            Reply::PingResp => Err(ConnectError::Mqtt(MqttError::Unexpected(0xD0))),
-        })?;
+/// Sends CONNECT and waits for CONNACK.
+pub async fn log_in(stream: &mut Transport, packet: Connect) -> Result<(), ConnectError> {
+    let bytes = mqtt::encode(&Packet::Connect(packet))?;
+    stream.write_all(&bytes).await.map_err(ConnectError::BeforeConnack)?;
+    stream.flush().await.map_err(ConnectError::BeforeConnack)?;
+    // CONNACK has four bytes. Later packets stay in the stream.
+    let mut input = BytesMut::zeroed(4);
+    stream.read_exact(&mut input).await.map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => ConnectError::Closed,
+        _ => ConnectError::BeforeConnack(error),
+    })?;
+    match mqtt::read(&mut input)? {
+        Some(Packet::ConnAck(answer)) if answer.code == ConnectReturnCode::Success => Ok(()),
+        Some(Packet::ConnAck(answer)) => Err(ConnectError::Refused(answer.code as u8)),
+        _ => Err(MqttError::Unexpected.into()),
     }
-    match code {
-        Some(0) => Ok(()),
-        Some(other) => Err(ConnectError::Refused(other)),
-        None => Err(ConnectError::Closed),
-    }
+}
+
+/// Writes a packet and flushes it.
+pub async fn send(stream: &mut Transport, packet: &Packet) -> io::Result<()> {
+    stream.write_all(&mqtt::encode(packet).map_err(io::Error::other)?).await?;
+    stream.flush().await
 }
 
 /// Sends DISCONNECT and closes the connection. Ignores errors.
 pub async fn disconnect(mut stream: Transport) {
     let disconnecting = async {
-        let _ = stream.write_all(&mqtt::DISCONNECT).await;
+        let _ = send(&mut stream, &Packet::Disconnect).await;
         let _ = stream.shutdown().await;
     };
     let _ = timeout(Duration::from_secs(2), disconnecting).await;

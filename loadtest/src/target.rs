@@ -8,12 +8,13 @@ use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 
 use crate::sas::{self, ConnectionString, ConnectionStringError};
+use crate::service::Service;
 use crate::tls::{self, TlsError};
 
 /// The variable in `hub.env` (design.md 8) with the connection string of a policy.
 const HUB_ENV_NAME: &str = "IRONHUB_SERVICE_CONNECTION_STRING";
 /// Sent in the MQTT user name (device-protocols.md 2.1).
-const API_VERSION: &str = "2021-04-12";
+pub const API_VERSION: &str = "2021-04-12";
 
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
@@ -29,8 +30,8 @@ pub enum TargetError {
     Tls(#[from] TlsError),
     #[error("cannot read {path}: {cause}")]
     File { path: PathBuf, cause: std::io::Error },
-    #[error("{0} has no line {HUB_ENV_NAME}=...")]
-    HubEnv(PathBuf),
+    #[error("{0} has no line {1}=...")]
+    HubEnv(PathBuf, &'static str),
     /// `place` is the option, or the file and line.
     #[error("{place}: {cause}")]
     ConnectionString { place: String, cause: ConnectionStringError },
@@ -50,12 +51,11 @@ pub enum TargetError {
     CreateWithoutPolicy,
 }
 
-/// Options for the broker and the credentials.
+/// Options for an MQTT listener and the credentials.
 #[derive(Debug, Clone, clap::Args)]
 pub struct TargetArgs {
-    /// Addresses of the broker, separated by commas; devices are distributed evenly among them
-    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1", value_name = "HOST[:PORT]")]
-    pub host: Vec<String>,
+    #[command(flatten)]
+    pub access: AccessArgs,
     /// Port for addresses without a port [default: 1883, 8883 with --tls, 443 with --ws]
     #[arg(long)]
     pub port: Option<u16>,
@@ -65,6 +65,14 @@ pub struct TargetArgs {
     /// Use MQTT over WebSocket on the HTTPS port of the hub; implies --tls
     #[arg(long)]
     pub ws: bool,
+}
+
+/// Options for the hosts and the credentials.
+#[derive(Debug, Clone, clap::Args)]
+pub struct AccessArgs {
+    /// Addresses of the broker, separated by commas; devices are distributed evenly among them
+    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1", value_name = "HOST[:PORT]")]
+    pub host: Vec<String>,
     /// PEM file with the trusted CA certificates [default: DIR/ca.pem with --data-dir]
     #[arg(long, value_name = "FILE")]
     pub ca: Option<PathBuf>,
@@ -103,10 +111,10 @@ impl TargetArgs {
     pub fn target(&self, fleet: &Fleet) -> Result<Target, TargetError> {
         let port = self.port();
         let mut addresses = Vec::new();
-        for host in &self.host {
+        for host in &self.access.host {
             addresses.push(resolve(host, port)?);
         }
-        let tls = if self.tls || self.ws { Some(self.tls_target(fleet)?) } else { None };
+        let tls = if self.tls || self.ws { Some(self.access.tls_target(fleet)?) } else { None };
         Ok(Target { addresses, tls, websocket: self.ws })
     }
 
@@ -118,6 +126,16 @@ impl TargetArgs {
         })
     }
 
+    /// Returns a client for the REST API of the first host.
+    pub fn service(&self, fleet: &Fleet, https_port: u16) -> Result<Service, TargetError> {
+        let mut address = self.target(fleet)?.address(0);
+        address.set_port(https_port);
+        let tls = Some(self.access.tls_target(fleet)?);
+        Service::with_policy(Target { addresses: vec![address], tls, websocket: false }, fleet)
+    }
+}
+
+impl AccessArgs {
     /// Sets up TLS. Also needed without `--tls`, because the REST API uses HTTPS.
     pub fn tls_target(&self, fleet: &Fleet) -> Result<TlsTarget, TargetError> {
         let ca = match (&self.ca, &self.data_dir) {
@@ -154,13 +172,8 @@ impl TargetArgs {
             let keys = Keys::Devices(read_devices(path, count)?);
             Ok(Fleet { prefix: String::new(), first: 0, keys })
         } else if let Some(directory) = &self.data_dir {
-            let path = directory.join("hub.env");
-            let text = read_file(&path)?;
-            let value = text
-                .lines()
-                .find_map(|line| line.trim().strip_prefix(HUB_ENV_NAME)?.strip_prefix('='))
-                .ok_or_else(|| TargetError::HubEnv(path.clone()))?;
-            self.policy_fleet(path.display().to_string(), value.trim_matches('"'))
+            let value = read_hub_env(directory, HUB_ENV_NAME)?;
+            self.policy_fleet(directory.join("hub.env").display().to_string(), &value)
         } else if let Some(text) = &self.policy_connection_string {
             self.policy_fleet("--policy-connection-string".to_owned(), text)
         } else {
@@ -187,6 +200,14 @@ fn parse(place: &str, text: &str) -> Result<ConnectionString, TargetError> {
 
 fn read_file(path: &Path) -> Result<String, TargetError> {
     fs::read_to_string(path).map_err(|cause| TargetError::File { path: path.to_owned(), cause })
+}
+
+/// Returns a variable of the file `hub.env` in a data directory.
+pub fn read_hub_env(directory: &Path, name: &'static str) -> Result<String, TargetError> {
+    let path = directory.join("hub.env");
+    let text = read_file(&path)?;
+    let value = text.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix('='));
+    Ok(value.ok_or(TargetError::HubEnv(path, name))?.trim_matches('"').to_owned())
 }
 
 fn read_devices(path: &Path, count: usize) -> Result<Vec<ConnectionString>, TargetError> {
@@ -289,7 +310,7 @@ impl Fleet {
         }
     }
 
-    /// Returns the id of device `index`, which must be less than the `count` in [`TargetArgs::fleet`].
+    /// Returns the id of device `index`, which must be less than the `count` in [`AccessArgs::fleet`].
     pub fn id(&self, index: usize) -> String {
         match &self.keys {
             Keys::Devices(devices) => devices[index].device_id.clone().unwrap_or_default(),
@@ -310,6 +331,14 @@ impl Fleet {
         let user_name = format!("{host}/{client_id}/?api-version={API_VERSION}");
         let password = sas::token(key, &format!("{host}/devices/{client_id}"), policy, expiry);
         Identity { client_id, login: Some((user_name, password)) }
+    }
+
+    /// The key of the policy, if the fleet has one.
+    pub fn policy_key(&self) -> Option<&[u8]> {
+        match &self.keys {
+            Keys::Policy { key, .. } => Some(key),
+            Keys::Devices(_) | Keys::None => None,
+        }
     }
 
     /// Returns the host name of the hub and a SAS token for its REST API.

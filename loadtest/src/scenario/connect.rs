@@ -12,7 +12,6 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
@@ -23,7 +22,7 @@ use tokio::time::{sleep, sleep_until};
 use super::{ProcessMonitor, SAMPLE_INTERVAL, bar, check_files, time_bar};
 use crate::process::Usage;
 use crate::registry;
-use crate::report::{ConnectReport, Errors, Latencies, group_digits};
+use crate::report::{ConnectReport, Errors, Latencies};
 use crate::scenario::d2c::rate;
 use crate::target::TargetArgs;
 
@@ -116,18 +115,11 @@ pub async fn run(args: ConnectArgs) -> anyhow::Result<bool> {
     let count = args.connections as usize;
     ensure!(usize::from(args.processes) <= count, "more --processes than --connections");
     check_files(count.div_ceil(args.processes.into()), "use more --processes")?;
-    let fleet = Arc::new(args.target.fleet(count)?);
+    let fleet = args.target.access.fleet(count)?;
     let target = args.target.target(&fleet)?;
     let mut monitor = ProcessMonitor::new(&args.pid)?;
     if args.create {
-        let mut address = target.address(0);
-        address.set_port(args.https_port);
-        let tls = args.target.tls_target(&fleet)?;
-        let bar = bar(args.connections.into(), "registering");
-        let done = registry::create(fleet.clone(), count, address, tls, bar).await?;
-        let created = group_digits(done.created);
-        let existing = group_digits(done.existing);
-        eprintln!("registered {created} devices, {existing} existed");
+        registry::create(&args.target.service(&fleet, args.https_port)?, &fleet, count).await?;
     }
     let mut clients = Clients::start(args.processes)?;
     let mut opened = clients.open(&args, &mut monitor).await?;

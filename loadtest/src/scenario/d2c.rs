@@ -12,18 +12,17 @@ use tokio::sync::watch;
 use self::controller::Counters;
 use self::pool::{Worker, WorkerPool};
 use self::worker::{Phase, WorkerConfig};
-use super::{ProcessMonitor, bar, check_files};
+use super::{ProcessMonitor, check_files};
 use crate::gateway_api::GatewayLogin;
 use crate::mqtt::Qos;
 use crate::registry;
-use crate::report::{D2cReport, group_digits};
-use crate::target::{Fleet, TargetArgs};
+use crate::report::D2cReport;
+use crate::target::TargetArgs;
 
 mod adapter;
 mod controller;
 mod pool;
 mod publisher;
-mod timer;
 mod worker;
 
 /// Must be shorter than the lifetime of SAS tokens.
@@ -135,7 +134,7 @@ impl D2cArgs {
 
     fn check(&self) -> anyhow::Result<()> {
         ensure!(
-            self.target.no_auth || self.topic.contains("{id}"),
+            self.target.access.no_auth || self.topic.contains("{id}"),
             "--topic must contain {{id}}, because devices may only publish to their own topics"
         );
         ensure!(
@@ -173,11 +172,12 @@ pub async fn measure(
 ) -> anyhow::Result<D2cReport> {
     args.check()?;
     let devices = args.devices as usize;
-    let fleet = Arc::new(args.target.fleet(devices)?);
+    let fleet = Arc::new(args.target.access.fleet(devices)?);
     let target = Arc::new(args.target.target(&fleet)?);
     let mut monitor = ProcessMonitor::new(&args.pid)?;
     if args.create {
-        create(args, &fleet, target.address(0)).await?;
+        let service = args.target.service(&fleet, args.https_port)?;
+        registry::create(&service, &fleet, devices).await?;
     }
     let threads = usize::from(args.threads).min(devices);
     let (control, phase) = watch::channel(Phase::Connect);
@@ -237,23 +237,6 @@ pub async fn measure(
         processes,
         generator_cpu_seconds: measured.own_cpu_seconds,
     })
-}
-
-async fn create(
-    args: &D2cArgs,
-    fleet: &Arc<Fleet>,
-    mut address: std::net::SocketAddr,
-) -> anyhow::Result<()> {
-    address.set_port(args.https_port);
-    let tls = args.target.tls_target(fleet)?;
-    let bar = bar(args.devices.into(), "registering");
-    let done = registry::create(fleet.clone(), args.devices as usize, address, tls, bar).await?;
-    eprintln!(
-        "registered {} devices, {} existed",
-        group_digits(done.created),
-        group_digits(done.existing)
-    );
-    Ok(())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 
+use super::compare::median;
 use super::d2c::{self, D2cArgs};
 use crate::gateway_api::GatewayLogin;
 use crate::report::{D2cReport, group_digits, row};
@@ -43,7 +44,7 @@ pub struct GatewayArgs {
 /// Returns true if there were no errors.
 pub async fn run(args: GatewayArgs) -> anyhow::Result<bool> {
     let mut d2c = args.d2c;
-    ensure!(!d2c.target.no_auth, "--no-auth cannot be used with the gateway API");
+    ensure!(!d2c.target.access.no_auth, "--no-auth cannot be used with the gateway API");
     d2c.target.tls = true;
     d2c.window = Some(d2c.window().min(WINDOW_MAX));
     let login = Arc::new(gateway_login(&d2c, &args.gateway, &args.gateway_connection_string)?);
@@ -68,7 +69,7 @@ fn gateway_login(
     connection_string: &str,
 ) -> Result<GatewayLogin, TargetError> {
     let address = target::resolve(host, 7443)?;
-    let tls = d2c.target.tls_target(&d2c.target.fleet(d2c.devices as usize)?)?;
+    let tls = d2c.target.access.tls_target(&d2c.target.access.fleet(d2c.devices as usize)?)?;
     let place = "--gateway-connection-string";
     let token = target::policy_token(place, connection_string, sas::expiry_from_now())?;
     Ok(GatewayLogin { address, tls, token })
@@ -90,7 +91,9 @@ fn comparison(mqtt: &[D2cReport], gateway: &[D2cReport]) -> String {
         ("p99 ms", |report| Some(report.latency_ms.as_ref()?.p99)),
     ];
     for (label, value) in values {
-        let (Some(native), Some(adapter)) = (median(mqtt, value), median(gateway, value)) else {
+        let (Some(native), Some(adapter)) =
+            (median(mqtt.iter().map(value)), median(gateway.iter().map(value)))
+        else {
             continue;
         };
         let ratio = adapter / native;
@@ -103,12 +106,6 @@ fn comparison(mqtt: &[D2cReport], gateway: &[D2cReport]) -> String {
         out.push_str(&report.text());
     }
     out
-}
-
-fn median(reports: &[D2cReport], value: fn(&D2cReport) -> Option<f64>) -> Option<f64> {
-    let mut values = reports.iter().map(value).collect::<Option<Vec<_>>>()?;
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied()
 }
 
 fn format_value(value: f64) -> String {

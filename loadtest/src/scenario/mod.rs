@@ -1,4 +1,4 @@
-//! The scenarios, and functions that they share.
+//! The subcommands, and functions that they share.
 
 use std::time::Duration;
 
@@ -7,11 +7,15 @@ use indicatif::{ProgressBar, ProgressStyle};
 use crate::process::{self, ProcessError, Usage};
 use crate::report::ProcessReport;
 
+pub mod agent;
+pub mod compare;
 pub mod connect;
 pub mod d2c;
 pub mod disk;
 pub mod gateway;
 pub mod registry;
+pub mod render;
+pub mod run;
 pub mod sink;
 
 /// Connections that a thread or client process opens at the same time.

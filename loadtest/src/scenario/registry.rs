@@ -15,7 +15,6 @@ use tokio::time::sleep;
 
 use super::{ProcessMonitor, bar};
 use crate::report::{bytes, group_digits, row};
-use crate::sas;
 use crate::service::Service;
 use crate::target::TargetArgs;
 
@@ -75,20 +74,16 @@ struct Report {
 }
 
 pub async fn run(args: RegistryArgs) -> anyhow::Result<bool> {
-    let fleet = args.target.fleet(0)?;
-    let tls = args.target.tls_target(&fleet)?;
-    let mut address = args.target.target(&fleet)?.address(0);
-    address.set_port(args.https_port);
-    let (host, token) = fleet.registry_login(sas::expiry_from_now())?;
-    let mut service = Service::new(address, tls, host, token);
+    let fleet = args.target.access.fleet(0)?;
+    let service = args.target.service(&fleet, args.https_port)?;
     let mut steps = Steps {
         monitor: ProcessMonitor::new(&args.pid.into_iter().collect::<Vec<_>>())?,
-        data_dir: args.target.data_dir.clone(),
+        data_dir: args.target.access.data_dir.clone(),
         done: Vec::new(),
         json: args.json,
     };
     let devices = args.devices;
-    let prefix = args.target.id_prefix.clone();
+    let prefix = args.target.access.id_prefix.clone();
     if !args.no_create {
         let start = Instant::now();
         create(&service, &prefix, devices, args.connections).await?;
@@ -137,9 +132,9 @@ pub async fn run(args: RegistryArgs) -> anyhow::Result<bool> {
             "{text}: expected {expected:?} rows, got {count}"
         );
     }
-    job(&mut service, &mut steps, devices).await?;
+    job(&service, &mut steps, devices).await?;
     if let Some(uri) = &args.container_uri {
-        export(&mut service, &mut steps, devices, uri).await?;
+        export(&service, &mut steps, devices, uri).await?;
     }
     let report = Report { scenario: "registry", devices, steps: steps.done };
     if args.json {
@@ -162,7 +157,7 @@ async fn create(
     let progress = bar(devices, "creating");
     let mut tasks = JoinSet::new();
     for _ in 0..connections {
-        let mut service = service.with_new_connection();
+        let service = service.clone();
         let next = next.clone();
         let prefix = prefix.to_owned();
         let progress = progress.clone();
@@ -197,7 +192,7 @@ fn item(prefix: &str, n: u64) -> Value {
 }
 
 /// Changes the desired properties of all devices with a job.
-async fn job(service: &mut Service, steps: &mut Steps, devices: u64) -> anyhow::Result<()> {
+async fn job(service: &Service, steps: &mut Steps, devices: u64) -> anyhow::Result<()> {
     let id = format!("loadtest-{}", std::process::id());
     let start = Instant::now();
     let body = json!({
@@ -220,7 +215,7 @@ async fn job(service: &mut Service, steps: &mut Steps, devices: u64) -> anyhow::
 }
 
 async fn export(
-    service: &mut Service,
+    service: &Service,
     steps: &mut Steps,
     devices: u64,
     uri: &str,
@@ -236,7 +231,7 @@ async fn export(
 }
 
 /// Polls a job until it has ended.
-async fn wait(service: &mut Service, path: &str, devices: u64) -> anyhow::Result<Value> {
+async fn wait(service: &Service, path: &str, devices: u64) -> anyhow::Result<Value> {
     let progress = bar(devices, "waiting");
     let start = Instant::now();
     while start.elapsed() < JOB_TIMEOUT {

@@ -3,11 +3,13 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::Context as _;
+use bytes::BytesMut;
+use rumqttc::{ConnAck, ConnectReturnCode, Packet, PubAck};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
 
-use crate::mqtt::{self, Request};
+use crate::mqtt::{self, MqttError, Qos};
 
 /// Initial size of the input buffer of a connection.
 const READ_BYTES: usize = 16 * 1024;
@@ -51,31 +53,27 @@ pub async fn run(args: SinkArgs) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-async fn serve_connection(mut stream: TcpStream) -> std::io::Result<()> {
+async fn serve_connection(mut stream: TcpStream) -> anyhow::Result<()> {
     stream.set_nodelay(true)?;
-    let mut input = Vec::with_capacity(READ_BYTES);
-    let mut output = Vec::new();
+    let mut input = BytesMut::with_capacity(READ_BYTES);
+    let mut output = BytesMut::new();
     loop {
         if stream.read_buf(&mut input).await? == 0 {
             return Ok(());
         }
-        let mut used = 0;
-        loop {
-            let next = mqtt::next_request(&input[used..]).map_err(std::io::Error::other)?;
-            let Some((request, length)) = next else { break };
-            used += length;
-            match request {
-                Request::Connect => output.extend_from_slice(&mqtt::CONNACK_ACCEPTED),
-                Request::Publish(Some(id)) => {
-                    let [high, low] = id.to_be_bytes();
-                    output.extend_from_slice(&[0x40, 2, high, low]);
+        while let Some(packet) = mqtt::read(&mut input)? {
+            let answer = match packet {
+                Packet::Connect(_) => {
+                    Packet::ConnAck(ConnAck::new(ConnectReturnCode::Success, false))
                 }
-                Request::Publish(None) => {}
-                Request::Ping => output.extend_from_slice(&mqtt::PINGRESP),
-                Request::Disconnect => return Ok(()),
-            }
+                Packet::Publish(message) if message.qos == Qos::AtMostOnce => continue,
+                Packet::Publish(message) => Packet::PubAck(PubAck::new(message.pkid)),
+                Packet::PingReq => Packet::PingResp,
+                Packet::Disconnect => return Ok(()),
+                _ => return Err(MqttError::Unexpected.into()),
+            };
+            mqtt::write(&answer, &mut output)?;
         }
-        input.drain(..used);
         // The decoder rejects long packets, so the remaining input is bounded by the longest valid packet.
         input.reserve(READ_BYTES);
         stream.write_all(&output).await?;

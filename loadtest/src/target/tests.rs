@@ -15,7 +15,7 @@ fn args(line: &[&str]) -> TargetArgs {
 }
 
 fn error(line: &[&str]) -> String {
-    match args(line).fleet(2) {
+    match args(line).access.fleet(2) {
         Ok(_) => String::new(),
         Err(error) => error.to_string(),
     }
@@ -47,7 +47,7 @@ impl Drop for TemporaryFile {
 fn signs_tokens_with_a_policy_key() {
     let text = format!("HostName=h;SharedAccessKeyName=device;SharedAccessKey={KEY}");
     let line = ["--policy-connection-string", &text, "--first", "7", "--id-prefix", "d-"];
-    let fleet = args(&line).fleet(2).unwrap();
+    let fleet = args(&line).access.fleet(2).unwrap();
     let identity = fleet.identity(1, 1_900_000_000);
     assert_eq!(identity.client_id, "d-8");
     let (user_name, password) = identity.login.unwrap();
@@ -66,7 +66,7 @@ fn signs_tokens_with_device_keys() {
          HostName=h;DeviceId=b;SharedAccessKey={KEY}\n"
     );
     let file = TemporaryFile::new("devices", &text);
-    let fleet = args(&["--devices-file", file.path()]).fleet(2).unwrap();
+    let fleet = args(&["--devices-file", file.path()]).access.fleet(2).unwrap();
     let identity = fleet.identity(1, 1_900_000_000);
     assert_eq!(identity.client_id, "b");
     let (_, password) = identity.login.unwrap();
@@ -76,7 +76,7 @@ fn signs_tokens_with_device_keys() {
 
 #[test]
 fn no_auth_omits_user_name_and_password() {
-    let fleet = args(&["--no-auth"]).fleet(2).unwrap();
+    let fleet = args(&["--no-auth"]).access.fleet(2).unwrap();
     let expected = Identity { client_id: "load-1".to_owned(), login: None };
     assert_eq!(fleet.identity(1, 1), expected);
 }
@@ -92,7 +92,7 @@ fn reads_policy_and_host_name_from_the_data_directory() {
     assert!(error(&line).ends_with(&format!("has no line {HUB_ENV_NAME}=...")));
     let value = format!("HostName=h;SharedAccessKeyName=iothubowner;SharedAccessKey={KEY}");
     fs::write(directory.join("hub.env"), format!("A=1\n{HUB_ENV_NAME}={value}\n")).unwrap();
-    assert_eq!(args(&line).fleet(1).unwrap().hub_name(), Some("h"));
+    assert_eq!(args(&line).access.fleet(1).unwrap().hub_name(), Some("h"));
     fs::remove_dir_all(&directory).unwrap();
 }
 
@@ -138,7 +138,7 @@ fn uses_the_default_port_of_the_transport() {
     let check = |line: &[&str], expected: &[&str]| {
         let args = args(&[&["--no-auth"], line].concat());
         let address = |host| resolve(host, args.port()).unwrap().to_string();
-        let found: Vec<String> = args.host.iter().map(|host| address(host)).collect();
+        let found: Vec<String> = args.access.host.iter().map(|host| address(host)).collect();
         assert_eq!(found, expected, "{line:?}");
     };
     check(&[], &["127.0.0.1:1883"]);
@@ -150,7 +150,7 @@ fn uses_the_default_port_of_the_transport() {
 #[test]
 fn tls_requires_ca_certificates() {
     let args = args(&["--no-auth", "--tls"]);
-    let fleet = args.fleet(1).unwrap();
+    let fleet = args.access.fleet(1).unwrap();
     assert!(matches!(args.target(&fleet), Err(TargetError::NoCa)));
     let empty = TemporaryFile::new("empty.pem", "nothing here\n");
     let args = self::args(&["--no-auth", "--tls", "--ca", empty.path()]);

@@ -7,13 +7,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use bytes::BytesMut;
+use rumqttc::Packet;
+use tokio::io::AsyncReadExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, interval, interval_at, sleep_until};
 
 use super::{ConnectArgs, GO, Message, RELEASE, source_address};
-use crate::mqtt::{self, MqttError, Reply, ReplyDecoder};
+use crate::mqtt;
 use crate::report::{Errors, Latencies};
 use crate::sas;
 use crate::scenario::{CONCURRENT_CONNECTS_MAX, check_files};
@@ -40,7 +42,7 @@ pub async fn run(args: ConnectArgs, number: u16) -> anyhow::Result<bool> {
     let count = args.connections as usize;
     let parts = usize::from(args.processes);
     check_files(count.div_ceil(parts), "use more --processes")?;
-    let fleet = args.target.fleet(count)?;
+    let fleet = args.target.access.fleet(count)?;
     let target = args.target.target(&fleet)?;
     let loopback = target.addresses.iter().all(|to| to.is_ipv4() && to.ip().is_loopback());
     let source = source_address(&args, number, loopback);
@@ -198,30 +200,25 @@ async fn keep_alive(shared: &Shared, stream: &mut Transport) -> Result<(), Strin
     let mut released = shared.released.clone();
     let every = Duration::from_secs(shared.keep_alive.into()) / 2;
     let mut ping = interval_at(Instant::now() + every, every);
-    let mut decoder = ReplyDecoder::default();
     // Only PINGRESP is expected, which has two bytes.
-    let mut bytes = [0u8; 8];
+    let mut input = BytesMut::with_capacity(8);
     loop {
         tokio::select! {
             _ = released.wait_for(|released| *released) => return Ok(()),
             _ = ping.tick() => {
-                stream.write_all(&mqtt::PINGREQ).await.map_err(|error| io_kind(&error))?;
-                stream.flush().await.map_err(|error| io_kind(&error))?;
+                session::send(stream, &Packet::PingReq).await.map_err(|error| io_kind(&error))?;
             }
-            read = stream.read(&mut bytes) => {
+            read = stream.read_buf(&mut input) => {
                 let length = read.map_err(|error| io_kind(&error))?;
                 if length == 0 {
                     return Err("closed by the broker".to_owned());
                 }
-                let fed = decoder.feed(&bytes[..length], |reply| match reply {
-                    Reply::PingResp => {
-                        shared.pings.set(shared.pings.get() + 1);
-                        Ok(())
+                while let Some(packet) = mqtt::read(&mut input).map_err(|error| format!("mqtt: {error}"))? {
+                    if packet != Packet::PingResp {
+                        return Err("mqtt: unexpected packet".to_owned());
                     }
-                    Reply::ConnAck(_) => Err(MqttError::Unexpected(0x20)),
-                    Reply::PubAck(_) => Err(MqttError::Unexpected(0x40)),
-                });
-                fed.map_err(|error| format!("mqtt: {error}"))?;
+                    shared.pings.set(shared.pings.get() + 1);
+                }
             }
         }
     }

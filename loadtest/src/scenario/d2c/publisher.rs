@@ -11,10 +11,12 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
+use bytes::BytesMut;
+use rumqttc::{Packet, PubAck};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use super::controller::Controller;
-use crate::mqtt::{self, MqttError, Qos, Reply, ReplyDecoder};
+use crate::mqtt::{self, MqttError, Qos};
 use crate::session::{Transport, io_kind};
 
 /// Size of the encoded messages per device. A larger message is a batch of its own.
@@ -156,7 +158,8 @@ pub struct Publisher<'a> {
     state: &'a mut DeviceState,
     batch: &'a mut Batch,
     in_flight: InFlight,
-    decoder: ReplyDecoder,
+    /// The start of an incomplete packet.
+    input: BytesMut,
     unflushed: bool,
 }
 
@@ -171,8 +174,15 @@ impl<'a> Publisher<'a> {
     ) -> Self {
         (batch.filled, batch.written) = (0, 0);
         let in_flight = InFlight::new(window);
-        let decoder = ReplyDecoder::default();
-        Self { stream, controller, state, batch, in_flight, decoder, unflushed: false }
+        Self {
+            stream,
+            controller,
+            state,
+            batch,
+            in_flight,
+            input: BytesMut::new(),
+            unflushed: false,
+        }
     }
 
     /// Publishes until the quota is used up, the controller stops, or the connection fails. Counts unacknowledged
@@ -229,21 +239,22 @@ impl<'a> Publisher<'a> {
         let mut run_sent_at = 0;
         let mut run = 0;
         let mut total = 0;
-        let in_flight = &mut self.in_flight;
-        let fed = self.decoder.feed(bytes, |reply| match reply {
-            Reply::PubAck(id) => {
-                let sent_at = in_flight.remove(id).ok_or(PublishError::UnexpectedPuback)?;
-                if sent_at != run_sent_at {
-                    controller.record_latency(run_sent_at, now, run);
-                    (run_sent_at, run) = (sent_at, 0);
-                }
-                run += 1;
-                total += 1;
-                Ok(())
+        self.input.extend_from_slice(bytes);
+        let fed = loop {
+            let sent_at = match mqtt::read(&mut self.input) {
+                Ok(Some(Packet::PubAck(PubAck { pkid }))) => self.in_flight.remove(pkid),
+                Ok(Some(_)) => break Err(MqttError::Unexpected.into()),
+                Ok(None) => break Ok(()),
+                Err(error) => break Err(error.into()),
+            };
+            let Some(sent_at) = sent_at else { break Err(PublishError::UnexpectedPuback) };
+            if sent_at != run_sent_at {
+                controller.record_latency(run_sent_at, now, run);
+                (run_sent_at, run) = (sent_at, 0);
             }
-            Reply::ConnAck(_) => Err(PublishError::Mqtt(MqttError::Unexpected(0x20))),
-            Reply::PingResp => Err(PublishError::Mqtt(MqttError::Unexpected(0xD0))),
-        });
+            run += 1;
+            total += 1;
+        };
         controller.record_latency(run_sent_at, now, run);
         controller.count_finished(now, total);
         Poll::Ready(fed)
@@ -326,26 +337,24 @@ mod tests {
         for id in [7, 8, 9] {
             batch.push(id);
         }
-        let mut rest = &batch.bytes[..batch.filled];
+        let mut rest = BytesMut::from(&batch.bytes[..batch.filled]);
         let mut ids = vec![];
         let mut payloads = vec![];
-        while let Some((request, length)) = mqtt::next_request(rest).unwrap() {
-            ids.push(request);
-            payloads.push(rest[length - 100..length].to_vec());
-            rest = &rest[length..];
+        while let Some(Packet::Publish(message)) = mqtt::read(&mut rest).unwrap() {
+            ids.push(message.pkid);
+            payloads.push(message.payload);
         }
-        assert_eq!(ids, [7, 8, 9].map(|id| mqtt::Request::Publish(Some(id))));
+        assert_eq!(ids, [7, 8, 9]);
         assert!(payloads[0] != payloads[1] && payloads[1] != payloads[2]);
         assert_eq!(batch.messages(), 3);
     }
 
     #[test]
     fn limits_the_size_of_a_batch() {
-        let copies = |size, window| {
-            Batch::new("t", size, Qos::AtLeastOnce, window, 1).map(|batch| batch.copies())
-        };
-        assert_eq!(copies(1_024, 1_000), Ok(BATCH_BYTES / (1_024 + 8)));
-        assert_eq!(copies(262_144, 1_000), Ok(1));
-        assert_eq!(copies(0, 2), Ok(2));
+        let copies =
+            |size, window| Batch::new("t", size, Qos::AtLeastOnce, window, 1).unwrap().copies();
+        assert_eq!(copies(1_024, 1_000), BATCH_BYTES / (1_024 + 8));
+        assert_eq!(copies(262_144, 1_000), 1);
+        assert_eq!(copies(0, 2), 2);
     }
 }

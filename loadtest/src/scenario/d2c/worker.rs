@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::adapter;
 use super::controller::{Controller, Counters, Results, Schedule};
 use super::publisher::{Batch, DeviceState, PublishError, Publisher};
-use super::timer::PeriodicTimer;
 use crate::gateway_api::GatewayLogin;
 use crate::mqtt::Qos;
 use crate::sas;
 use crate::scenario::CONCURRENT_CONNECTS_MAX;
 use crate::session::{self, Transport};
 use crate::target::{Fleet, Target};
+use crate::timer::Timer;
 
 /// Time to wait for acknowledgements at the end of a run.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -87,7 +87,7 @@ async fn run_phases(
     };
     if let Some(schedule) = schedule {
         controller.start(schedule);
-        let mut timer = controller.interval().map(PeriodicTimer::new).transpose()?;
+        let mut timer = controller.interval().map(Timer::periodic).transpose()?;
         loop {
             tokio::select! {
                 ended = devices.join_next() => if ended.is_none() { return Ok(()) },
@@ -112,7 +112,7 @@ async fn join_all(devices: &mut JoinSet<()>) {
     while devices.join_next().await.is_some() {}
 }
 
-async fn next_tick(timer: &mut Option<PeriodicTimer>) -> std::io::Result<()> {
+async fn next_tick(timer: &mut Option<Timer>) -> std::io::Result<()> {
     match timer {
         Some(timer) => timer.tick().await,
         None => std::future::pending().await,

@@ -1,0 +1,233 @@
+//! Runs a plan on threads of this process or on agents, and collects the results.
+
+use std::cell::RefCell;
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context as _, bail};
+use futures_util::future::try_join_all;
+use indicatif::ProgressBar;
+use tokio::sync::{mpsc, watch};
+
+use self::merge::Merger;
+use self::remote::RemoteAgent;
+use self::resources::Monitor;
+use crate::channel;
+use crate::engine::{self, Event, Job, Phase};
+use crate::hub::{Hub, HubArgs};
+use crate::plan::{Command, Plan};
+use crate::results::{CommandResult, Run};
+use crate::scenario::{SAMPLE_INTERVAL, second_interrupt, time_bar};
+
+mod merge;
+mod remote;
+mod resources;
+
+/// Time for the start signal to reach all agents.
+const START_DELAY: Duration = Duration::from_millis(250);
+
+/// Options that determine where load is generated, and which processes are measured.
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Measurement")]
+pub struct Setup {
+    /// Register devices that do not exist (requires the policy iothubowner or registryReadWrite)
+    #[arg(long, conflicts_with_all = ["no_auth", "devices_file"])]
+    pub create: bool,
+    /// Number of threads among which the devices are distributed
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
+    pub threads: u16,
+    /// Generate the load on these agents instead of this machine; see `agent --help`
+    #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT]", conflicts_with = "threads")]
+    pub agents: Vec<String>,
+    /// Process ids of a local hub, separated by commas, to measure CPU time, memory and disk writes
+    #[arg(long, value_delimiter = ',', value_name = "PID")]
+    pub pid: Vec<u32>,
+    /// Admin listeners of a remote hub, separated by commas, to read CPU time, memory and disk usage from /metrics
+    /// [default port: 9600]
+    #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT]", conflicts_with = "pid")]
+    pub metrics: Vec<String>,
+    #[command(flatten)]
+    pub hub: HubArgs,
+}
+
+struct Coordinator<'a> {
+    plan: &'a Plan,
+    shares: usize,
+    /// Dropping it stops all threads.
+    control: watch::Sender<Phase>,
+    events: mpsc::UnboundedReceiver<Event>,
+    merger: Merger<'a>,
+    /// The commands, each with its process after it has started.
+    commands: Vec<(&'a Command, Option<Child>)>,
+}
+
+pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow::Result<Run> {
+    let monitor = Monitor::new(&setup.pid, &setup.metrics).await?;
+    let (control, phase) = watch::channel(Phase::Connect);
+    let (sender, events) = mpsc::unbounded_channel();
+    let threads = setup.threads.into();
+    let id = rand::random_range(1 << 46..1 << 47);
+    let mut job = Job {
+        plan: plan.clone(),
+        id,
+        create: setup.create,
+        first_share: 0,
+        threads,
+        shares: threads,
+    };
+    let mut hosts = setup.hub.access.host.join(",");
+    if setup.agents.is_empty() {
+        engine::start(&job, Hub::new(&setup.hub, plan, setup.create)?, &phase, &sender)?;
+    } else {
+        let secret = channel::read_secret()?;
+        let agents = setup.agents.iter().map(|address| RemoteAgent::connect(address, &secret));
+        let agents = try_join_all(agents).await?;
+        job.shares = agents.iter().map(|agent| agent.threads).sum();
+        hosts.clone_from(&agents[0].hosts);
+        for agent in agents {
+            job.threads = agent.threads;
+            agent.start(job.clone(), phase.clone(), sender.clone());
+            job.first_share += job.threads;
+        }
+    }
+    drop(sender);
+    let shares = job.shares;
+    let merger = Merger::new(plan, shares);
+    let commands = commands.iter().map(|command| (command, None)).collect();
+    let mut coordinator = Coordinator { plan, shares, control, events, merger, commands };
+    tokio::select! {
+        result = coordinator.wait_until_ready() => result?,
+        _ = tokio::signal::ctrl_c() => bail!("interrupted while connecting"),
+    }
+    let started = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    let epoch = Instant::now() + START_DELAY;
+    coordinator.control.send_replace(Phase::Run(epoch));
+    let readings = RefCell::default();
+    let end = tokio::select! {
+        end = coordinator.follow(epoch, &readings) => end?,
+        never = monitor.record(epoch, &readings) => match never {},
+    };
+    let commands = coordinator.end_commands().await;
+    let (loads, generator) = coordinator.merger.finish(end, setup.agents.len());
+    let mut run = Run {
+        name: plan.name.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        started,
+        hosts,
+        warmup_seconds: plan.warmup,
+        measured_seconds: end.saturating_sub(plan.warmup),
+        interrupted: end < plan.warmup + plan.duration,
+        sweep: None,
+        loads,
+        generator,
+        hub: None,
+        commands,
+    };
+    run.hub = resources::summarize(&readings.into_inner(), &run);
+    Ok(run)
+}
+
+impl Coordinator<'_> {
+    async fn receive(&mut self) -> anyhow::Result<Event> {
+        match self.events.recv().await {
+            Some(Event::Failed(error)) => bail!(error),
+            event => event.context("the generator has ended early"),
+        }
+    }
+
+    async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
+        let spinner = ProgressBar::new_spinner().with_message("connecting");
+        spinner.enable_steady_tick(SAMPLE_INTERVAL);
+        for _ in 0..self.shares {
+            let Event::Ready(loads) = self.receive().await? else { bail!("unexpected event") };
+            self.merger.add_connections(loads);
+        }
+        spinner.finish_and_clear();
+        self.merger.check_connections()
+    }
+
+    /// Collects samples until all threads have ended. Returns the second at which the measurement ended.
+    async fn follow(
+        &mut self,
+        epoch: Instant,
+        readings: &RefCell<resources::Readings>,
+    ) -> anyhow::Result<u32> {
+        let mut end = self.plan.warmup + self.plan.duration;
+        let bar = time_bar(Duration::from_secs(end.into()));
+        let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
+        let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+        let mut is_interrupted = false;
+        let mut idle = 0;
+        // The second in which the last operation ended.
+        let mut last_second = 0;
+        let mut done = 0;
+        while done < self.shares {
+            tokio::select! {
+                event = self.receive() => match event? {
+                    Event::Sample(sample) => match self.merger.add(sample) {
+                        Some(line) if bar.is_hidden() => eprintln!("{line}"),
+                        Some(line) => bar.println(line),
+                        None => {}
+                    },
+                    Event::Idle => {
+                        idle += 1;
+                        last_second = epoch.elapsed().as_secs() as u32;
+                    }
+                    Event::Done => done += 1,
+                    Event::Ready(_) | Event::Failed(_) => bail!("unexpected event"),
+                },
+                _ = ticks.tick() => bar.set_position(epoch.elapsed().as_millis() as u64),
+                _ = &mut interrupt, if !is_interrupted => {
+                    is_interrupted = true;
+                    end = end.min(epoch.elapsed().as_secs() as u32);
+                    self.control.send_replace(Phase::Stop);
+                    tokio::spawn(second_interrupt());
+                }
+            }
+            if matches!(*self.control.borrow(), Phase::Stop) {
+                continue;
+            }
+            self.start_commands(epoch)?;
+            let is_measured =
+                self.merger.seconds() >= end && readings.borrow().len() > end as usize;
+            if is_measured && idle == self.shares && !self.merger.awaits_events(last_second) {
+                self.control.send_replace(Phase::Stop);
+            }
+        }
+        bar.finish_and_clear();
+        Ok(end)
+    }
+
+    fn start_commands(&mut self, epoch: Instant) -> anyhow::Result<()> {
+        for (Command { at, run }, process) in &mut self.commands {
+            let due = epoch + Duration::from_secs((self.plan.warmup + at).into());
+            if process.is_none() && Instant::now() >= due {
+                let mut shell = std::process::Command::new("sh");
+                // Standard output is reserved for the report.
+                shell.arg("-c").arg(run).stdin(Stdio::null()).stdout(std::io::stderr());
+                *process = Some(shell.spawn().with_context(|| format!("cannot run \"{run}\""))?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the commands, at most for the timeout of the plan.
+    async fn end_commands(&mut self) -> Vec<CommandResult> {
+        let deadline = Instant::now() + Duration::from_secs(self.plan.timeout.into());
+        let mut results = Vec::new();
+        for (Command { at, run }, process) in &mut self.commands {
+            let Some(process) = process else { continue };
+            while matches!(process.try_wait(), Ok(None)) && Instant::now() < deadline {
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
+            }
+            let status = process.try_wait().ok().flatten();
+            results.push(CommandResult {
+                at: *at,
+                run: run.clone(),
+                status: status.map_or("still running".to_owned(), |status| status.to_string()),
+                failed: status.is_some_and(|status| !status.success()),
+            });
+        }
+        results
+    }
+}

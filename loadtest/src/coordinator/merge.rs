@@ -1,0 +1,274 @@
+//! Merges the samples of all threads. Histograms are added, so percentiles are those of all operations.
+
+use std::collections::BTreeMap;
+
+use anyhow::ensure;
+
+use crate::engine::{Sample, Tally};
+use crate::plan::{Plan, Scenario};
+use crate::report::{Errors, Latencies, group_digits};
+use crate::results::{Generator, LoadPoint, LoadResult, number};
+
+/// A thread that runs or waits for a CPU for this part of the time cannot keep up.
+const BUSY_MAX: f64 = 0.9;
+/// The generator distorts a latency if it causes this part of it, and at least [`LAG_MIN_MS`].
+const LAG_PART_MAX: f64 = 0.25;
+const LAG_MIN_MS: f64 = 1.0;
+const PERCENTILES: [f64; 11] = [0.0, 25.0, 50.0, 75.0, 90.0, 95.0, 99.0, 99.5, 99.9, 99.95, 99.99];
+
+pub struct Merger<'a> {
+    plan: &'a Plan,
+    shares: usize,
+    /// The samples of seconds that some threads have not reported yet.
+    pending: BTreeMap<u32, Vec<Sample>>,
+    loads: Vec<(LoadResult, Latencies)>,
+    lag: Latencies,
+    /// For each merged second: the share, the CPU time and the wait time of each thread.
+    times: Vec<Vec<(usize, f64, f64)>>,
+}
+
+impl<'a> Merger<'a> {
+    pub fn new(plan: &'a Plan, shares: usize) -> Self {
+        let loads = plan.loads.iter().map(|load| (LoadResult::new(load.clone()), Latencies::new()));
+        let pending = BTreeMap::new();
+        Self {
+            plan,
+            shares,
+            pending,
+            loads: loads.collect(),
+            lag: Latencies::new(),
+            times: Vec::new(),
+        }
+    }
+
+    pub fn add_connections(&mut self, loads: Vec<(usize, Errors)>) {
+        for ((result, _), (connected, errors)) in self.loads.iter_mut().zip(loads) {
+            result.connected += connected;
+            result.errors.merge(errors);
+        }
+    }
+
+    pub fn check_connections(&self) -> anyhow::Result<()> {
+        for (LoadResult { load, connected, errors, .. }, _) in &self.loads {
+            ensure!(
+                *connected > 0,
+                "load \"{}\": no device could connect: {}\nCheck --host and the ports. Use --create if the devices \
+                 are not registered.",
+                load.name,
+                errors.text()
+            );
+        }
+        Ok(())
+    }
+
+    /// The number of seconds that all threads have reported.
+    pub fn seconds(&self) -> u32 {
+        self.times.len() as u32
+    }
+
+    /// Returns a line of progress if the sample completes a second.
+    pub fn add(&mut self, sample: Sample) -> Option<String> {
+        let second = sample.second;
+        let samples = self.pending.entry(second).or_default();
+        samples.push(sample);
+        if samples.len() < self.shares {
+            return None;
+        }
+        let samples = self.pending.remove(&second)?;
+        self.merge(second, samples);
+        (second < self.plan.warmup + self.plan.duration).then(|| self.progress(second))
+    }
+
+    fn merge(&mut self, second: u32, mut samples: Vec<Sample>) {
+        for (number, (result, total)) in self.loads.iter_mut().enumerate() {
+            let second = i64::from(second) + 1 - i64::from(self.plan.warmup);
+            let mut point = LoadPoint { second, completed: 0, errors: 0, latency_ms: None };
+            let mut latencies = Latencies::new();
+            for tally in samples.iter_mut().filter_map(|sample| sample.loads.get_mut(number)) {
+                let tally: Tally = std::mem::take(tally);
+                result.succeeded += tally.succeeded;
+                result.failed += tally.failed;
+                result.unanswered += tally.unanswered;
+                result.unsent += tally.unsent;
+                point.completed += tally.completed;
+                point.errors += tally.errors.total();
+                result.errors.merge(tally.errors);
+                total.add_pairs(&tally.latencies);
+                latencies.add_pairs(&tally.latencies);
+                latencies.add_pairs(&tally.warmup_latencies);
+            }
+            point.latency_ms = latencies.summary();
+            result.timeline.push(point);
+        }
+        for sample in &samples {
+            self.lag.add_pairs(&sample.lag);
+        }
+        self.times
+            .push(samples.iter().map(|it| (it.share, it.cpu_seconds, it.wait_seconds)).collect());
+    }
+
+    fn progress(&self, second: u32) -> String {
+        let mut line = match second.checked_sub(self.plan.warmup) {
+            Some(second) => format!("{:>5} s", second + 1),
+            None => "warm-up".to_owned(),
+        };
+        for (result, _) in &self.loads {
+            let Some(point) = result.timeline.last() else { continue };
+            line += &format!(" | {} {}/s", result.load.name, group_digits(point.completed));
+            if let Some(latency) = &point.latency_ms {
+                line += &format!(" p99 {} ms", number(latency.p99));
+            }
+            if point.errors > 0 {
+                line += &format!(" {} errors", group_digits(point.errors));
+            }
+        }
+        line
+    }
+
+    /// The number of acknowledged telemetry messages that the consumers of a load have not received.
+    fn missing_events(&self, consumers: &LoadResult) -> u64 {
+        if consumers.load.scenario != Scenario::Consumers {
+            return 0;
+        }
+        let senders = self.loads.iter().filter(|(it, _)| it.load.scenario == Scenario::Telemetry);
+        let sent: u64 = senders.map(|(result, _)| result.succeeded).sum();
+        (sent * consumers.load.devices as u64).saturating_sub(consumers.succeeded)
+    }
+
+    /// Whether consumers need more time for the events that were sent until `last_second`.
+    pub fn awaits_events(&self, last_second: u32) -> bool {
+        let is_missing = self.loads.iter().any(|(result, _)| self.missing_events(result) > 0);
+        let patience = if is_missing { self.plan.timeout } else { 0 };
+        let has_both = self.plan.has(Scenario::Consumers) && self.plan.has(Scenario::Telemetry);
+        has_both && self.seconds() <= last_second + patience
+    }
+
+    /// `end` is the second at which the measurement ended.
+    pub fn finish(mut self, end: u32, agents: usize) -> (Vec<LoadResult>, Generator) {
+        while let Some((second, samples)) = self.pending.pop_first() {
+            self.merge(second, samples);
+        }
+        let is_complete = end == self.plan.warmup + self.plan.duration;
+        let mut results = Vec::new();
+        for (result, latencies) in &self.loads {
+            let mut result = result.clone();
+            let missing = if is_complete { self.missing_events(&result) } else { 0 };
+            result.unanswered += missing;
+            result.errors.add("event not received in time".to_owned(), missing);
+            let active = self.plan.active_seconds(&result.load);
+            let seconds = active.start.max(self.plan.warmup) as usize..active.end.min(end) as usize;
+            let points = result.timeline.get(seconds).unwrap_or_default();
+            let completed: u64 = points.iter().map(|point| point.completed).sum();
+            result.per_second = completed as f64 / points.len().max(1) as f64;
+            result.latency_ms = latencies.summary();
+            if result.latency_ms.is_some() {
+                let percentiles = PERCENTILES.map(|it| (it, latencies.quantile_ms(it / 100.0)));
+                result.percentiles_ms = percentiles.to_vec();
+            }
+            results.push(result);
+        }
+        let generator = self.assess_generator(&results, end, agents);
+        (results, generator)
+    }
+
+    fn assess_generator(&self, results: &[LoadResult], end: u32, agents: usize) -> Generator {
+        let warmup = self.plan.warmup as usize;
+        let seconds = self.times.get(warmup..end as usize).unwrap_or_default();
+        let mut threads = BTreeMap::<usize, (f64, f64)>::new();
+        for (share, cpu, wait) in seconds.iter().flatten() {
+            let thread = threads.entry(*share).or_default();
+            *thread = (thread.0 + cpu, thread.1 + wait);
+        }
+        let length = seconds.len().max(1) as f64;
+        let cpu_max = threads.values().map(|(cpu, _)| *cpu).fold(0.0, f64::max);
+        let busy = threads.values().map(|(cpu, wait)| (cpu + wait) / length).fold(0.0, f64::max);
+        let completed: u64 =
+            results.iter().map(|it| it.completed_until(seconds.len() as u32)).sum();
+        let lag_ms = self.lag.summary();
+        let mut limits = Vec::new();
+        if busy > BUSY_MAX {
+            limits.push(format!(
+                "a thread ran for {:.0} % of the time, and waited for a CPU for {:.0} %",
+                100.0 * cpu_max / length,
+                100.0 * (busy - cpu_max / length)
+            ));
+        }
+        let paced = results.iter().filter(|result| result.load.offered_rate().is_some());
+        let fastest = paced.filter_map(|it| Some(it.latency_ms.as_ref()?.p99)).reduce(f64::min);
+        if let (Some(lag), Some(p99)) = (&lag_ms, fastest)
+            && lag.p99 > LAG_MIN_MS.max(LAG_PART_MAX * p99)
+        {
+            limits
+                .push(format!("1 % of the operations started {} ms late or more", number(lag.p99)));
+        }
+        Generator {
+            agents,
+            threads: self.shares,
+            cpu_seconds: threads.values().map(|(cpu, _)| cpu).sum(),
+            busiest_thread: cpu_max / length,
+            ceiling_per_second: (cpu_max > 0.0).then(|| completed as f64 / cpu_max),
+            lag_ms,
+            limited: !limits.is_empty(),
+            limits,
+            cores: self.times.iter().map(|threads| threads.iter().map(|it| it.1).sum()).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::ScenarioFile;
+
+    fn plan() -> Plan {
+        let text = "warmup = 0\nduration = 1\nload = [{scenario = 'telemetry', rate = 1}, {scenario = 'consumers'}]";
+        toml::from_str::<ScenarioFile>(text).unwrap().plan().unwrap()
+    }
+
+    /// A sample in which `count` messages took `microseconds`, and `events` of them were received.
+    fn sample(share: usize, microseconds: u64, count: u64, events: u64) -> Sample {
+        let latencies = vec![(microseconds, count)];
+        let telemetry = Tally { succeeded: count, completed: count, latencies, ..Tally::default() };
+        let loads = vec![telemetry, Tally { succeeded: events, ..Tally::default() }];
+        Sample { share, second: 0, loads, cpu_seconds: 0.1, wait_seconds: 0.0, lag: Vec::new() }
+    }
+
+    #[test]
+    fn percentiles_are_those_of_all_operations_and_missing_events_are_errors() {
+        let plan = plan();
+        let mut merger = Merger::new(&plan, 2);
+        assert_eq!(merger.add(sample(0, 1_000, 995, 990)), None);
+        assert!(merger.add(sample(1, 2_000, 5, 7)).is_some());
+        assert!(merger.awaits_events(0));
+        let (loads, generator) = merger.finish(1, 0);
+        let latency = loads[0].latency_ms.clone().unwrap();
+        assert_eq!((latency.messages, latency.p99, latency.p999), (1_000, 1.0, 2.0));
+        assert_eq!((loads[1].unanswered, loads[1].errors.total()), (3, 3));
+        assert_eq!((generator.limited, generator.ceiling_per_second), (false, Some(10_000.0)));
+    }
+
+    #[test]
+    fn marks_runs_that_the_generator_limited() {
+        for (cpu_seconds, wait_seconds, lag, expected) in [
+            (0.5, 0.1, 900, false),
+            (0.95, 0.0, 0, true),
+            (0.3, 0.65, 0, true),
+            (0.1, 0.0, 2_000, false),
+            (0.1, 0.0, 3_000, true),
+        ] {
+            let plan = plan();
+            let mut merger = Merger::new(&plan, 1);
+            merger.add(Sample {
+                cpu_seconds,
+                wait_seconds,
+                lag: vec![(lag, 1)],
+                ..sample(0, 10_000, 1, 1)
+            });
+            assert_eq!(
+                merger.finish(1, 0).1.limited,
+                expected,
+                "{cpu_seconds} {wait_seconds} {lag}"
+            );
+        }
+    }
+}

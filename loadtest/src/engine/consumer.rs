@@ -1,0 +1,151 @@
+//! Receives events from the Event Hubs-compatible endpoint (service-protocols.md 4).
+//!
+//! If the plan sends telemetry, consumers count only these events, and measure the time from when a message was due
+//! until it arrives. Otherwise they read the stored events from the beginning.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use fe2o3_amqp::Receiver;
+use fe2o3_amqp::link::receiver::CreditMode;
+use fe2o3_amqp::types::messaging::{Body, Source};
+use fe2o3_amqp::types::primitives::{Symbol, Value};
+use futures_util::future::try_join_all;
+use serde_amqp::described::Described;
+use serde_amqp::descriptor::Descriptor;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::Worker;
+use super::amqp::{self, Client};
+use super::recorder::Outcome;
+use crate::plan::Scenario;
+
+const FILTER: &str = "apache.org:selector-filter:string";
+/// The default prefetch count of the Event Hubs SDKs.
+const CREDIT: u32 = 300;
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
+
+/// A connection that reads the partitions of a share.
+struct Consumer {
+    worker: Rc<Worker>,
+    load: usize,
+    /// Each partition, with the sequence number of its last received event.
+    positions: Vec<(usize, Cell<i64>)>,
+}
+
+/// Starts the consumers of a load. Returns the number of their receivers.
+pub async fn start(
+    worker: &Rc<Worker>,
+    load: usize,
+    tasks: &mut JoinSet<()>,
+) -> anyhow::Result<usize> {
+    let mut consumer = Consumer { worker: worker.clone(), load, positions: Vec::new() };
+    let positions = timeout(worker.timeout(), consumer.find_positions()).await;
+    let positions = positions.context("no answer in time")??;
+    let count = worker.job.plan.loads[load].devices;
+    for _ in 0..count * usize::from(!positions.is_empty()) {
+        consumer = Consumer { worker: worker.clone(), load, positions: positions.clone() };
+        let links = consumer.attach().await?;
+        tasks.spawn_local(consumer.run(links));
+    }
+    Ok(count * positions.len())
+}
+
+impl Consumer {
+    /// Returns the connection and the name of the event hub.
+    async fn open(&self) -> anyhow::Result<(Client, String)> {
+        let Worker { hub, job, .. } = &*self.worker;
+        let (name, audience, token) = hub.events_login()?;
+        let target = hub.target(job.plan.loads[self.load].protocol);
+        let mut client = Client::open(&target, rand::random::<u16>().into(), hub.name()).await?;
+        client.put_token(&audience, &token).await?;
+        Ok((client, name))
+    }
+
+    async fn find_positions(&self) -> anyhow::Result<Vec<(usize, Cell<i64>)>> {
+        let Worker { job, share, .. } = &*self.worker;
+        let (mut client, name) = self.open().await?;
+        let read = [("operation", "READ"), ("name", &name), ("type", "com.microsoft:eventhub")];
+        let answer = client.request("$management", &read, "").await?;
+        let Some(Value::Int(count)) = amqp::member(&answer, "partition_count") else {
+            bail!("the hub did not report its partitions");
+        };
+        let mut positions = Vec::new();
+        for partition in (*share..usize::try_from(*count)?).step_by(job.shares) {
+            let id = partition.to_string();
+            let read = [read[0], read[1], ("type", "com.microsoft:partition"), ("partition", &id)];
+            let answer = client.request("$management", &read, "").await?;
+            let Some(Value::Long(last)) = amqp::member(&answer, "last_enqueued_sequence_number")
+            else {
+                bail!("the hub did not report the end of partition {id}");
+            };
+            let position = if job.plan.has(Scenario::Telemetry) { *last } else { -1 };
+            positions.push((partition, Cell::new(position)));
+        }
+        Ok(positions)
+    }
+
+    async fn attach(&self) -> anyhow::Result<(Client, Vec<Receiver>)> {
+        let attaching = async {
+            let (mut client, name) = self.open().await?;
+            let mut receivers = Vec::new();
+            for (partition, position) in &self.positions {
+                let selector =
+                    format!("amqp.annotation.x-opt-sequence-number > '{}'", position.get());
+                let descriptor = Descriptor::Name(Symbol::from(FILTER));
+                let filter = Described { descriptor, value: Value::String(selector) };
+                let source = Source::builder()
+                    .address(format!("{name}/ConsumerGroups/$Default/Partitions/{partition}"))
+                    .add_to_filter(FILTER, filter);
+                let receiver = Receiver::builder()
+                    .name(format!("partition-{partition}"))
+                    .source(source.build())
+                    .credit_mode(CreditMode::Auto(CREDIT));
+                receivers.push(receiver.attach(&mut client.session).await?);
+            }
+            Ok((client, receivers))
+        };
+        timeout(self.worker.timeout(), attaching).await.context("connect: no answer in time")?
+    }
+
+    async fn run(self, links: (Client, Vec<Receiver>)) {
+        // Stored events must not be read before the measurement.
+        while self.worker.epoch.get().is_none() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        let mut links = Ok(links);
+        loop {
+            let result = async {
+                let (_client, receivers) = links?;
+                let receivers = receivers.into_iter().zip(&self.positions);
+                let all = receivers.map(|(receiver, (_, position))| self.read(receiver, position));
+                try_join_all(all).await.context("connection")
+            };
+            if let Err(error) = result.await {
+                self.worker.count_error(self.load, &error);
+            }
+            sleep(RECONNECT_DELAY).await;
+            links = self.attach().await;
+        }
+    }
+
+    async fn read(&self, mut receiver: Receiver, position: &Cell<i64>) -> anyhow::Result<()> {
+        let worker = &self.worker;
+        let counts_all = !worker.job.plan.has(Scenario::Telemetry);
+        loop {
+            let (delivery, event) = receiver.recv::<Body<Value>>().await?.into_parts();
+            if let Some(Value::Long(number)) = amqp::annotation(&event, "x-opt-sequence-number") {
+                position.set(*number);
+            }
+            let due = worker.stamp(amqp::body(&event));
+            if due.is_some() || counts_all {
+                worker.recorder.borrow_mut().record(self.load, due, worker.now(), Outcome::Success);
+            }
+            // The events are settled, but the library grants credit only for accepted ones.
+            receiver.accept(delivery).await?;
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! A simulated device, which stays connected and starts its operations when they are due.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow};
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{sleep, timeout};
+
+use super::recorder::Outcome;
+use super::schedule::Schedule;
+use super::{SECOND, Worker, amqp, mqtt, operation};
+use crate::hub::Credentials;
+use crate::plan::{Load, Protocol, Scenario};
+use crate::service::Service;
+
+/// A device waits for a random time in this range before it connects again, in milliseconds.
+const RECONNECT_DELAY_MS: std::ops::Range<u64> = 250..750;
+/// Prevents a closed loop from spinning while operations fail immediately.
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The state that the devices of a load share in a thread.
+pub struct Group {
+    pub worker: Rc<Worker>,
+    /// The position of the load in the plan.
+    pub number: usize,
+    pub load: Load,
+    pub schedule: Schedule,
+    pub backend: Backend,
+}
+
+/// The client of the service that starts the operations.
+pub enum Backend {
+    None,
+    Https(Service),
+    Amqp(Box<amqp::C2dSender>),
+}
+
+impl Group {
+    pub async fn new(worker: Rc<Worker>, number: usize) -> anyhow::Result<Self> {
+        let load = worker.job.plan.loads[number].clone();
+        let backend = match load.scenario {
+            Scenario::C2d => {
+                let sender = amqp::C2dSender::new(&worker).await;
+                Backend::Amqp(Box::new(sender.context("cannot connect the sender of messages")?))
+            }
+            scenario if scenario.uses_service() => Backend::Https(worker.hub.service()?),
+            _ => Backend::None,
+        };
+        let schedule = Schedule::new(&worker.job.plan, &load);
+        Ok(Self { worker, number, load, schedule, backend })
+    }
+}
+
+/// The sending side of a connection.
+pub enum Link {
+    Mqtt(Rc<mqtt::Output>),
+    /// `None` if the device only receives.
+    Amqp(Option<Box<amqp::SharedSender>>),
+    Https(Service),
+}
+
+pub struct Connection {
+    pub link: Link,
+    /// Reads from the connection. Returns when it is lost, or when it was closed after [`Device::closing`].
+    pub driver: LocalBoxFuture<'static, anyhow::Result<()>>,
+}
+
+/// The reason for the end of a connection.
+enum End {
+    Finished,
+    Lost(anyhow::Error),
+    /// Contains the time at which the operation was due.
+    Reconnect(u64),
+}
+
+pub struct Device {
+    pub group: Rc<Group>,
+    /// The position of the device in its load.
+    pub position: usize,
+    pub credentials: Credentials,
+    /// Tells the driver to close the connection.
+    pub closing: Notify,
+    /// Operations that are due, and those of them that were started or given up.
+    released: Cell<u64>,
+    taken: Cell<u64>,
+    is_finishing: Cell<bool>,
+    /// Signals a change of `released` or `is_finishing`.
+    wakeup: Notify,
+    last_key: Cell<u64>,
+    /// Operations that wait for the driver.
+    pending: RefCell<HashMap<u64, oneshot::Sender<anyhow::Result<()>>>>,
+    /// The keys of abandoned messages that were not delivered again yet.
+    abandoned: RefCell<HashSet<u64>>,
+}
+
+impl Device {
+    pub fn new(group: &Rc<Group>, position: usize) -> anyhow::Result<Self> {
+        let Group { worker, load, number, .. } = &**group;
+        let index = worker.job.plan.first_device(*number) + position;
+        Ok(Self {
+            group: group.clone(),
+            position,
+            credentials: worker.hub.credentials(index, load.protocol, load.auth)?,
+            closing: Notify::new(),
+            released: Cell::new(0),
+            taken: Cell::new(0),
+            is_finishing: Cell::new(false),
+            wakeup: Notify::new(),
+            last_key: Cell::new(worker.job.id),
+            pending: RefCell::default(),
+            abandoned: RefCell::default(),
+        })
+    }
+
+    pub fn id(&self) -> &str {
+        &self.credentials.identity.client_id
+    }
+
+    /// The SAS token. Empty with a certificate, and `None` without authentication.
+    pub fn token(&self) -> Option<&str> {
+        self.credentials.identity.login.as_ref().map(|(_, token)| token.as_str())
+    }
+
+    /// Makes one more operation due, or starts the closed loop.
+    pub fn release(&self) {
+        self.released.set(self.released.get() + 1);
+        self.wakeup.notify_one();
+    }
+
+    /// No more operations become due. The task ends after those that are due.
+    pub fn finish(&self) {
+        self.is_finishing.set(true);
+        self.wakeup.notify_one();
+    }
+
+    /// Returns a number that identifies an operation, also among those of earlier runs.
+    pub fn next_key(&self) -> u64 {
+        self.last_key.set(self.last_key.get() + 1);
+        self.last_key.get()
+    }
+
+    /// Returns a future for the result that the driver passes to [`Self::resolve`].
+    pub fn expect_answer(&self, key: u64) -> impl Future<Output = anyhow::Result<()>> {
+        let (sender, receiver) = oneshot::channel();
+        self.pending.borrow_mut().insert(key, sender);
+        let guard = scopeguard::guard((), move |()| drop(self.pending.borrow_mut().remove(&key)));
+        async move {
+            let _guard = guard;
+            receiver.await?
+        }
+    }
+
+    /// Ignores answers to operations that were given up.
+    pub fn resolve(&self, key: u64, result: anyhow::Result<()>) {
+        if let Some(sender) = self.pending.borrow_mut().remove(&key) {
+            let _ = sender.send(result);
+        }
+    }
+
+    /// Returns true for the first delivery of a message, and false for the second one.
+    pub fn abandon_once(&self, key: u64) -> bool {
+        let mut abandoned = self.abandoned.borrow_mut();
+        !abandoned.remove(&key) && abandoned.insert(key)
+    }
+
+    /// Connects, logs in and subscribes.
+    pub async fn connect(self: &Rc<Self>) -> anyhow::Result<Connection> {
+        // Boxed, so that connected devices do not keep the memory of a handshake.
+        let connecting = match self.group.load.protocol {
+            Protocol::Mqtt | Protocol::MqttWs | Protocol::MqttTcp => {
+                mqtt::connect(self).boxed_local()
+            }
+            Protocol::Amqp | Protocol::AmqpWs => amqp::connect(self).boxed_local(),
+            Protocol::Https => operation::connect_https(self).boxed_local(),
+        };
+        let connection = timeout(self.group.worker.timeout(), connecting).await;
+        connection.map_err(|_| anyhow!("connect: no answer in time"))?
+    }
+
+    pub async fn run(self: Rc<Self>, mut connection: Option<Connection>) {
+        let Group { worker, number, .. } = &*self.group;
+        loop {
+            let Some(open) = connection.take() else {
+                sleep(Duration::from_millis(rand::random_range(RECONNECT_DELAY_MS))).await;
+                self.expire();
+                if self.is_done() {
+                    return;
+                }
+                let attempt = self.connect().await;
+                connection = attempt.map_err(|error| worker.count_error(*number, &error)).ok();
+                continue;
+            };
+            match self.serve(open).await {
+                End::Finished => return,
+                End::Lost(error) => worker.count_error(*number, &error.context("connection")),
+                End::Reconnect(due) => {
+                    let attempt = self.connect().await.map(|open| connection = Some(open));
+                    self.record(due, attempt.into());
+                }
+            }
+        }
+    }
+
+    async fn serve(&self, Connection { link, mut driver }: Connection) -> End {
+        let load = &self.group.load;
+        let mut running = FuturesUnordered::new();
+        loop {
+            while running.len() < load.window {
+                let Some(due) = self.take() else { break };
+                if load.scenario == Scenario::Reconnect {
+                    return End::Reconnect(due);
+                }
+                running.push(self.perform(&link, due));
+            }
+            if running.is_empty() && self.is_done() {
+                self.closing.notify_one();
+                let _ = timeout(CLOSE_TIMEOUT, driver).await;
+                return End::Finished;
+            }
+            // The driver is last, so that it writes the packets of all new operations together.
+            tokio::select! {
+                biased;
+                Some(()) = running.next() => {}
+                () = self.wakeup.notified() => {}
+                result = &mut driver => {
+                    return End::Lost(result.err().unwrap_or_else(|| anyhow!("closed by the hub")));
+                }
+            }
+        }
+    }
+
+    /// Runs an operation and records it. Dropping the future records a failure.
+    fn perform(&self, link: &Link, due: u64) -> impl Future<Output = ()> {
+        let guard = scopeguard::guard((), move |()| {
+            self.record(due, Outcome::Failure("connection lost before the answer".to_owned()));
+        });
+        async move {
+            let result =
+                timeout(self.group.worker.timeout(), operation::run(self, link, due)).await;
+            scopeguard::ScopeGuard::into_inner(guard);
+            let outcome = result.map_or(Outcome::Unanswered, Outcome::from);
+            let has_failed = matches!(outcome, Outcome::Failure(_));
+            self.record(due, outcome);
+            if has_failed && self.group.schedule.is_closed_loop() {
+                sleep(FAILURE_DELAY).await;
+            }
+        }
+    }
+
+    /// Returns the time of the next operation, if one is due.
+    fn take(&self) -> Option<u64> {
+        if self.group.schedule.is_closed_loop() {
+            let is_running = self.released.get() > 0 && !self.is_finishing.get();
+            return is_running.then(|| self.group.worker.now());
+        }
+        self.expire();
+        let due = self.next_due()?;
+        self.taken.set(self.taken.get() + 1);
+        Some(due)
+    }
+
+    fn next_due(&self) -> Option<u64> {
+        let round = Some(self.taken.get()).filter(|taken| *taken < self.released.get())?;
+        self.group.schedule.due(self.position, round)
+    }
+
+    /// Gives up the operations that have waited for longer than the timeout.
+    fn expire(&self) {
+        let worker = &self.group.worker;
+        let limit = u64::from(worker.job.plan.timeout) * SECOND;
+        while let Some(due) = self.next_due().filter(|due| due + limit < worker.now()) {
+            self.taken.set(self.taken.get() + 1);
+            self.record(due, Outcome::Unsent);
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.is_finishing.get() && self.next_due().is_none()
+    }
+
+    fn record(&self, due: u64, outcome: Outcome) {
+        let Group { worker, number, .. } = &*self.group;
+        worker.recorder.borrow_mut().record(*number, Some(due), worker.now(), outcome);
+    }
+}
+
+impl From<anyhow::Result<()>> for Outcome {
+    fn from(result: anyhow::Result<()>) -> Self {
+        result.map_or_else(|error| Self::Failure(format!("{error:#}")), |()| Self::Success)
+    }
+}
