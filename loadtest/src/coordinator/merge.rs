@@ -6,7 +6,7 @@ use anyhow::ensure;
 
 use crate::engine::{Sample, Tally};
 use crate::plan::{Plan, Scenario};
-use crate::report::{Errors, Latencies, group_digits};
+use crate::report::{Errors, Latencies, LatencySummary, group_digits};
 use crate::results::{Generator, LoadPoint, LoadResult, number};
 
 /// A thread that runs or waits for a CPU for this part of the time cannot keep up.
@@ -194,13 +194,8 @@ impl<'a> Merger<'a> {
             ));
         }
         let paced = results.iter().filter(|result| result.load.offered_rate().is_some());
-        let fastest = paced.filter_map(|it| Some(it.latency_ms.as_ref()?.p99)).reduce(f64::min);
-        if let (Some(lag), Some(p99)) = (&lag_ms, fastest)
-            && lag.p99 > LAG_MIN_MS.max(LAG_PART_MAX * p99)
-        {
-            limits
-                .push(format!("1 % of the operations started {} ms late or more", number(lag.p99)));
-        }
+        let latencies = paced.filter_map(|result| result.latency_ms.as_ref());
+        limits.extend(lag_ms.as_ref().and_then(|lag| find_distortion(lag, latencies)));
         Generator {
             agents,
             threads: self.shares,
@@ -213,6 +208,17 @@ impl<'a> Merger<'a> {
             cores: self.times.iter().map(|threads| threads.iter().map(|it| it.1).sum()).collect(),
         }
     }
+}
+
+/// Describes the lag of the generator if it is a large part of the median or the p99 of a load.
+fn find_distortion<'a>(
+    lag: &LatencySummary,
+    latencies: impl Iterator<Item = &'a LatencySummary>,
+) -> Option<String> {
+    latencies
+        .flat_map(|latency| [(50, lag.p50, latency.p50), (1, lag.p99, latency.p99)])
+        .find(|(_, lag, latency)| *lag > LAG_MIN_MS.max(LAG_PART_MAX * latency))
+        .map(|(part, lag, _)| format!("{part} % of the operations started {} ms late or more", number(lag)))
 }
 
 #[cfg(test)]

@@ -148,17 +148,14 @@ async fn upload(device: &Device, client: &Service, key: u64) -> anyhow::Result<(
     let grant: Value = serde_json::from_slice(grant.body())?;
     let [host, container, blob, token] = ["hostName", "containerName", "blobName", "sasToken"]
         .map(|name| grant[name].as_str().unwrap_or_default());
-    ensure!(
-        host.split([':', '/']).next() == worker.hub.name().split(':').next(),
-        "the storage {host} is not the hub's own; uploads require --upload-storage local"
-    );
     let (host, prefix) = host.split_at(host.find('/').unwrap_or(host.len()));
     let request =
         http::Request::put(format!("{prefix}/{container}/{}{token}", percent_encode(blob)))
             .header("host", host)
             .header("x-ms-blob-type", "BlockBlob")
             .body(worker.payload(load.size, key).into())?;
-    check(client.client().send(request).await?).context("storage")?;
+    let response = client.client().send(request).await?;
+    check(response).context("the hub's own storage (--upload-storage local)")?;
     let body =
         json!({ "correlationId": grant["correlationId"], "isSuccess": true, "statusCode": 201 });
     call(client, "POST", &device_path(device, "files/notifications"), body.to_string()).await?;

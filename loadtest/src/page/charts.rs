@@ -84,7 +84,7 @@ fn nines(percentile: f64) -> f64 {
 pub fn resource_charts(runs: &[Run]) -> Vec<Chart> {
     type Value = fn(&HubPoint, &HubPoint) -> Option<f64>;
     let values: [(&str, Value); 4] = [
-        ("CPU of the broker in cores", |point, _| Some(point.cores)),
+        ("CPU in cores: broker, and generator dashed", |point, _| Some(point.cores)),
         ("Resident memory in MiB", |point, _| Some(point.rss_bytes as f64 / MIB)),
         ("Disk writes in MiB per second", |point, _| Some(point.written_bytes? as f64 / MIB)),
         ("Growth of the file systems in MiB", |point, first| {
@@ -92,9 +92,8 @@ pub fn resource_charts(runs: &[Run]) -> Vec<Chart> {
         }),
     ];
     let mut charts = Vec::from(values.map(|(title, _)| time_chart(title, runs)));
-    let mut generator = time_chart("CPU of the generator in cores", runs);
     for (number, run) in runs.iter().enumerate() {
-        let label = if runs.len() == 1 { "" } else { &run.name };
+        let label = if runs.len() == 1 { "broker" } else { &run.name };
         let timeline = run.hub.as_ref().map_or(&[][..], |hub| &hub.timeline);
         for (chart, (_, value)) in charts.iter_mut().zip(values) {
             let points = timeline.iter().map(|it| (it.second as f64, value(it, &timeline[0])));
@@ -106,9 +105,9 @@ pub fn resource_charts(runs: &[Run]) -> Vec<Chart> {
         let seconds = 1 - i64::from(run.warmup_seconds)..=run.measured_seconds.into();
         let cores =
             seconds.zip(&run.generator.cores).map(|(second, it)| (second as f64, Some(*it)));
-        generator.lines.push(solid(label, color(number), cores.collect()));
+        let label = if runs.len() == 1 { "generator" } else { "" };
+        charts[0].lines.push(dashes(label, color(number), cores.collect()));
     }
-    charts.push(generator);
     charts
 }
 
