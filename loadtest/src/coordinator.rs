@@ -123,7 +123,7 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
         hub: None,
         commands,
     };
-    run.hub = resources::summarize(&readings.into_inner(), &run);
+    run.hub = resources::summarize(&readings.into_inner(), &run, !setup.metrics.is_empty());
     Ok(run)
 }
 

@@ -301,8 +301,9 @@ impl ScenarioFile {
         let names: Vec<_> = loads.iter().map(|load| load.name.as_str()).collect();
         let plan = Plan {
             name: self.name.clone().unwrap_or_else(|| match names.len() {
- ..=3 => names.join(", "),
- count => format!("{count} loads"), }),
+                ..=3 => names.join(", "),
+                count => format!("{count} loads"),
+            }),
             warmup: self.warmup.unwrap_or(2),
             duration: self.duration.unwrap_or(10),
             timeout: self.timeout.unwrap_or(10),

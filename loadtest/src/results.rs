@@ -88,7 +88,7 @@ pub struct Generator {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct HubUsage {
     pub cpu_seconds: f64,
-    /// Per million of [`Run::operations`]. `None` if readings are missing.
+    /// Per million of [`Run::operations`]. `None` if readings are missing or too coarse.
     pub cpu_seconds_per_million: Option<f64>,
     pub rss_peak: u64,
     pub written_bytes: Option<u64>,

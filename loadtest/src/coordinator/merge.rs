@@ -218,7 +218,9 @@ fn find_distortion<'a>(
     latencies
         .flat_map(|latency| [(50, lag.p50, latency.p50), (1, lag.p99, latency.p99)])
         .find(|(_, lag, latency)| *lag > LAG_MIN_MS.max(LAG_PART_MAX * latency))
-        .map(|(part, lag, _)| format!("{part} % of the operations started {} ms late or more", number(lag)))
+        .map(|(part, lag, _)| {
+            format!("{part} % of the operations started {} ms late or more", number(lag))
+        })
 }
 
 #[cfg(test)]

@@ -18,6 +18,11 @@ const ADMIN_PORT: u16 = 9600;
 /// Shorter than the time between readings.
 const READ_TIMEOUT: Duration = Duration::from_millis(900);
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// The hub's metric has whole CPU-seconds. With fewer of them per node, the cost per operation could be wrong by more
+/// than a tenth.
+const METRICS_CPU_SECONDS_MIN: f64 = 10.0;
+/// For the same reason, each point of the timeline is the mean of this number of seconds before and after it.
+const METRICS_SMOOTHING_SECONDS: usize = 2;
 
 #[derive(Clone, Copy)]
 pub struct Reading {
@@ -103,7 +108,7 @@ fn parse(metrics: &str) -> anyhow::Result<Reading> {
 }
 
 /// Returns `None` if no process was measured.
-pub fn summarize(readings: &Readings, run: &Run) -> Option<HubUsage> {
+pub fn summarize(readings: &Readings, run: &Run, is_from_metrics: bool) -> Option<HubUsage> {
     let mut last = readings.first().filter(|first| !first.is_empty())?.clone();
     let mut timeline = Vec::new();
     let mut is_complete = true;
@@ -130,13 +135,24 @@ pub fn summarize(readings: &Readings, run: &Run) -> Option<HubUsage> {
     let measured = timeline.get(run.warmup_seconds as usize..).unwrap_or_default();
     let cpu_seconds: f64 = measured.iter().map(|point| point.cores).sum();
     let operations = run.operations();
+    let is_exact = !is_from_metrics || cpu_seconds >= METRICS_CPU_SECONDS_MIN * last.len() as f64;
     Some(HubUsage {
         cpu_seconds,
-        cpu_seconds_per_million: (is_complete && operations > 0)
+        cpu_seconds_per_million: (is_complete && is_exact && operations > 0)
             .then(|| cpu_seconds * 1e6 / operations as f64),
         rss_peak: measured.iter().map(|point| point.rss_bytes).max().unwrap_or(0),
         written_bytes: measured.iter().map(|point| point.written_bytes).sum(),
         is_complete,
-        timeline,
+        timeline: if is_from_metrics { smooth(&timeline) } else { timeline },
     })
+}
+
+fn smooth(timeline: &[HubPoint]) -> Vec<HubPoint> {
+    let points = timeline.iter().enumerate().map(|(at, point)| {
+        let end = timeline.len().min(at + METRICS_SMOOTHING_SECONDS + 1);
+        let near = &timeline[at.saturating_sub(METRICS_SMOOTHING_SECONDS)..end];
+        let cores = near.iter().map(|point| point.cores).sum::<f64>() / near.len() as f64;
+        HubPoint { cores, ..point.clone() }
+    });
+    points.collect()
 }

@@ -108,7 +108,10 @@ impl Consumer {
             }
             Ok((client, receivers))
         };
-        timeout(self.worker.timeout(), attaching).await.context("connect: no answer in time")?
+        timeout(self.worker.timeout(), attaching)
+            .await
+            .ok()
+            .context("connect: no answer in time")?
     }
 
     async fn run(self, links: (Client, Vec<Receiver>)) {

@@ -26,8 +26,12 @@ fn time_chart(title: &str, runs: &[Run]) -> Chart {
 /// Omits the seconds after the measurement, unless operations were still waiting then.
 fn over_time(run: &Run, load: &LoadResult, value: impl Fn(&LoadPoint) -> Option<f64>) -> Points {
     let end = i64::from(run.measured_seconds);
-    let late = load.timeline.iter().rfind(|it| it.second > end + 1 && it.completed + it.errors > 0);
-    let points = load.timeline.iter().filter(|it| it.second <= late.map_or(end, |it| it.second));
+    let last = load.timeline.iter().rfind(|point| {
+        // The operations that are in flight at the end always complete in the next second.
+        let usual = if point.second == end + 1 { load.per_second / 2.0 } else { 0.0 };
+        point.second <= end || point.errors > 0 || point.completed as f64 > usual
+    });
+    let points = load.timeline.iter().filter(|it| it.second <= last.map_or(end, |it| it.second));
     points.map(|point| (point.second as f64, value(point))).collect()
 }
 
