@@ -51,6 +51,7 @@ def allocator():
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self):
             server.requests.append((self.path, json.loads(self.rfile.read(int(self.headers["Content-Length"])))))
+            server.before_response()
             self.send_response(server.response[0])
             self.end_headers()
             self.wfile.write(json.dumps(server.response[1]).encode())
@@ -60,6 +61,7 @@ def allocator():
 
     server = ThreadingHTTPServer((OWN, 0), Handler)
     server.requests = []
+    server.before_response = lambda: None
     url = f"http://{OWN}:{server.server_port}/allocate?code=secret"
     server.fields = {"allocationPolicy": "custom", "customAllocationDefinition": {"webhookUrl": url, "apiVersion": "2021-10-01"}}
     threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
@@ -114,6 +116,22 @@ def test_device_is_refused_if_the_webhook_fails(hub, allocator, tmp_path, respon
     assert "secret" not in answer.text + json.dumps(device.log())
     assert "clientCertificate" in allocator.requests[0][1]["deviceRuntimeContext"]["x509"]
     assert hub.registry.get(device.id).status == 404
+
+
+def test_revocation_and_disabling_do_not_wait_for_the_webhook(hub, allocator, tmp_path):
+    group = Enrollment(hub, group=True, credentialPolicyName="default", **allocator.fields)
+    device = group.device()
+    allocator.response = 200, {"iotHubHostName": OWN}
+    device.register(csr=IssuedCertificate(tmp_path, device.id).csr)
+    statuses = []
+
+    def intervene():
+        statuses.append(hub.registry.request("POST", f"/registrations/{device.id}/revoke").status)
+        group.update(provisioningStatus="disabled")
+
+    allocator.before_response = intervene
+    assert device.try_to_register().json["status"] == "disabled"
+    assert statuses == [200]
 
 
 @pytest.mark.parametrize("outwards", [True, False])

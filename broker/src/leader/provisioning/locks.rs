@@ -31,7 +31,8 @@ pub(super) struct RegistrationLock<'a> {
     locks: &'a RegistrationLocks,
     key: DeviceId,
     queue: Queue,
-    guards: Vec<OwnedMutexGuard<()>>,
+    device: Option<OwnedMutexGuard<()>>,
+    records: Option<OwnedMutexGuard<()>>,
 }
 
 impl RegistrationLocks {
@@ -42,7 +43,7 @@ impl RegistrationLocks {
             let why = format!("more than {USERS_MAX} requests of this device at the same time");
             return Err(RefusalCause::Throttled.because(why));
         }
-        lock.guards.push(lock.queue.device.clone().lock_owned().await);
+        lock.device = Some(lock.queue.device.clone().lock_owned().await);
         Ok(lock)
     }
 
@@ -59,19 +60,23 @@ impl RegistrationLocks {
         let mut locks = self.0.lock();
         let queue = locks.entry(key.clone()).or_default();
         queue.users += 1;
-        RegistrationLock { locks: self, key, queue: queue.clone(), guards: Vec::new() }
+        RegistrationLock { locks: self, key, queue: queue.clone(), device: None, records: None }
     }
 }
 
 impl RegistrationLock<'_> {
     pub(super) async fn lock_records(&mut self) {
-        self.guards.push(self.queue.records.clone().lock_owned().await);
+        self.records = Some(self.queue.records.clone().lock_owned().await);
+    }
+
+    pub(super) fn unlock_records(&mut self) {
+        self.records = None;
     }
 }
 
 impl Drop for RegistrationLock<'_> {
     fn drop(&mut self) {
-        self.guards.clear();
+        drop((self.records.take(), self.device.take()));
         let mut locks = self.locks.0.lock();
         if let Some(queue) = locks.get_mut(&self.key) {
             queue.users -= 1;

@@ -14,6 +14,7 @@ use ironhub_domain::provisioning::{
 use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, IfMatch, TwinImport};
 use ironhub_domain::twin::{Object, SectionChange, TwinUpdate};
 
+use super::locks::RegistrationLock;
 use super::registry::Identity;
 use crate::clock;
 use crate::leader::Leader;
@@ -42,7 +43,7 @@ impl Leader {
             let why = format!("{enrollment} does not issue certificates");
             return Err(RefusalCause::CertificateRefused.because(why));
         }
-        let _lock = self.wait_for_turn(id).await?;
+        let mut lock = self.wait_for_turn(id).await?;
         self.check_unchanged(attested.enrollment)?;
         let stored: Option<Registration> = self.load(DocumentKind::Registration, id)?;
         let max = self.facts().settings.load().provisioning.registrations_max;
@@ -57,7 +58,7 @@ impl Leader {
         let hubs = self.hubs(&linked);
         let mut registrar =
             Registrar { leader: self, hubs, attested, request, registration, stored };
-        registrar.assign().await?;
+        registrar.assign(&mut lock).await?;
         registrar.delete_strays().await?;
         let registration = registrar.registration;
         let issued = registration.certificates.first().filter(|_| request.csr.is_some());
@@ -67,7 +68,7 @@ impl Leader {
 }
 
 impl Registrar<'_> {
-    async fn assign(&mut self) -> Result<(), Refusal> {
+    async fn assign(&mut self, lock: &mut RegistrationLock<'_>) -> Result<(), Refusal> {
         let enrollment = self.attested.enrollment;
         let assigned = self.registration.assignment.clone();
         let current = assigned.as_ref().map(|assignment| &assignment.placement);
@@ -76,7 +77,7 @@ impl Registrar<'_> {
             Some(placement) => self.read_identity(placement).await?,
             None => None,
         };
-        let Allocation { hub, initial_twin, payload } = self.allocate(current).await?;
+        let Allocation { hub, initial_twin, payload } = self.allocate(current, lock).await?;
         let mut target = self.choose_placement(hub, current);
         let stays = current == Some(&target);
         let mut existing = if stays { former.take() } else { self.read_identity(&target).await? };
@@ -162,7 +163,11 @@ impl Registrar<'_> {
             && (facts.verify_chain)(&facts.authorities.load(), certificate, clock::now()).is_ok()
     }
 
-    async fn allocate(&self, current: Option<&Placement>) -> Result<Allocation, Refusal> {
+    async fn allocate(
+        &self,
+        current: Option<&Placement>,
+        lock: &mut RegistrationLock<'_>,
+    ) -> Result<Allocation, Refusal> {
         let enrollment = self.attested.enrollment;
         let id = &self.registration.id;
         let candidates = self.hubs.list_candidates(enrollment, current.map(|it| &it.hub))?;
@@ -181,7 +186,15 @@ impl Registrar<'_> {
         let request = Request::post(&webhook.url);
         let http = self.leader.state.provisioning.http.load_full();
         let body = call.to_json().to_string();
+        // A slow webhook must delay neither a revocation nor the end of the enrollment.
+        lock.unlock_records();
         let (status, body) = http.send(&server, request, body, MESSAGE_BYTES_MAX).await?;
+        lock.lock_records().await;
+        self.leader.check_unchanged(enrollment)?;
+        if self.leader.load(DocumentKind::Registration, id)? != self.stored {
+            let why = "the registration was changed during the call of the webhook";
+            return Err(RefusalCause::Unavailable.because(why));
+        }
         if !status.is_success() {
             return Err(RefusalCause::WebhookRefused.because(format!("{server}: status {status}")));
         }
