@@ -113,11 +113,13 @@ fn is_detected(mistake: Mistake, words: &str) {
         let (clients, _) = Clients::new(Some(mistake));
         if let Err(error) = chaos::run(seed, Defects::new(None), clients) {
             println!("{mistake:?} detected with seed {seed}: {error}");
-            assert!(error.contains(words), "unexpected reason: {error}");
-            return;
+            // A side effect of the mistake may be found first, but the intended check must also work.
+            if error.contains(words) {
+                return;
+            }
         }
     }
-    panic!("{mistake:?} was not detected in {MISTAKE_SEEDS} runs");
+    panic!("{mistake:?} was not detected with {words:?} in {MISTAKE_SEEDS} runs");
 }
 
 #[test]

@@ -25,8 +25,11 @@ type Scenario = fn(u64, Defects) -> Result<(), String>;
 fn assert_noticed(defect: Defect, seeds: u64, scenario: Scenario, reason: &str) {
     for seed in 1..=seeds {
         if let Err(error) = scenario(seed, Defects::new(Some(defect))) {
-            assert!(error.contains(reason), "seed {seed}, not for the expected reason: {error}");
             println!("{defect:?} noticed with seed {seed}: {error}");
+            // Which effect of a defect shows first depends on the timing of messages.
+            if !error.contains(reason) {
+                continue;
+            }
             for seed in 1..=seed {
                 scenario(seed, Defects::default())
                     .unwrap_or_else(|error| panic!("seed {seed} without a defect: {error}"));
@@ -34,7 +37,7 @@ fn assert_noticed(defect: Defect, seeds: u64, scenario: Scenario, reason: &str) 
             return;
         }
     }
-    panic!("{defect:?} was not noticed with {seeds} seeds");
+    panic!("{defect:?} was not noticed with {reason:?} in {seeds} seeds");
 }
 
 fn random_faults(seed: u64, defects: Defects) -> Result<(), String> {
@@ -222,8 +225,8 @@ fn follower_ack_before_sync_is_noticed() {
 
 #[test]
 fn applying_twice_is_noticed() {
-    // The stored applied index lags behind the state, so recovery finds that the log was compacted beyond it.
-    assert_noticed(Defect::ApplyTwice, 5, random_faults, "but the log starts behind");
+    // The stored applied index lags behind the state by one round, and the rounds of the replicas differ.
+    assert_noticed(Defect::ApplyTwice, 5, random_faults, STATES_DIFFER);
 }
 
 #[test]

@@ -185,6 +185,8 @@ fn messages_with_invalid_fields_stop_no_replica() {
                 MessageType::MsgAppendResponse,
                 MessageType::MsgRequestVoteResponse,
                 MessageType::MsgHeartbeatResponse,
+                // Makes the receiver fetch the state of the sender, which is older if that is a follower.
+                MessageType::MsgSnapshot,
             ];
             if !plausible.contains(&kind) {
                 inject(&mut sim, from, to, &forged);
@@ -199,7 +201,7 @@ fn messages_with_invalid_fields_stop_no_replica() {
     }
 }
 
-/// Like the previous test, but also with appends and responses. They may violate invariants, but must not cause a
+/// Like the previous test, but also with appends, responses and offers. They may violate invariants, but must not cause a
 /// panic.
 #[test]
 fn forged_appends_and_responses_cause_no_panic() {
