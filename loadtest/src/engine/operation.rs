@@ -119,7 +119,7 @@ pub async fn connect_https(device: &Rc<Device>) -> anyhow::Result<Connection> {
     Ok(Connection { link: Link::Https(client), driver: driver.boxed_local() })
 }
 
-/// Receives and settles one cloud-to-device message. Returns false if there is none.
+/// Receives and settles one cloud-to-device message. Returns false if the queue is empty.
 async fn receive(device: &Device, client: &Service) -> anyhow::Result<bool> {
     let path = device_path(device, "messages/devicebound");
     let message = call(client, "GET", &path, String::new()).await?;

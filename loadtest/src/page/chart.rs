@@ -38,7 +38,7 @@ pub struct Line {
 pub struct Chart {
     pub title: String,
     pub x_label: String,
-    /// Positions and labels. If there are none, the axis shows seconds, and the warm-up is shaded.
+    /// Positions and labels. Without ticks, the axis shows seconds and the warm-up is shaded.
     pub x_ticks: Vec<(f64, String)>,
     pub is_logarithmic: bool,
     /// The times of commands.
