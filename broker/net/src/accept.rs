@@ -21,7 +21,7 @@ use super::admission::{Expired, Gate, Refused, Slot};
 use super::peer::Peer;
 use super::proxy::{self, TrustedProxies};
 use super::raw_socket::RawSocket;
-use super::small_records::SmallRecords;
+use super::tls_stream::TlsStream;
 use super::{handshake, x509};
 use crate::metrics::connections;
 
@@ -35,7 +35,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 static VERIFICATIONS: Semaphore = Semaphore::const_new(1);
 
 /// An accepted connection after its TLS handshake.
-pub type TlsConnection = SmallRecords<TcpStream>;
+pub type TlsConnection = TlsStream<TcpStream>;
 
 /// Writes a refused connection to the device log, with a detail.
 pub type RecordRefusal = fn(Client, Cause, &str);
@@ -182,7 +182,8 @@ async fn shake_hands(
     peer: Peer,
     record: RecordRefusal,
 ) -> Option<(TlsConnection, Peer)> {
-    let accepting = handshake::accept(stream, &tls.config, tls.for_browsers.as_deref());
+    let source = peer.login.source();
+    let accepting = handshake::accept(stream, source, &tls.config, tls.for_browsers.as_deref());
     match tokio::time::timeout(tls.deadline, accepting).await {
         Ok(Ok(stream)) => {
             let presented = stream.session().peer_certificates().unwrap_or_default();

@@ -11,15 +11,14 @@ use ironhub_wire::client_hello::ClientHello;
 use rustls::server::{Accepted, Acceptor};
 use rustls::{AlertDescription, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio_rustls::StartHandshake;
 
-use super::small_records::SmallRecords;
+use super::tls_stream::{RECORD_OVERHEAD, Session, TlsStream};
 
 /// Longest ClientHello for which the buffer does not grow.
 const HELLO_BYTES: usize = 2048;
 /// Most data in a TLS record, in bytes. With header, nonce and tag, a record has at most 2,048 bytes. The modems of the
 /// nRF91 series receive at most 2,303 bytes (github.com/nrfconnect/sdk-nrf/pull/20182).
-const RECORD_DATA_MAX: usize = 2048 - 29;
+const RECORD_DATA_MAX: usize = 2048 - RECORD_OVERHEAD;
 /// The header of a record, which counts in [`ServerConfig::max_fragment_size`].
 const RECORD_HEADER_BYTES: usize = 5;
 
@@ -37,25 +36,24 @@ mod extension {
 #[error("the client sent nothing")]
 struct Silent;
 
-/// Completes the handshake with a client.
-/// `by_name` has other settings for one server name.
+/// Completes the handshake with a client. `source` identifies its address. `by_name` has other settings for one server name.
 pub async fn accept<S>(
     mut stream: S,
+    source: u64,
     config: &Arc<ServerConfig>,
     by_name: Option<&(String, Arc<ServerConfig>)>,
-) -> io::Result<SmallRecords<S>>
+) -> io::Result<TlsStream<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let (accepted, received) = read_hello(&mut stream).await?;
     let needs = Needs::of(&received);
-    drop(received);
     let special = by_name.filter(|(name, _)| {
         accepted.client_hello().server_name().is_some_and(|it| it.eq_ignore_ascii_case(name))
     });
-    let config = special.map_or(config, |(_, config)| config);
-    let accepting = StartHandshake::from_parts(accepted, stream).into_stream(needs.adapt(config));
-    Ok(SmallRecords::new(accepting.await?, needs.record_data))
+    let config = needs.adapt(special.map_or(config, |(_, config)| config));
+    drop(accepted);
+    TlsStream::accept(stream, source, Session::new(config, received)?, needs.record_data).await
 }
 
 /// Whether the client refused the server certificate. TLS libraries use different alerts for it. Some only close the

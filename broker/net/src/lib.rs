@@ -17,8 +17,9 @@ pub mod proxy;
 pub mod raw_socket;
 mod rsa_key;
 mod sessions;
-pub mod small_records;
+mod signers;
 pub mod tls;
+pub mod tls_stream;
 pub mod turns;
 pub mod x509;
 

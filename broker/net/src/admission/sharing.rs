@@ -61,6 +61,11 @@ impl Drop for BulkTransfer {
 }
 
 impl Login {
+    /// A hash of the client's address, or of its IPv6 network.
+    pub(crate) fn source(&self) -> u64 {
+        self.0.as_ref().map_or(0, |entry| entry.source.load(Ordering::Relaxed))
+    }
+
     /// Moves this connection to the background, for example while it sends a large file.
     pub fn begin_bulk_transfer(&self) -> Option<BulkTransfer> {
         let entry = self.0.clone()?;
