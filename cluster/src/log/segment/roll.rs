@@ -87,6 +87,7 @@ impl SegmentLog {
         writer.file = file.clone();
         writer.offset = offset;
         writer.refused = 0;
+        writer.initialized = 0;
         writer.end = end;
         let bytes = end + FOOTER.len() as u64;
         index.segments.insert(writer.segment, Segment { file, bytes, live: 0 });

@@ -17,6 +17,10 @@ use crate::machine::GroupId;
 const RESERVE_BYTES_MAX: u64 = 256 << 10;
 /// A larger encode buffer than this is not kept between writes.
 const BUFFER_BYTES_KEPT: usize = 8 << 20;
+/// Zeros that are written at once ahead of small frames.
+static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
+/// Largest frame that gets zeros ahead of it. For larger ones, writing each block twice would cost more than it saves.
+const SMALL_FRAME_BYTES_MAX: usize = 16 << 10;
 
 /// The current segment, and the position of the next frame in it.
 pub(super) struct Writer {
@@ -29,6 +33,8 @@ pub(super) struct Writer {
     pub sequence: u64,
     /// Bytes after `offset` that a write may have changed before it failed on a full disk.
     pub refused: usize,
+    /// End of the blocks that have been written, with frames or with zeros.
+    pub initialized: u64,
     frame: FrameBuffer,
     /// The first failure; nothing is written after it.
     failed: Option<(&'static str, io::ErrorKind, String)>,
@@ -43,7 +49,17 @@ impl Writer {
         sequence: u64,
     ) -> Self {
         let frame = FrameBuffer::default();
-        Self { segment, file, offset, end, sequence, refused: 0, frame, failed: None }
+        Self {
+            segment,
+            file,
+            offset,
+            end,
+            sequence,
+            refused: 0,
+            initialized: 0,
+            frame,
+            failed: None,
+        }
     }
 
     /// Fails if an earlier write or sync has failed.
@@ -81,7 +97,8 @@ impl Writer {
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), LogError> {
-        if let Err(error) = self.file.write_at(self.offset, bytes) {
+        let written = self.file.write_at(self.offset, bytes);
+        if let Err(error) = written.and_then(|()| self.initialize_after(bytes.len())) {
             // A copy-on-write file system can run out of space even inside a preallocated file. The bytes that were
             // written are not a valid frame, because the end marker is missing.
             if is_full(&error) {
@@ -91,6 +108,22 @@ impl Writer {
             return Err(self.fail("write", error));
         }
         self.file.sync_data().map_err(|error| self.fail("fdatasync", error))
+    }
+
+    /// Writes zeros after a small frame, about once in a hundred frames. The first write to a preallocated block changes the
+    /// metadata of the file. Its sync takes longer, and waits for the file system's journal, which compactions keep busy.
+    fn initialize_after(&mut self, frame_bytes: usize) -> io::Result<()> {
+        let start = self.offset + frame_bytes as u64;
+        if start <= self.initialized || frame_bytes > SMALL_FRAME_BYTES_MAX {
+            return Ok(());
+        }
+        let length = self.end.saturating_sub(start).min(ZEROS.len() as u64);
+        self.initialized = start + length;
+        match self.file.write_at(start, &ZEROS[..length as usize]) {
+            // The frame is complete, so it must not be reported as refused.
+            Err(error) if is_full(&error) => Ok(()),
+            other => other,
+        }
     }
 }
 

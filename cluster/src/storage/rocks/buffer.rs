@@ -10,9 +10,10 @@ use std::sync::Arc;
 
 use crate::storage::{Area, Change};
 
-/// Bytes at which the buffer is full. With the next limit, it bounds the rows that a scan or a view copies.
-const BYTES_FULL: usize = 512 << 10;
-const ROWS_FULL: usize = 1024;
+/// Bytes at which the buffer is full. With the next limit, it bounds the rows that a scan or a view copies, and the time
+/// for which acknowledgements wait while RocksDB takes the rows: about a millisecond.
+const BYTES_FULL: usize = 256 << 10;
+const ROWS_FULL: usize = 512;
 /// Most bytes of a batch that is buffered. Larger ones would gain less than their copy costs.
 const BATCH_BYTES_MAX: usize = 32 << 10;
 

@@ -16,7 +16,11 @@ const L0_FILES_MAX: i32 = 1 << 20;
 const RECORDS_FILE_BYTES: u64 = 32 << 20;
 
 pub(super) fn database_options(options: &RocksOptions) -> Options {
-    let mut database = Options::default();
+    // Flushes and compactions wait for the disk after each 256 KB, so that a sync of the log never waits for more. The second
+    // option has no setter.
+    let mut database = Options::default()
+        .get_options_from_string("bytes_per_sync=262144;strict_bytes_per_sync=true")
+        .expect("RocksDB knows these options");
     database.create_if_missing(true);
     database.create_missing_column_families(true);
     database.set_atomic_flush(true);
@@ -25,7 +29,6 @@ pub(super) fn database_options(options: &RocksOptions) -> Options {
     database.set_db_write_buffer_size(options.memtable_bytes);
     database.set_max_open_files(options.open_files_max);
     database.set_max_background_jobs(options.background_jobs);
-    database.set_bytes_per_sync(1 << 20);
     database.set_log_level(LogLevel::Warn);
     database.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     database.set_keep_log_file_num(INFO_LOG_FILES_MAX);
