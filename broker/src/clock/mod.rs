@@ -54,6 +54,12 @@ pub(crate) fn running_ms() -> u64 {
     machine::running().as_millis() as u64
 }
 
+/// Sleeps until the running time is a multiple of `period`. Periodic tasks of a thread then share their wakeups.
+pub(crate) fn sleep_aligned(period: Duration) -> tokio::time::Sleep {
+    let passed = machine::running().as_nanos() % period.as_nanos();
+    tokio::time::sleep(period - Duration::from_nanos(passed as u64))
+}
+
 /// The time for deleting data that is older than `age` milliseconds. It may be behind, but is never too early.
 pub(crate) fn cautious_now(age: u64) -> UnixMs {
     with_history(|history| history.cautious_now(age)).map_or_else(now, |time| time.min(now()))

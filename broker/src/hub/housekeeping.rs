@@ -33,7 +33,7 @@ async fn count(state: Arc<HubState>, gate: Arc<Gate>, figures: Arc<Figures>) {
         figures.connections.store(gate.open(), Ordering::Relaxed);
         metrics::connections::open(gate.open());
         metrics::device::active(state.directories().iter().map(|it| it.len()).sum());
-        tokio::time::sleep(FIGURES_EVERY).await;
+        crate::clock::sleep_aligned(FIGURES_EVERY).await;
     }
 }
 

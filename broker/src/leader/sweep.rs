@@ -30,7 +30,7 @@ const UNDER_WAY_MAX: usize = 16;
 pub(super) async fn sweep(directory: &Directory) {
     let mut last = None;
     loop {
-        tokio::time::sleep(SWEEP_EVERY).await;
+        clock::sleep_aligned(SWEEP_EVERY).await;
         if let Err(error) = sweep_partition(directory, &mut last).await {
             tracing::warn!(%error, "failed to process expired C2D messages");
         }

@@ -77,7 +77,7 @@ pub(crate) async fn exchange<F: Member>(
     let (reader, writer) = tokio::io::split(stream);
     let check = async {
         while is_usable() && !outbox.is_closed() {
-            tokio::time::sleep(CHECK_EVERY).await;
+            crate::clock::sleep_aligned(CHECK_EVERY).await;
         }
     };
     let error = tokio::select! {

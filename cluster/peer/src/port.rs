@@ -13,6 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::accept::accept;
 use crate::calls::Peers;
@@ -28,9 +29,6 @@ use crate::secrets::Secrets;
 use crate::stream::IncomingStream;
 use crate::tls::NodeTls;
 use crate::transport::PeerTransport;
-
-/// Threads of the cluster port. They are separate from those of the hub, so that a busy hub does not delay heartbeats.
-const THREADS: usize = 2;
 
 /// Answers other nodes. The methods run on the threads of the cluster port and must not block them.
 #[async_trait]
@@ -112,6 +110,7 @@ pub(crate) struct Shared {
     pub(crate) members: watch::Receiver<Arc<Members>>,
     pub(crate) peers: RwLock<HashMap<NodeId, Peer>>,
     pub(crate) handler: Arc<dyn Handler>,
+    call_thread: Handle,
     pub(crate) forwarding_keys: ForwardingKeys,
     pub(crate) join_endpoint: JoinEndpoint,
     pub(crate) log: LogLimit,
@@ -126,6 +125,17 @@ impl Shared {
         if let Some(engine) = engine {
             act(&*engine);
         }
+    }
+
+    /// Runs work on the second thread of the port, where it cannot delay Raft messages. The work ends if this future is dropped.
+    /// Returns `None` after a panic, or if the port stops.
+    pub(crate) async fn run_aside<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, &self.call_thread);
+        task.join_next().await?.ok()
     }
 
     /// The current TLS settings.
@@ -169,7 +179,7 @@ impl Shared {
 pub struct ClusterPort {
     shared: Arc<Shared>,
     address: SocketAddr,
-    runtime: Mutex<Option<Runtime>>,
+    runtimes: Mutex<Vec<Runtime>>,
 }
 
 impl ClusterPort {
@@ -187,11 +197,8 @@ impl ClusterPort {
         let mut known = Arc::clone(&secrets.borrow());
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(THREADS)
-            .thread_name("cluster-port")
-            .enable_all()
-            .build()?;
+        let runtime = start_thread("cluster-port")?;
+        let calls = start_thread("cluster-calls")?;
         let newer = watch::Sender::new(None);
         let tls =
             NodeTls::new(identity.name(), &known.authorities, members.clone(), newer.clone())?;
@@ -206,6 +213,7 @@ impl ClusterPort {
             members: members.clone(),
             peers: RwLock::default(),
             handler,
+            call_thread: calls.handle().clone(),
             log: LogLimit::default(),
             engine: RwLock::new(None),
         });
@@ -235,7 +243,7 @@ impl ClusterPort {
                 known = current;
             }
         });
-        Ok(Self { shared, address, runtime: Mutex::new(Some(runtime)) })
+        Ok(Self { shared, address, runtimes: Mutex::new(vec![runtime, calls]) })
     }
 
     /// Gives received messages to the engine from now on. Until then they are dropped, which Raft tolerates. The caller
@@ -273,13 +281,19 @@ impl ClusterPort {
 
     /// Closes all connections.
     pub fn stop(&self) {
-        let runtime = self.runtime.lock().take();
-        if let Some(runtime) = runtime {
+        let runtimes = std::mem::take(&mut *self.runtimes.lock());
+        for runtime in runtimes {
             // Waiting for the threads would panic on a thread of another runtime.
             runtime.shutdown_background();
         }
         self.shared.peers.write().clear();
     }
+}
+
+/// The threads are separate from those of the hub, so that a busy hub does not delay heartbeats. A runtime has only one,
+/// because several would wake each other for each message.
+fn start_thread(name: &str) -> io::Result<Runtime> {
+    Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build()
 }
 
 impl Drop for ClusterPort {

@@ -40,8 +40,8 @@ pub(crate) enum AuthenticatedConnection {
     Client(ForwardedConnection),
 }
 
-/// Completes a TLS handshake. Its first step computes a signature, which any unauthenticated client can trigger. Only
-/// one of the port's threads does this at a time, so that the others remain free for the messages of members.
+/// Completes a TLS handshake. Its first step computes a signature, which any unauthenticated client can trigger. The
+/// thread does its other work between two signatures.
 async fn answer_hello<T>(handshake: impl Future<Output = T>) -> T {
     static TURN: Semaphore = Semaphore::const_new(1);
     let mut handshake = pin!(handshake);
@@ -96,7 +96,10 @@ impl ConnectionHandler for PortHandler {
                 service::serve(Arc::clone(&self.0), *stream, name, closer).await;
             }
             AuthenticatedConnection::Stream(stream) => self.0.handler.on_stream(*stream),
-            AuthenticatedConnection::Joining(question) => self.0.answer(*question).await,
+            AuthenticatedConnection::Joining(question) => {
+                let shared = Arc::clone(&self.0);
+                self.0.run_aside(async move { shared.answer(*question).await }).await;
+            }
             AuthenticatedConnection::Client(forwarded) => self.0.handler.on_forwarded(forwarded),
         }
     }
@@ -111,12 +114,12 @@ impl PortHandler {
         detect_failures_quickly(&stream).ok()?;
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await.ok()?;
         if offers(&hello.client_hello(), JOIN_PROTOCOL) {
-            let stream =
-                answer_hello(hello.into_stream(self.0.join_endpoint.server())).await.ok()?;
+            let handshake = answer_hello(hello.into_stream(self.0.join_endpoint.server()));
+            let stream = self.0.run_aside(handshake).await?.ok()?;
             let question = self.0.join_endpoint.read_question(stream, from.ip(), true).await?;
             return Some(AuthenticatedConnection::Joining(Box::new(question)));
         }
-        match answer_hello(hello.into_stream(self.0.tls().server)).await {
+        match self.0.run_aside(answer_hello(hello.into_stream(self.0.tls().server))).await? {
             Ok(stream) => {
                 let (socket, tls) = stream.get_ref();
                 let name = server_peer(tls)?;

@@ -18,8 +18,8 @@ use tower_service::Service as _;
 
 use crate::identity::NodeName;
 use crate::limits::{
-    CALL_BYTES_MAX, CALLS_MAX, ENVELOPE_BYTES_MAX, HEADERS_BYTES_MAX, PING_INTERVAL, PING_TIME,
-    REPLACEMENT_TIME, WINDOW_BYTES,
+    CALL_BYTES_MAX, CALLS_MAX, ENVELOPE_BYTES_MAX, HEADERS_BYTES_MAX, PING_TIME, REPLACEMENT_TIME,
+    WINDOW_BYTES,
 };
 use crate::link::{is_compatible, own_version};
 use crate::metrics;
@@ -48,7 +48,8 @@ pub(crate) async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .max_concurrent_streams(CALLS_MAX as u32 + 2)
         .max_header_list_size(HEADERS_BYTES_MAX)
-        .keep_alive_interval(PING_INTERVAL)
+        // Rarer than the pings of the client, because this side only frees its memory.
+        .keep_alive_interval(PING_TIME)
         .keep_alive_timeout(PING_TIME)
         .serve_connection(
             TokioIo::new(stream),
@@ -152,12 +153,19 @@ impl NodeService for Member {
     ) -> Result<Response<proto::CallReply>, Status> {
         self.check_version()?;
         let proto::CallRequest { method, body } = request.into_inner();
-        let result = self.shared.answer_call(self.name.node, &method, body).await;
+        let shared = Arc::clone(&self.shared);
+        let from = self.name.node;
+        let call = async move {
+            let body = shared.answer_call(from, &method, body).await?;
+            if body.len() > CALL_BYTES_MAX {
+                return Err(format!("the result of {method} exceeds {CALL_BYTES_MAX} bytes"));
+            }
+            Ok(body)
+        };
+        let result = self.shared.run_aside(call).await;
+        let result =
+            result.ok_or_else(|| Status::aborted("the call has ended without a result"))?;
         let (error, body) = match result {
-            Ok(body) if body.len() > CALL_BYTES_MAX => (
-                Some(format!("the result of {method} exceeds {CALL_BYTES_MAX} bytes")),
-                Bytes::new(),
-            ),
             Ok(body) => (None, body),
             Err(error) => (Some(error), Bytes::new()),
         };

@@ -135,8 +135,8 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             }
             let out = self.engine.poll()?;
             let applied = out.applied;
-            if out.write.is_some() {
-                self.pacing.on_write_started(now);
+            if let Some(request) = &out.write {
+                self.pacing.on_write_started(now, request.write.groups.len());
             }
             if out.has_unannounced_commits {
                 self.pacing.on_commit(now);

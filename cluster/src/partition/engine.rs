@@ -19,7 +19,7 @@ use super::compaction::Compaction;
 use super::disk_speed::DiskSpeed;
 use super::error::{NodeError, ProposeError};
 use super::group::Shared;
-use super::limits::LEASE_TICKS;
+use super::limits::{HEARTBEAT_TICKS, LEASE_TICKS};
 use super::membership::MemberChange;
 use super::output::{FetchResult, Output, WriteRequest, WriteToken};
 use super::peers::Peers;
@@ -81,6 +81,8 @@ pub struct Engine<M: StateMachine, P, D> {
     /// The stored list of rolled-back replicas, as it was read at the start.
     pub(super) rolled_back_replicas: HashMap<GroupId, ReplicaId>,
     pub(super) position_message_ticks: u32,
+    /// Ticks since the leaders on this node have sent their heartbeats.
+    heartbeat_ticks: usize,
 }
 
 impl<M: StateMachine, P, D> Engine<M, P, D> {
@@ -113,6 +115,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             must_store_rollback: false,
             rolled_back_replicas: HashMap::new(),
             position_message_ticks: 0,
+            heartbeat_ticks: 0,
         }
     }
 
@@ -124,6 +127,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.peers.tick();
         let reason = self.transfer_reason();
         let mut leaders = 0;
+        self.heartbeat_ticks = (self.heartbeat_ticks + 1) % HEARTBEAT_TICKS;
+        let heartbeat_ticks = self.heartbeat_ticks;
         for slot in 0..self.slots.len() {
             let preferred = self.common_leader().filter(|_| self.slots[slot].id != GroupId(0));
             let peers = std::mem::take(&mut self.peers);
@@ -132,6 +137,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                     group.step_down();
                 }
                 group.tick(reason.any(), out);
+                group.align_heartbeat(heartbeat_ticks);
                 group.transfer_if_needed(reason, preferred, &peers);
                 Ok(group.leads())
             });

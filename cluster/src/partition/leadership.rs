@@ -77,6 +77,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
+    /// Gives a new leader up to two more ticks, until its last heartbeat is as old as those of the other leaders on this node.
+    /// All heartbeats to a node then share one envelope.
+    pub(crate) fn align_heartbeat(&mut self, ticks: usize) {
+        while self.leads() && self.raft.raft.heartbeat_elapsed() != ticks {
+            self.raft.tick();
+            self.pin_election_timeout();
+        }
+    }
+
     /// Steps down after a pause that was longer than a lease, because another leader may have been elected meanwhile.
     pub(crate) fn step_down(&mut self) {
         // Nobody else can lead while this replica is the only voter.

@@ -35,7 +35,7 @@ const SNAPSHOT_MESSAGES_MAX: usize = 64;
 pub struct NodeConfig {
     /// Settings of its engine.
     pub engine: EngineConfig,
-    /// Shortest time between the starts of two log writes, if changes have arrived during the first one.
+    /// Shortest time between the starts of two log writes, while several clients write.
     pub sync_interval: Duration,
 }
 

@@ -10,6 +10,8 @@ pub(super) struct Pacing {
     sync_interval: Duration,
     /// The earliest time for the next write if the node is busy.
     next_write: Option<Instant>,
+    /// The last write had changes of several groups.
+    was_shared: bool,
     is_holding: bool,
     announce_at: Option<Instant>,
 }
@@ -20,14 +22,15 @@ impl Pacing {
         Self { sync_interval, ..Self::default() }
     }
 
-    pub(super) fn on_write_started(&mut self, now: Instant) {
+    pub(super) fn on_write_started(&mut self, now: Instant, groups: usize) {
+        self.was_shared = groups > 1;
         self.next_write = Some(now + self.sync_interval);
     }
 
-    /// Returns whether the next write must wait. `is_busy` says that changes have arrived during this one. A client that waits
-    /// for each reply is therefore never delayed by its own writes.
+    /// Returns whether the next write must wait. It does if changes have arrived during this one (`is_busy`), or if several
+    /// groups have shared it. A client that waits for each reply is therefore never delayed by its own writes.
     pub(super) fn on_write_finished(&mut self, now: Instant, is_busy: bool) -> bool {
-        self.is_holding = is_busy && self.next_write > Some(now);
+        self.is_holding = (is_busy || self.was_shared) && self.next_write > Some(now);
         self.is_holding
     }
 
@@ -64,11 +67,14 @@ mod tests {
     fn only_a_busy_node_with_a_fast_disk_holds_its_next_write() {
         let start = Instant::now();
         let limit = start + 10 * INTERVAL;
-        for (took, is_busy, holds) in
-            [(INTERVAL / 4, true, true), (INTERVAL / 4, false, false), (INTERVAL, true, false)]
-        {
+        for (took, groups, is_busy, holds) in [
+            (INTERVAL / 4, 1, true, true),
+            (INTERVAL / 4, 2, false, true),
+            (INTERVAL / 4, 1, false, false),
+            (INTERVAL, 2, true, false),
+        ] {
             let mut pacing = Pacing::new(INTERVAL);
-            pacing.on_write_started(start);
+            pacing.on_write_started(start, groups);
             assert_eq!(pacing.on_write_finished(start + took, is_busy), holds);
             assert_eq!(pacing.deadline(limit), if holds { start + INTERVAL } else { limit });
             assert!(!pacing.take_release(start + INTERVAL / 2));
