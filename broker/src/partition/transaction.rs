@@ -211,8 +211,12 @@ impl Records for Transaction<'_, '_> {
 
     fn put_twin(&mut self, identity: &IdentityId, twin: &Twin) -> Result<(), StorageError> {
         self.update_tag_index(identity, Some(twin))?;
-        self.put(keys::twin(self.group, identity), twin);
+        self.put_twin_properties(identity, twin);
         Ok(())
+    }
+
+    fn put_twin_properties(&mut self, identity: &IdentityId, twin: &Twin) {
+        self.put(keys::twin(self.group, identity), twin);
     }
 
     fn delete_twin(&mut self, identity: &IdentityId) -> Result<(), StorageError> {

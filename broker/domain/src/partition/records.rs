@@ -78,6 +78,8 @@ pub trait Records {
     /// A twin; `None` if it was never changed.
     fn twin(&self, identity: &IdentityId) -> Result<Option<Twin>, Self::Error>;
     fn put_twin(&mut self, identity: &IdentityId, twin: &Twin) -> Result<(), Self::Error>;
+    /// Like [`put_twin`](Self::put_twin), for a twin whose tags have not changed. Indexes of tags need no update.
+    fn put_twin_properties(&mut self, identity: &IdentityId, twin: &Twin);
     fn delete_twin(&mut self, identity: &IdentityId) -> Result<(), Self::Error>;
 
     /// The row of a job for one target.

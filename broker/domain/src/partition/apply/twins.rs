@@ -51,7 +51,7 @@ pub(in crate::partition) fn mark_desired_seen<R: Records + ?Sized>(
     if let Some(mut twin) = records.twin(identity)?
         && twin.mark_desired_seen(version)
     {
-        records.put_twin(identity, &twin)?;
+        records.put_twin_properties(identity, &twin);
     }
     Ok(Outcome::Done)
 }
@@ -71,11 +71,14 @@ fn change<R: Records + ?Sized>(
         None => first_twin(identity, &owner, records)?,
     };
     let version = twin.version;
+    let etag_counter = twin.etag_counter;
     let assigned = twin.assigned.clone();
     Ok(match change(twin) {
         Ok(change) => {
-            if change.twin.version != version || change.twin.assigned != assigned {
+            if change.twin.etag_counter != etag_counter {
                 records.put_twin(identity, &change.twin)?;
+            } else if change.twin.version != version || change.twin.assigned != assigned {
+                records.put_twin_properties(identity, &change.twin);
             }
             Outcome::Twin(Box::new(change))
         }

@@ -152,6 +152,12 @@ impl Records for Memory {
     fn twin(&self, identity: &IdentityId) -> Result<Option<Twin>, Infallible> {
         Ok(self.twins.get(identity).cloned())
     }
+    fn put_twin_properties(&mut self, identity: &IdentityId, twin: &Twin) {
+        let Ok(before) = self.twin(identity);
+        assert_eq!(before.unwrap_or_default().tags, twin.tags);
+        let Ok(()) = self.put_twin(identity, twin);
+    }
+
     fn put_twin(&mut self, identity: &IdentityId, twin: &Twin) -> Result<(), Infallible> {
         self.twins.insert(identity.clone(), twin.clone());
         Ok(())
