@@ -60,9 +60,18 @@ pub fn html(results: &Results) -> String {
     out
 }
 
-/// Returns the charts of a sweep as one image with two columns.
-pub fn sweep_svg(runs: &[Run]) -> String {
+/// Returns the charts of a sweep, or else those over time, as one image with two columns.
+pub fn svg(runs: &[Run]) -> String {
     let mut charts = charts::sweep_charts(runs);
+    if charts.is_empty() {
+        for LoadResult { load, .. } in runs.iter().take(1).flat_map(|run| &run.loads) {
+            let over_time = charts::load_charts(runs, &load.name).into_iter().take(2);
+            charts.extend(
+                over_time.map(|it| Chart { title: format!("{}: {}", load.name, it.title), ..it }),
+            );
+        }
+        charts.extend(charts::resource_charts(runs).into_iter().take(2));
+    }
     charts.retain(|chart| !chart.is_empty());
     let mut elements = r##"<rect width="100%" height="100%" fill="#fff"/>"##.to_owned();
     let mut top = 0.0;
@@ -76,7 +85,7 @@ pub fn sweep_svg(runs: &[Run]) -> String {
         }
         top += row.iter().map(Chart::height).fold(0.0, f64::max);
     }
-    chart::svg("Results of a sweep", 2.0 * WIDTH, top, &elements) + "\n"
+    chart::svg("Results of a load test", 2.0 * WIDTH, top, &elements) + "\n"
 }
 
 /// The name of a run, with its color if there are several.

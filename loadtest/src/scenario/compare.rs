@@ -61,7 +61,7 @@ pub async fn run(mut args: CompareArgs) -> anyhow::Result<bool> {
         args.setup.agents.is_empty(),
         "--agents cannot reach a broker on the loopback interface"
     );
-    args.output.check(false)?;
+    args.output.check()?;
     let plan = args.load.scenario_file(&["telemetry".to_owned()])?.plan()?;
     ensure!(
         plan.loads[0].auth == Auth::Sas,

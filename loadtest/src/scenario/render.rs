@@ -26,7 +26,7 @@ pub struct OutputArgs {
     /// Write a page with tables and charts, which needs no network
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Write a plot of the results of --sweep
+    /// Write plots of the results over time, or by the values of --sweep
     #[arg(long, value_name = "FILE")]
     svg: Option<PathBuf>,
 }
@@ -44,8 +44,7 @@ pub struct ReportArgs {
 
 impl OutputArgs {
     /// Finds mistakes before a run, so that its results are not lost.
-    pub fn check(&self, is_sweep: bool) -> anyhow::Result<()> {
-        ensure!(is_sweep || self.svg.is_none(), "--svg requires runs with --sweep");
+    pub fn check(&self) -> anyhow::Result<()> {
         for path in [&self.output, &self.html, &self.svg].into_iter().flatten() {
             let folder = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
             ensure!(folder.is_dir(), "cannot write {}: its folder does not exist", path.display());
@@ -82,7 +81,7 @@ impl OutputArgs {
             write_file(path, page::html(results))?;
         }
         if let Some(path) = &self.svg {
-            write_file(path, page::sweep_svg(&results.runs))?;
+            write_file(path, page::svg(&results.runs))?;
         }
         Ok(())
     }
@@ -101,7 +100,7 @@ pub fn run(args: ReportArgs) -> anyhow::Result<bool> {
         all.runs.extend(results.runs);
         all.comparison = results.comparison.filter(|_| args.files.len() == 1);
     }
-    args.output.check(all.runs.iter().all(|run| run.sweep.is_some()))?;
+    args.output.check()?;
     if !args.output.json {
         all.runs.iter().for_each(|run| println!("{}", run.text()));
     }

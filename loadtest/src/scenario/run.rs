@@ -147,7 +147,7 @@ impl LoadArgs {
 pub async fn run(args: RunArgs) -> anyhow::Result<bool> {
     let mut file = args.load.scenario_file(&args.scenarios)?;
     file.name = args.name.or(file.name);
-    args.output.check(args.sweep.is_some())?;
+    args.output.check()?;
     // All plans are checked before the first one runs.
     let mut plans = Vec::new();
     if let Some(sweep) = &args.sweep {
