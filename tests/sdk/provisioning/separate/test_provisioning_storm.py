@@ -6,6 +6,7 @@ import os
 import re
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from enrollments import Enrollment, ironhub
@@ -24,6 +25,8 @@ class Storm:
     def __init__(self, group):
         self.group = group
         self.context = group.device().context
+        # The curve of most devices. The default depends on the machine, and P-384 would cost more than the registration.
+        self.context.set_ecdh_curve("prime256v1")
         self.connections = asyncio.Semaphore(CONNECTIONS)
         self.states = {}
         self.retries = Counter()
@@ -59,6 +62,8 @@ class Storm:
             await self.connections.acquire()
 
     async def run(self, names):
+        # Real devices have their own processors, so this thread must not take one from the hub.
+        os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
         async with asyncio.TaskGroup() as tasks:
             for name in names:
                 await self.connections.acquire()
@@ -106,11 +111,11 @@ async def test_each_device_has_one_identity(tmp_path, capsys):
         sender.start()
         storm = Storm(Enrollment(hub, group=True, initialTwin={"tags": {"series": "a"}}))
         names = [f"sn-{number:06}" for number in range(DEVICES)]
-        await asyncio.sleep(5)
+        await asyncio.sleep(15)
 
         cpu = -sum(map(cpu_seconds, hub.nodes))
         start = time.monotonic()
-        running = asyncio.create_task(storm.run(names))
+        running = asyncio.get_running_loop().run_in_executor(ThreadPoolExecutor(1), asyncio.run, storm.run(names))
         first_kill = None
         for kill in range(1, KILLS + 1):
             while len(storm.states) < DEVICES * kill // (KILLS + 1) and not running.done():
