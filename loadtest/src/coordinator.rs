@@ -1,6 +1,7 @@
 //! Runs a plan on threads of this process or on agents, and collects the results.
 
 use std::cell::RefCell;
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -103,12 +104,12 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
     let epoch = Instant::now() + START_DELAY;
     coordinator.control.send_replace(Phase::Run(epoch));
     let readings = RefCell::default();
-    let end = tokio::select! {
+    let (end, interrupted) = tokio::select! {
         end = coordinator.follow(epoch, &readings) => end?,
         never = monitor.record(epoch, &readings) => match never {},
     };
     let commands = coordinator.end_commands().await;
-    let (loads, generator) = coordinator.merger.finish(end, setup.agents.len());
+    let (loads, generator) = coordinator.merger.finish(end, !interrupted, setup.agents.len());
     let mut run = Run {
         name: plan.name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -116,7 +117,7 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
         hosts,
         warmup_seconds: plan.warmup,
         measured_seconds: end.saturating_sub(plan.warmup),
-        interrupted: end < plan.warmup + plan.duration,
+        interrupted,
         sweep: None,
         loads,
         generator,
@@ -146,12 +147,13 @@ impl Coordinator<'_> {
         self.merger.check_connections()
     }
 
-    /// Collects samples until all threads have ended. Returns the second at which the measurement ended.
+    /// Collects samples until all threads have ended. Returns the second at which the measurement ended, and whether the
+    /// user has interrupted it.
     async fn follow(
         &mut self,
         epoch: Instant,
         readings: &RefCell<resources::Readings>,
-    ) -> anyhow::Result<u32> {
+    ) -> anyhow::Result<(u32, bool)> {
         let mut end = self.plan.warmup + self.plan.duration;
         let bar = time_bar(Duration::from_secs(end.into()));
         let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
@@ -195,7 +197,7 @@ impl Coordinator<'_> {
             }
         }
         bar.finish_and_clear();
-        Ok(end)
+        Ok((end, is_interrupted))
     }
 
     fn start_commands(&mut self, epoch: Instant) -> anyhow::Result<()> {
@@ -203,6 +205,8 @@ impl Coordinator<'_> {
             let due = epoch + Duration::from_secs((self.plan.warmup + at).into());
             if process.is_none() && Instant::now() >= due {
                 let mut shell = std::process::Command::new("sh");
+                // Ctrl-C must not end a command halfway, for example while the hub is paused.
+                shell.process_group(0);
                 // Standard output is reserved for the report.
                 shell.arg("-c").arg(run).stdin(Stdio::null()).stdout(std::io::stderr());
                 *process = Some(shell.spawn().with_context(|| format!("cannot run \"{run}\""))?);

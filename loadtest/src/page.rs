@@ -71,6 +71,9 @@ pub fn svg(runs: &[Run]) -> String {
             );
         }
         charts.extend(charts::resource_charts(runs).into_iter().take(2));
+        if runs.iter().any(|run| run.generator.limited) {
+            charts.iter_mut().for_each(|chart| chart.x_label += " (limited by the generator)");
+        }
     }
     charts.retain(|chart| !chart.is_empty());
     let mut elements = r##"<rect width="100%" height="100%" fill="#fff"/>"##.to_owned();

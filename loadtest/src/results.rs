@@ -182,16 +182,19 @@ impl LoadResult {
     }
 }
 
+/// Successful operations that ended in the first `seconds` of the measurement. Received events count only if there are no
+/// other loads, so that a message does not count twice.
+pub fn count_operations(loads: &[LoadResult], seconds: u32) -> u64 {
+    let is_consumer = |result: &LoadResult| result.load.scenario == Scenario::Consumers;
+    let only_consumers = loads.iter().all(is_consumer);
+    let counted = loads.iter().filter(|it| only_consumers || !is_consumer(it));
+    counted.map(|load| load.completed_until(seconds)).sum()
+}
+
 impl Run {
-    /// Successful operations that ended during the measurement. Received events count only if there are no other
-    /// loads, so that a message does not count twice.
+    /// See [`count_operations`].
     pub fn operations(&self) -> u64 {
-        let only_consumers = self.loads.iter().all(|it| it.load.scenario == Scenario::Consumers);
-        let loads = self
-            .loads
-            .iter()
-            .filter(|it| only_consumers || it.load.scenario != Scenario::Consumers);
-        loads.map(|load| load.completed_until(self.measured_seconds)).sum()
+        count_operations(&self.loads, self.measured_seconds)
     }
 
     pub fn is_success(&self) -> bool {
@@ -207,6 +210,14 @@ impl Run {
                 "Limited by the generator: {}. Use more --threads on free cores, or --agents.",
                 self.generator.limits.join("; ")
             ));
+        }
+        let find = |scenario| self.loads.iter().filter(move |it| it.load.scenario == scenario);
+        if find(Scenario::Consumers).next().is_some()
+            && find(Scenario::Telemetry).any(|it| it.failed + it.unanswered > 0)
+        {
+            warnings.push(
+                "Consumers also count messages without an acknowledgement, which can hide missing events.".to_owned(),
+            );
         }
         if self.interrupted {
             warnings.push(format!("Interrupted after {} s.", self.measured_seconds));

@@ -7,10 +7,14 @@ use anyhow::ensure;
 use crate::engine::{Sample, Tally};
 use crate::plan::{Plan, Scenario};
 use crate::report::{Errors, Latencies, LatencySummary, group_digits};
-use crate::results::{Generator, LoadPoint, LoadResult, number};
+use crate::results::{Generator, LoadPoint, LoadResult, count_operations, number};
 
 /// A thread that runs or waits for a CPU for this part of the time cannot keep up.
 const BUSY_MAX: f64 = 0.9;
+/// A run is limited if that happens in this part of its seconds.
+const BUSY_SECONDS_PART: f64 = 0.25;
+/// Smaller differences between the CPU times of two seconds are noise.
+const BURST_MIN_MS: f64 = 50.0;
 /// The generator distorts a latency if it causes this part of it, and at least [`LAG_MIN_MS`].
 const LAG_PART_MAX: f64 = 0.25;
 const LAG_MIN_MS: f64 = 1.0;
@@ -143,12 +147,16 @@ impl<'a> Merger<'a> {
         has_both && self.seconds() <= last_second + patience
     }
 
-    /// `end` is the second at which the measurement ended.
-    pub fn finish(mut self, end: u32, agents: usize) -> (Vec<LoadResult>, Generator) {
+    /// `end` is the second at which the measurement ended. `is_complete` is false after an interrupt.
+    pub fn finish(
+        mut self,
+        end: u32,
+        is_complete: bool,
+        agents: usize,
+    ) -> (Vec<LoadResult>, Generator) {
         while let Some((second, samples)) = self.pending.pop_first() {
             self.merge(second, samples);
         }
-        let is_complete = end == self.plan.warmup + self.plan.duration;
         let mut results = Vec::new();
         for (result, latencies) in &self.loads {
             let mut result = result.clone();
@@ -157,7 +165,12 @@ impl<'a> Merger<'a> {
             result.errors.add("event not received in time".to_owned(), missing);
             let active = self.plan.active_seconds(&result.load);
             let seconds = active.start.max(self.plan.warmup) as usize..active.end.min(end) as usize;
-            let points = result.timeline.get(seconds).unwrap_or_default();
+            let mut points = result.timeline.get(seconds).unwrap_or_default();
+            if result.load.scenario == Scenario::Consumers && !self.plan.has(Scenario::Telemetry) {
+                // The stored events may have ended early.
+                let last = points.iter().rposition(|point| point.completed > 0);
+                points = &points[..last.map_or(0, |last| last + 1)];
+            }
             let completed: u64 = points.iter().map(|point| point.completed).sum();
             result.per_second = completed as f64 / points.len().max(1) as f64;
             result.latency_ms = latencies.summary();
@@ -174,24 +187,27 @@ impl<'a> Merger<'a> {
     fn assess_generator(&self, results: &[LoadResult], end: u32, agents: usize) -> Generator {
         let warmup = self.plan.warmup as usize;
         let seconds = self.times.get(warmup..end as usize).unwrap_or_default();
-        let mut threads = BTreeMap::<usize, (f64, f64)>::new();
-        for (share, cpu, wait) in seconds.iter().flatten() {
-            let thread = threads.entry(*share).or_default();
-            *thread = (thread.0 + cpu, thread.1 + wait);
+        let mut threads = BTreeMap::<usize, Vec<f64>>::new();
+        for (share, cpu, _) in seconds.iter().flatten() {
+            threads.entry(*share).or_default().push(*cpu);
         }
         let length = seconds.len().max(1) as f64;
-        let cpu_max = threads.values().map(|(cpu, _)| *cpu).fold(0.0, f64::max);
-        let busy = threads.values().map(|(cpu, wait)| (cpu + wait) / length).fold(0.0, f64::max);
-        let completed: u64 =
-            results.iter().map(|it| it.completed_until(seconds.len() as u32)).sum();
+        let cpu_max = threads.values().map(|cpu| cpu.iter().sum()).fold(0.0, f64::max);
+        let completed = count_operations(results, seconds.len() as u32);
         let lag_ms = self.lag.summary();
         let mut limits = Vec::new();
-        if busy > BUSY_MAX {
-            limits.push(format!(
-                "a thread ran for {:.0} % of the time, and waited for a CPU for {:.0} %",
-                100.0 * cpu_max / length,
-                100.0 * (busy - cpu_max / length)
-            ));
+        let is_busy = |(_, cpu, wait): &(usize, f64, f64)| cpu + wait > BUSY_MAX;
+        let busy = seconds.iter().filter(|threads| threads.iter().any(is_busy)).count();
+        if busy as f64 >= BUSY_SECONDS_PART * length {
+            limits.push(format!("a thread had no spare time in {busy} of {length} seconds"));
+        }
+        let burst_ms = 1e3 * threads.values().map(|cpu| find_peak(cpu)).fold(0.0, f64::max);
+        let bursts = results.iter().filter(|result| result.load.every.is_some());
+        if bursts
+            .filter_map(|result| result.latency_ms.as_ref())
+            .any(|latency| burst_ms > BURST_MIN_MS.max(LAG_PART_MAX * latency.p99))
+        {
+            limits.push(format!("a thread needed {} ms for a burst", number(burst_ms)));
         }
         let paced = results.iter().filter(|result| result.load.offered_rate().is_some());
         let latencies = paced.filter_map(|result| result.latency_ms.as_ref());
@@ -199,7 +215,7 @@ impl<'a> Merger<'a> {
         Generator {
             agents,
             threads: self.shares,
-            cpu_seconds: threads.values().map(|(cpu, _)| cpu).sum(),
+            cpu_seconds: threads.values().flatten().sum(),
             busiest_thread: cpu_max / length,
             ceiling_per_second: (cpu_max > 0.0).then(|| completed as f64 / cpu_max),
             lag_ms,
@@ -208,6 +224,12 @@ impl<'a> Merger<'a> {
             cores: self.times.iter().map(|threads| threads.iter().map(|it| it.1).sum()).collect(),
         }
     }
+}
+
+/// The CPU time by which the busiest second exceeds the quietest one.
+fn find_peak(seconds: &[f64]) -> f64 {
+    let times = || seconds.iter().copied();
+    times().fold(0.0, f64::max) - times().fold(f64::INFINITY, f64::min)
 }
 
 /// Describes the lag of the generator if it is a large part of the median or the p99 of a load.
@@ -248,11 +270,23 @@ mod tests {
         assert_eq!(merger.add(sample(0, 1_000, 995, 990)), None);
         assert!(merger.add(sample(1, 2_000, 5, 7)).is_some());
         assert!(merger.awaits_events(0));
-        let (loads, generator) = merger.finish(1, 0);
+        let (loads, generator) = merger.finish(1, true, 0);
         let latency = loads[0].latency_ms.clone().unwrap();
         assert_eq!((latency.messages, latency.p99, latency.p999), (1_000, 1.0, 2.0));
         assert_eq!((loads[1].unanswered, loads[1].errors.total()), (3, 3));
         assert_eq!((generator.limited, generator.ceiling_per_second), (false, Some(10_000.0)));
+    }
+
+    #[test]
+    fn marks_bursts_whose_latency_is_mostly_that_of_the_generator() {
+        let text = "warmup = 0\nduration = 2\nload = [{scenario = 'reconnect', every = 2}]";
+        let plan = toml::from_str::<ScenarioFile>(text).unwrap().plan().unwrap();
+        for (latency_ms, expected) in [(400, true), (4000, false)] {
+            let mut merger = Merger::new(&plan, 1);
+            merger.add(Sample { cpu_seconds: 0.4, ..sample(0, 1000 * latency_ms, 1, 0) });
+            merger.add(Sample { second: 1, ..sample(0, 1000 * latency_ms, 1, 0) });
+            assert_eq!(merger.finish(2, true, 0).1.limited, expected);
+        }
     }
 
     #[test]
@@ -273,7 +307,7 @@ mod tests {
                 ..sample(0, 10_000, 1, 1)
             });
             assert_eq!(
-                merger.finish(1, 0).1.limited,
+                merger.finish(1, true, 0).1.limited,
                 expected,
                 "{cpu_seconds} {wait_seconds} {lag}"
             );

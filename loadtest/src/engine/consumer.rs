@@ -18,9 +18,9 @@ use serde_amqp::descriptor::Descriptor;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::Worker;
 use super::amqp::{self, Client};
 use super::recorder::Outcome;
+use super::{SECOND, Worker};
 use crate::plan::Scenario;
 
 const FILTER: &str = "apache.org:selector-filter:string";
@@ -116,7 +116,9 @@ impl Consumer {
 
     async fn run(self, links: (Client, Vec<Receiver>)) {
         // Stored events must not be read before the measurement.
-        while self.worker.epoch.get().is_none() {
+        let plan = &self.worker.job.plan;
+        let start = if plan.has(Scenario::Telemetry) { 0 } else { u64::from(plan.warmup) * SECOND };
+        while self.worker.now() <= start {
             sleep(Duration::from_millis(1)).await;
         }
         let mut links = Ok(links);

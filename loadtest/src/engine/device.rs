@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow};
 use futures_util::future::LocalBoxFuture;
@@ -201,8 +201,10 @@ impl Device {
                 End::Finished => return,
                 End::Lost(error) => worker.count_error(*number, &error.context("connection")),
                 End::Reconnect(due) => {
+                    let start = Instant::now();
                     let attempt = self.connect().await.map(|open| connection = Some(open));
-                    self.record(due, attempt.into());
+                    let is_late = attempt.is_err() && start.elapsed() >= worker.timeout();
+                    self.record(due, if is_late { Outcome::Unanswered } else { attempt.into() });
                 }
             }
         }
@@ -230,6 +232,8 @@ impl Device {
                 Some(()) = running.next() => {}
                 () = self.wakeup.notified() => {}
                 result = &mut driver => {
+                    // Answers may have arrived together with the end.
+                    while running.next().now_or_never().flatten().is_some() {}
                     return End::Lost(result.err().unwrap_or_else(|| anyhow!("closed by the hub")));
                 }
             }

@@ -114,18 +114,23 @@ async fn drive(
     };
     tokio::select! {
         biased;
-        result = write_all(writer, &output) => result.map_err(|error| anyhow!(io_kind(&error))),
+        result = write_all(writer, &output, device.group.worker.timeout()) => result.map_err(|error| anyhow!(io_kind(&error))),
         result = read_all(reader, &device, &output) => result,
         result = control => result,
     }
 }
 
-async fn write_all(mut writer: impl AsyncWrite + Unpin, output: &Output) -> std::io::Result<()> {
+/// Fails if a write takes longer than `limit`, because the packets of later operations would fill the memory.
+async fn write_all(
+    mut writer: impl AsyncWrite + Unpin,
+    output: &Output,
+    limit: Duration,
+) -> std::io::Result<()> {
     let mut bytes = BytesMut::new();
     loop {
         output.filled.notified().await;
         std::mem::swap(&mut bytes, &mut *output.bytes.borrow_mut());
-        writer.write_all(&bytes).await?;
+        tokio::time::timeout(limit, writer.write_all(&bytes)).await??;
         writer.flush().await?;
         bytes.clear();
     }

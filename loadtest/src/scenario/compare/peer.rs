@@ -204,6 +204,15 @@ impl Peer {
     fn spawn(&mut self, command: &mut Command) -> anyhow::Result<u32> {
         let log = File::options().create(true).append(true).open(self.directory.join("log"))?;
         command.current_dir(&self.directory).process_group(0).stdin(Stdio::null());
+        // Ends the broker even if this program is killed.
+        #[cfg(target_os = "linux")]
+        // SAFETY: the closure makes one system call, which takes only integers.
+        unsafe {
+            command.pre_exec(|| {
+                libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM);
+                Ok(())
+            });
+        }
         let process = command.stdout(log.try_clone()?).stderr(log).spawn();
         let process =
             process.with_context(|| format!("cannot run {}", command.get_program().display()))?;
