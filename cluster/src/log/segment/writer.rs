@@ -17,8 +17,10 @@ use crate::machine::GroupId;
 const RESERVE_BYTES_MAX: u64 = 256 << 10;
 /// A larger encode buffer than this is not kept between writes.
 const BUFFER_BYTES_KEPT: usize = 8 << 20;
-/// Zeros that are written at once ahead of small frames.
-static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
+/// Bytes of zeros that are written ahead of small frames.
+const ZEROS_AHEAD_BYTES: u64 = 256 << 10;
+/// Zeros of one write. After a larger one, Linux caches a large page, and counts all of it as written for each later frame.
+static ZEROS: [u8; 4 << 10] = [0; 4 << 10];
 /// Largest frame that gets zeros ahead of it. For larger ones, writing each block twice would cost more than it saves.
 const SMALL_FRAME_BYTES_MAX: usize = 16 << 10;
 
@@ -110,16 +112,19 @@ impl Writer {
         self.file.sync_data().map_err(|error| self.fail("fdatasync", error))
     }
 
-    /// Writes zeros after a small frame, about once in a hundred frames. The first write to a preallocated block changes the
+    /// Writes zeros after a small frame that has reached new blocks. The first write to a preallocated block changes the
     /// metadata of the file. Its sync takes longer, and waits for the file system's journal, which compactions keep busy.
     fn initialize_after(&mut self, frame_bytes: usize) -> io::Result<()> {
         let start = self.offset + frame_bytes as u64;
         if start <= self.initialized || frame_bytes > SMALL_FRAME_BYTES_MAX {
             return Ok(());
         }
-        let length = self.end.saturating_sub(start).min(ZEROS.len() as u64);
-        self.initialized = start + length;
-        match self.file.write_at(start, &ZEROS[..length as usize]) {
+        let end = self.end.min(start + ZEROS_AHEAD_BYTES);
+        self.initialized = end;
+        let written = (start..end).step_by(ZEROS.len()).try_for_each(|offset| {
+            self.file.write_at(offset, &ZEROS[..ZEROS.len().min((end - offset) as usize)])
+        });
+        match written {
             // The frame is complete, so it must not be reported as refused.
             Err(error) if is_full(&error) => Ok(()),
             other => other,
