@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::storage::{Area, Change};
 
 /// Bytes at which the buffer is full. With the next limit, it bounds the rows that a scan or a view copies, and the time
-/// for which acknowledgements wait while RocksDB takes the rows: about a millisecond.
+/// for which acknowledgements wait while RocksDB takes the rows.
 const BYTES_FULL: usize = 256 << 10;
 const ROWS_FULL: usize = 512;
 /// Most bytes of a batch that is buffered. Larger ones would gain less than their copy costs.

@@ -16,7 +16,7 @@ const L0_FILES_MAX: i32 = 1 << 20;
 const RECORDS_FILE_BYTES: u64 = 32 << 20;
 
 pub(super) fn database_options(options: &RocksOptions) -> Options {
-    // Flushes and compactions wait for the disk after each 256 KB, so that a sync of the log never waits for more. The second
+    // Flushes and compactions wait for the disk after each 256 KB, so that syncs of the log wait for less data. The second
     // option has no setter.
     let mut database = Options::default()
         .get_options_from_string("bytes_per_sync=262144;strict_bytes_per_sync=true")
