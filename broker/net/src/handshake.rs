@@ -25,6 +25,8 @@ const RECORD_HEADER_BYTES: usize = 5;
 /// Types of extensions (iana.org/assignments/tls-extensiontype-values).
 mod extension {
     pub(super) const MAX_FRAGMENT_LENGTH: u16 = 1;
+    pub(super) const STATUS_REQUEST: u16 = 5;
+    pub(super) const ENCRYPT_THEN_MAC: u16 = 22;
     pub(super) const EXTENDED_MASTER_SECRET: u16 = 23;
     pub(super) const RECORD_SIZE_LIMIT: u16 = 28;
     pub(super) const PSK_KEY_EXCHANGE_MODES: u16 = 45;
@@ -170,12 +172,15 @@ impl Needs {
 /// builds (`TLS13_TICKET_NONCE_STATIC_SZ`), and otherwise ends the connection.
 ///
 /// By default, wolfSSL sends no session id, unlike libraries that are also made for the Internet (RFC 8446 D.4). Builds
-/// that send one are recognized by the order of their extensions.
+/// that send one are recognized by the order of their extensions. rustls and Chrome shuffle theirs, and get the same
+/// order by chance in about one of 100 handshakes. Both ask for OCSP stapling, and neither offers Encrypt-then-MAC.
 fn accepts_tickets(hello: &ClientHello<'_>) -> bool {
     let mut order = hello.extensions.iter().map(|(kind, _)| *kind);
     let first = (order.next(), order.next());
     let of_wolfssl = (Some(extension::PSK_KEY_EXCHANGE_MODES), Some(extension::KEY_SHARE));
-    !hello.session_id.is_empty() && first != of_wolfssl
+    let is_shuffled = hello.extension(extension::STATUS_REQUEST).is_some()
+        && hello.extension(extension::ENCRYPT_THEN_MAC).is_none();
+    !hello.session_id.is_empty() && (first != of_wolfssl || is_shuffled)
 }
 
 /// The most data that the client wants in a record (RFC 6066 4, RFC 8449 4).
@@ -222,6 +227,23 @@ mod tests {
         ];
         for (received, expected) in cases {
             assert_eq!(Needs::of(received), expected, "{}", received.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn a_client_that_shuffles_its_extensions_always_gets_tickets() {
+        let config = rustls::ClientConfig::builder_with_provider(Arc::new(
+            rustls::crypto::ring::default_provider(),
+        ));
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let config = config.with_root_certificates(rustls::RootCertStore::empty());
+        let config = Arc::new(config.with_no_client_auth());
+        for _ in 0..2000 {
+            let name = "localhost".try_into().unwrap();
+            let mut client = rustls::ClientConnection::new(config.clone(), name).unwrap();
+            let mut hello = Vec::new();
+            client.write_tls(&mut hello).unwrap();
+            assert!(Needs::of(&hello).tickets, "{}", hello.escape_ascii());
         }
     }
 }
