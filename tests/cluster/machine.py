@@ -6,6 +6,7 @@ import signal
 from clock import Clock
 from disk import Disk
 from three_nodes import Node
+from waiting import freeze
 
 
 class Machine(Node):
@@ -23,7 +24,7 @@ class Machine(Node):
 
     def pause(self):
         """Stops the process without closing its connections."""
-        self.process.send_signal(signal.SIGSTOP)
+        freeze(self.process)
         self.paused = True
 
     def resume(self):

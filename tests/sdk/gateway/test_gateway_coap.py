@@ -18,7 +18,7 @@ import eventhub
 from adapters import ADDRESS, PROGRAMS, GatewayHub, Program, metric, policy
 from https_device import HttpsDevice
 from test_gateway_adapters import COAP, METRICS, client, coap, needs_libcoap  # noqa: F401 - a fixture
-from waiting import LIMIT, until
+from waiting import LIMIT, freeze, until
 
 HUB = GatewayHub
 POST, CHANGED, CONTENT, UNAUTHORIZED, UNAVAILABLE = 2, 0x44, 0x45, 0x81, 0xa3
@@ -66,7 +66,7 @@ def test_coap_responses_to_forged_addresses_are_small(hub, device, coap):  # noq
     ]
     victims = {socket.socket(socket.AF_INET, socket.SOCK_DGRAM): request for request in requests}
     received = {victim: [] for victim in victims}
-    hub.process.send_signal(signal.SIGSTOP)
+    freeze(hub.process)
     try:
         for victim, request in victims.items():
             victim.sendto(request, ("127.0.0.1", 5683))

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from hub import Device, HubFiles, ThreeNodeHub
 from three_nodes import NODES, leader
-from waiting import LIMIT, until
+from waiting import LIMIT, freeze, until
 
 NUMBERS = (1, 2, 3)
 
@@ -73,7 +73,7 @@ class ChosenNodesHub(ThreeNodeHub):
         """Stops nodes with SIGSTOP. Their connections stay open, and the kernel keeps the data that arrives."""
         processes = [self.nodes[number - 1].process for number in numbers]
         for process in processes:
-            process.send_signal(signal.SIGSTOP)
+            freeze(process)
         try:
             yield
         finally:

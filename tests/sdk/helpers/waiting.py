@@ -1,6 +1,7 @@
 """Waits for conditions. The limit only turns a hang into a failure."""
 
 import os
+import signal
 import time
 
 # The clients of the fault campaign give up earlier, as real clients do.
@@ -18,3 +19,10 @@ def until(condition, description, limit=LIMIT):
             description = description() if callable(description) else description
             raise AssertionError(f"waited {limit:.0f} s for: {description}")
         time.sleep(0.02)
+
+
+def freeze(process):
+    """Stops a child process with SIGSTOP. Its threads run on until one of them has taken the signal, so this waits for that."""
+    process.send_signal(signal.SIGSTOP)
+    if process.returncode is None:
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
