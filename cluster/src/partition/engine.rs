@@ -56,6 +56,8 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) in_flight: Option<InFlight>,
     /// See [`Engine::hold_writes`].
     pub(super) holds_writes: bool,
+    /// The slot at which the last log write was full.
+    pub(super) first_unwritten: Option<usize>,
     pub(super) next_token: u64,
     /// Slots whose log the next write removes.
     pub(super) removals: Vec<usize>,
@@ -98,6 +100,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             out: Output::default(),
             in_flight: None,
             holds_writes: false,
+            first_unwritten: None,
             next_token: 1,
             removals: Vec::new(),
             fatal: None,

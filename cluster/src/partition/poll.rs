@@ -29,7 +29,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         for slot in std::mem::take(&mut self.waiting_for_storage) {
             self.mark_dirty(slot);
         }
-        let dirty = std::mem::take(&mut self.dirty);
+        let mut dirty = std::mem::take(&mut self.dirty);
         let context = PollContext {
             may_write: self.may_write(),
             has_room: self.shared.state.has_room(),
@@ -41,6 +41,10 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             self.with(slot, |group, out| group.process_inputs(context, out));
         }
         if context.may_write {
+            // Groups take turns. Otherwise the first ones would fill every write of an overloaded node.
+            if let Some(first) = self.first_unwritten.take() {
+                dirty.sort_unstable_by_key(|&slot| (slot < first, slot));
+            }
             self.begin_write(&dirty);
         }
         // A poll that starts a log write leaves applying to the next poll, so that the write starts as early as
@@ -150,6 +154,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
         for &slot in dirty {
             if bytes >= WRITE_BYTES_FULL {
+                self.first_unwritten = Some(slot);
                 break;
             }
             let part = self.with(slot, |group, _| Ok((group.replica, group.begin_write())));

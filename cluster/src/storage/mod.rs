@@ -152,6 +152,11 @@ pub trait StateStore: StateView + Sync + 'static {
         true
     }
 
+    /// Whether flushes lag so far behind that the store will soon have no [room](Self::has_room).
+    fn is_behind(&self) -> bool {
+        false
+    }
+
     /// The groups whose rows cannot be read, or are known to be wrong.
     fn damaged_groups(&self) -> &DamagedGroups;
 

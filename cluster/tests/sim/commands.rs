@@ -1,4 +1,4 @@
-//! Commands that a replica does not know.
+//! Commands that a replica does not know, and more commands than it can write.
 
 use std::sync::Arc;
 
@@ -161,4 +161,37 @@ fn state_machine_sees_the_version_of_each_command() {
     assert_eq!(disks.run(Machine::<3, 9>, None, Some(1)).0, Some(3));
     // A node never writes a version that it does not know.
     assert_eq!(disks.run(Machine::<3, 9>, Some(7), Some(1)).0, Some(3));
+}
+
+#[test]
+fn groups_take_turns_when_their_commands_exceed_one_write() {
+    let log = SegmentLog::open(Arc::new(SimDisk::new(1)), LogOptions::default()).unwrap();
+    let log = Arc::new(log);
+    let groups: Vec<_> = (1..=8).map(GroupId).collect();
+    let machines = groups.iter().map(|group| (*group, Machine::<1, 1>)).collect();
+    let config = EngineConfig::new(NodeId(1), Some(vec![NodeId(1)]));
+    let mut engine: Engine<_, GroupId, ()> =
+        Engine::open(config, log.clone(), Arc::new(MemoryStore::new()), machines).unwrap();
+    let command = Bytes::from(vec![1; 3 << 20]);
+    // Each group sends its next command as soon as it has an answer.
+    let mut idle = groups.clone();
+    let mut answered = Vec::new();
+    while answered.len() < 3 * groups.len() {
+        for group in idle.drain(..) {
+            engine.propose(group, command.clone(), None, group);
+        }
+        let out = engine.poll().unwrap();
+        if let Some(request) = out.write {
+            let applied = engine.poll().unwrap().completions;
+            idle.extend(applied.iter().map(|(group, _)| *group));
+            answered.extend(applied.iter().filter(|it| it.1.is_ok()).map(|it| it.0));
+            log.write(&request.write).unwrap();
+            engine.on_persisted(request.token);
+        }
+        idle.extend(out.completions.iter().map(|(group, _)| *group));
+        answered.extend(out.completions.iter().filter(|it| it.1.is_ok()).map(|it| it.0));
+    }
+    for group in groups {
+        assert!(answered.iter().filter(|it| **it == group).count() >= 2, "{answered:?}");
+    }
 }

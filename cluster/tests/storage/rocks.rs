@@ -94,13 +94,15 @@ fn writers_are_asked_to_wait_and_never_blocked() {
     let few = rows(1, 64..66, 1 << 20);
     assert!(store.has_room());
     store.write(&many).unwrap();
+    assert!(!store.is_behind(), "no flush has begun that would end the wait");
     // The next write starts the flush and checks the size of the memtables.
     store.write(&few).unwrap();
+    assert!(store.is_behind());
     assert!(!store.has_room(), "64 MiB wait for a flush");
     // A writer that cannot wait is not blocked.
     store.write(&rows(2, 0..1, 10)).unwrap();
     let start = Instant::now();
-    while !store.has_room() {
+    while !store.has_room() || store.is_behind() {
         assert!(start.elapsed() < Duration::from_secs(30), "never flushed");
         std::thread::sleep(Duration::from_millis(5));
     }

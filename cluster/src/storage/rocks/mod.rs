@@ -16,12 +16,11 @@
 //! [`RocksStore::has_room`] keeps their number low. A full disk during compaction only delays the compaction. Any other
 //! background error, such as a failed sync, stays until the process restarts: writes fail with `full: false`.
 //!
-//! **Slow flushes.** RocksDB stalls writers while too many memtables wait for a flush, which would block the thread
-//! that drives all partitions. So its stall limits are set very high, and [`RocksStore::has_room`] asks the caller to
-//! wait instead.
+//! **Slow flushes.** See [`backpressure`].
 //!
 //! **Damaged files.** See [`salvage`].
 
+mod backpressure;
 mod buffer;
 mod error;
 mod ranges;
@@ -33,12 +32,12 @@ mod tuning;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use rocksdb::{Cache, ColumnFamilyDescriptor, DB, FlushOptions, WriteBatch, WriteOptions};
 
+use self::backpressure::Backpressure;
 use self::buffer::WriteBuffer;
 use self::error::{engine_error, open_error};
 use self::ranges::{DeletedRanges, KeyRange};
@@ -48,10 +47,6 @@ use super::{Area, Change, DamagedGroups, StateStore, StateView, StorageError};
 
 const RECORDS: &str = "records";
 const EVENTS: &str = "events";
-/// Bytes written between two checks of the size of all memtables.
-const MEMTABLE_CHECK_BYTES: u64 = 1 << 20;
-/// Longest time for which backpressure lasts. No disk is that slow, and one more write does no harm.
-const FLUSH_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Limits of one store.
 #[derive(Clone, Copy, Debug)]
@@ -108,14 +103,7 @@ pub struct RocksStore {
     db: Arc<DB>,
     buffer: RwLock<WriteBuffer>,
     unlogged: WriteOptions,
-    /// Bytes of memtables above which writers should wait for a flush.
-    memtables_max: u64,
-    /// Bytes written since the last check.
-    unchecked: AtomicU64,
-    /// Whether writers are asked to wait for a flush.
-    has_backpressure: AtomicBool,
-    /// When the backpressure began, and the number of background errors at that time.
-    backpressure_since: Mutex<Option<(Instant, u64)>>,
+    backpressure: Backpressure,
     /// Event ranges whose tombstones are not flushed yet.
     ranges: DeletedRanges,
     /// Whether compaction of events is paused. The lock is held while flushing and unlinking.
@@ -168,10 +156,7 @@ impl RocksStore {
             damage: Arc::new(Damage { path: path.to_path_buf(), groups: DamagedGroups::default() }),
             buffer: RwLock::default(),
             unlogged,
-            memtables_max: options.memtable_bytes as u64 * 2,
-            unchecked: AtomicU64::new(0),
-            has_backpressure: AtomicBool::new(false),
-            backpressure_since: Mutex::new(None),
+            backpressure: Backpressure::new(options.memtable_bytes),
             ranges: DeletedRanges::default(),
             paused: Mutex::new(false),
             views: Arc::default(),
@@ -180,7 +165,7 @@ impl RocksStore {
 
     /// Errors of background flushes and compactions since the start; for a metric.
     pub fn background_errors(&self) -> u64 {
-        self.db.property_int_value("rocksdb.background-errors").ok().flatten().unwrap_or(0)
+        backpressure::count_errors(&self.db)
     }
 
     /// Moves the buffered rows to RocksDB. After an error, they stay in the buffer.
@@ -209,24 +194,7 @@ impl RocksStore {
     fn write_batch(&self, batch: WriteBatch) -> Result<(), StorageError> {
         let bytes = batch.size_in_bytes() as u64;
         self.damage.mark(self.db.write_opt(batch, &self.unlogged).map_err(engine_error))?;
-        if self.unchecked.fetch_add(bytes, Ordering::Relaxed) + bytes > MEMTABLE_CHECK_BYTES {
-            self.unchecked.store(0, Ordering::Relaxed);
-            if !self.has_backpressure.load(Ordering::Relaxed)
-                && self.memtable_bytes()? > self.memtables_max
-            {
-                *self.backpressure_since.lock() = Some((Instant::now(), self.background_errors()));
-                self.has_backpressure.store(true, Ordering::Relaxed);
-            }
-        }
-        Ok(())
-    }
-
-    fn memtable_bytes(&self) -> Result<u64, StorageError> {
-        [Area::Records, Area::Events].into_iter().try_fold(0, |sum, area| {
-            let family = family(&self.db, area)?;
-            let size = self.db.property_int_value_cf(family, "rocksdb.cur-size-all-mem-tables");
-            Ok(sum + size.map_err(engine_error)?.unwrap_or(0))
-        })
+        self.backpressure.on_written(&self.db, bytes)
     }
 
     fn flush_families(&self) -> Result<(), StorageError> {
@@ -331,21 +299,11 @@ impl StateStore for RocksStore {
     }
 
     fn has_room(&self) -> bool {
-        if !self.has_backpressure.load(Ordering::Relaxed) {
-            return true;
-        }
-        let mut backpressure_since = self.backpressure_since.lock();
-        let has_backpressure = backpressure_since.is_some_and(|(since, errors)| {
-            // A failed flush ends the backpressure, so that the next write returns the error.
-            self.memtable_bytes().is_ok_and(|bytes| bytes > self.memtables_max)
-                && self.background_errors() == errors
-                && since.elapsed() < FLUSH_WAIT_MAX
-        });
-        if !has_backpressure {
-            *backpressure_since = None;
-            self.has_backpressure.store(false, Ordering::Relaxed);
-        }
-        !has_backpressure
+        self.backpressure.has_room(&self.db)
+    }
+
+    fn is_behind(&self) -> bool {
+        self.backpressure.is_behind(&self.db)
     }
 
     fn damaged_groups(&self) -> &DamagedGroups {

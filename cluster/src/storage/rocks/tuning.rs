@@ -10,7 +10,7 @@ use super::RocksOptions;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 const INFO_LOG_FILES_MAX: usize = 4;
 const MANIFEST_BYTES_MAX: usize = 16 << 20;
-/// So high that RocksDB never stalls writes; see "Slow flushes" in the parent module.
+/// So high that RocksDB never stalls writes; see [`super::backpressure`].
 const MEMTABLES_MAX: i32 = 1 << 10;
 const L0_FILES_MAX: i32 = 1 << 20;
 const RECORDS_FILE_BYTES: u64 = 32 << 20;
