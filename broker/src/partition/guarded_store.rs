@@ -64,6 +64,10 @@ impl<F: Fn(GroupId) -> bool + Send + Sync + 'static> StateStore for GuardedStore
         self.store.flush()
     }
 
+    fn is_behind(&self) -> bool {
+        self.store.is_behind()
+    }
+
     fn damaged_groups(&self) -> &DamagedGroups {
         self.store.damaged_groups()
     }

@@ -13,6 +13,7 @@ use super::disk_share::DiskShares;
 use super::gateway_changes::GatewayChanges;
 use super::lease::FactsLease;
 use super::provisioning::ProvisioningFacts;
+use super::rounds::Rounds;
 use super::routes::Routes;
 use super::taps::Taps;
 use crate::config::LiveSettings;
@@ -31,6 +32,7 @@ pub(crate) struct NodeCondition {
     /// Other nodes of the hub may know only the [previous format](crate::leader::previous_format).
     pub(crate) old_nodes: Arc<AtomicBool>,
     pub(crate) lease: Arc<FactsLease>,
+    pub(crate) rounds: Arc<Rounds>,
 }
 
 impl NodeCondition {

@@ -14,6 +14,7 @@ mod partition;
 mod provisioning;
 mod recent_activity;
 mod resumes;
+mod rounds;
 mod routes;
 mod taps;
 
@@ -28,5 +29,6 @@ pub(crate) use lease::LEASE_TIME;
 pub(crate) use partition::PartitionContext;
 pub(super) use partition::unexpected_outcome;
 pub(super) use recent_activity::{FetchActivity, UnsavedActivity};
+pub(crate) use rounds::UsedShare;
 pub(super) use routes::Routes;
 pub(super) use taps::{Activity, Note, Tap, Telemetry};

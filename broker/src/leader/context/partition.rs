@@ -40,7 +40,8 @@ impl PartitionContext {
     ) -> Arc<Self> {
         let resumes = Resumes::new(awaits_sessions);
         let recent_activity = Arc::default();
-        Arc::new(Self { partition, store, facts, budget: Arc::default(), recent_activity, resumes })
+        let budget = Budget::new(facts.condition.rounds.clone());
+        Arc::new(Self { partition, store, facts, budget, recent_activity, resumes })
     }
 
     /// The context for one query, which reads `store`, and gets the recent activity from the leader.

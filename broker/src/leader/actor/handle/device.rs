@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use actix::Addr;
 use actix::dev::SendError;
@@ -16,9 +17,13 @@ use crate::leader::actor::device_actor::{Call, Ctx, DeviceActor, Run, SessionCal
 use crate::leader::actor::reply::{D2cReply, Reply};
 use crate::leader::actor::sessions::SessionKey;
 use crate::leader::context::{
-    CHANGE_BYTES, DiskShares, PartitionContext, WrittenBytes, counted_bytes,
+    CHANGE_BYTES, DiskShares, PartitionContext, UsedShare, WrittenBytes, counted_bytes,
 };
 use crate::links::SessionPort;
+
+/// An HTTPS request waits for the next round this often and this long, 5 s in total.
+const ROUND_PAUSES: u32 = 250;
+const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
 /// The entry of an active device in the directory.
 pub(crate) struct Slot {
@@ -26,6 +31,7 @@ pub(crate) struct Slot {
     context: Arc<PartitionContext>,
     /// The bytes that this device has written while disk space is scarce.
     written: WrittenBytes,
+    used_share: UsedShare,
     /// A gateway has opened a session of the device or one of its modules.
     has_gateway: AtomicBool,
     /// Time when the handle was last given out, in seconds on the node's monotonic clock.
@@ -38,6 +44,7 @@ impl Slot {
             addr,
             context: context.clone(),
             written: WrittenBytes::default(),
+            used_share: UsedShare::default(),
             has_gateway: AtomicBool::new(false),
             used: AtomicU64::new(0),
         })
@@ -83,7 +90,8 @@ impl DeviceHandle {
     }
 
     /// Puts a request of a session into the mailbox without waiting. Returns `Busy` if the mailbox is full, the partition has too
-    /// much unfinished telemetry, the device has used up its share of the disk, or this node may not know the newest routes.
+    /// much unfinished telemetry, the device has used up its share of the disk or of the round, or this node may not know
+    /// the newest routes.
     pub(super) fn send_request(
         &self,
         session: SessionKey,
@@ -99,7 +107,8 @@ impl DeviceHandle {
             SessionRequest::SendD2c(batch) => {
                 self.check_disk_share()?;
                 let bytes = counted_bytes(&batch.messages);
-                (bytes, Some(budget.admit(bytes).ok_or(HubError::Busy)?))
+                let admission = self.has_turn().then(|| budget.admit(bytes)).flatten();
+                (bytes, Some(admission.ok_or(HubError::Busy)?))
             }
             SessionRequest::PatchReported { patch, .. } => {
                 self.slot.written.check(self.slot.shares())?;
@@ -115,7 +124,7 @@ impl DeviceHandle {
         };
         let call = SessionCall { session, port, number, request, admission };
         self.slot.addr.try_send(Call::FromSession(call)).map_err(to_error)?;
-        self.slot.written.add(bytes, self.slot.shares());
+        self.count_accepted(bytes);
         Ok(())
     }
 
@@ -124,6 +133,44 @@ impl DeviceHandle {
     fn check_disk_share(&self) -> Result<(), HubError> {
         self.slot.shares().check_telemetry()?;
         self.slot.written.check(self.slot.shares())
+    }
+
+    /// Whether the device may send telemetry now, or must wait for the next round.
+    fn has_turn(&self) -> bool {
+        let context = self.context();
+        let rounds = &context.facts().condition.rounds;
+        if rounds.has_share(&self.slot.used_share) {
+            return true;
+        }
+        let is_store_behind = context.store().is_behind();
+        // A partition that cannot commit must not stop the others.
+        rounds.begin_next(Instant::now(), is_store_behind)
+            || (!is_store_behind && context.budget().is_unused())
+    }
+
+    async fn wait_for_turn(&self) -> Result<(), HubError> {
+        let partition = self.context().partition();
+        for _ in 0..ROUND_PAUSES {
+            if self.has_turn() {
+                return Ok(());
+            }
+            if !partition.has_lead() {
+                return Err(partition.no_leader());
+            }
+            tokio::time::sleep(ROUND_PAUSE).await;
+        }
+        Err(HubError::Busy)
+    }
+
+    /// Lets the next batch pass without waiting for a round.
+    pub(super) fn grant_turn(&self) {
+        self.slot.used_share.clear();
+    }
+
+    /// Counts accepted bytes against the device's shares of the disk and of the round.
+    fn count_accepted(&self, bytes: usize) {
+        self.slot.written.add(bytes, self.slot.shares());
+        self.context().facts().condition.rounds.count(&self.slot.used_share, bytes);
     }
 
     /// Returns `Busy` if the device has written far more than its share of a nearly full disk.
@@ -151,7 +198,7 @@ impl DeviceHandle {
 
     /// Stores the messages of one HTTPS request, whose credentials are already verified. Returns when they are durable.
     /// Returns `Busy` if the partition has too much unfinished telemetry, or the device has used up its share of the
-    /// disk.
+    /// disk, or has waited too long for a round.
     pub(crate) async fn store_d2c(
         &self,
         module: Option<ModuleId>,
@@ -159,9 +206,10 @@ impl DeviceHandle {
         messages: Vec<D2cMessage>,
     ) -> D2cReply {
         self.check_disk_share()?;
+        self.wait_for_turn().await?;
         let bytes = counted_bytes(&messages);
         let admission = self.context().budget().admit(bytes).ok_or(HubError::Busy)?;
-        self.slot.written.add(bytes, self.slot.shares());
+        self.count_accepted(bytes);
         self.ask(move |actor, reply, ctx| {
             actor.store_d2c(module, (auth, None), &messages, Some(admission), reply, ctx);
         })

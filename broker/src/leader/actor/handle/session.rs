@@ -273,6 +273,10 @@ impl Sender {
         let partition = self.handle.context().partition();
         let has_ended = matches!(waiting.back(), Some(Waiting::Control(last)) if last.end);
         while let Some(item) = waiting.pop_front() {
+            // The last messages of a session would not get enough rounds before its end.
+            if has_ended {
+                self.handle.grant_turn();
+            }
             match item {
                 Waiting::Control(control) => {
                     if let Some(control) = self.send_control(control) {

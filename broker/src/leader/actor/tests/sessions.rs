@@ -4,6 +4,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::c2d::Settlement;
 use ironhub_domain::device::{FilterKind, StoredSession, Subscription};
 use ironhub_domain::event::{AuthMethod, AuthScope, AuthType, D2cMessage};
+use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use crate::hub::test_hub::*;
 use ironhub_api::session::{CloseReason, SessionStart};
@@ -229,5 +230,38 @@ fn a_single_node_frees_telemetry_before_it_is_stored() {
         assert!(stored.try_recv().is_err());
         disks.set_stalled(false);
         assert_eq!(stored.await.unwrap(), Ok(()));
+    });
+}
+
+#[test]
+fn a_congested_node_lets_only_busy_devices_wait() {
+    run(|| async {
+        let disks = Disks::new();
+        let hub = TestHub::start(&disks, Default::default()).await;
+        hub.create("d").await;
+        hub.create("quiet").await;
+        let busy = hub.connect(device()).await;
+        let quiet = hub
+            .connect(&IdentityId { device: DeviceId::new("quiet").unwrap(), module: None })
+            .await;
+        let large = || vec![D2cMessage { body: vec![1; 200_000].into(), ..D2cMessage::default() }];
+        disks.set_stalled(true);
+        let congestion = hub.state.context(&device().device).budget().admit(16 << 20).unwrap();
+        // A round ends after a second, so a slow test may see a few. The mailbox has room for more.
+        let mut stored: Vec<_> =
+            (0..8).map_while(|_| busy.session.send_d2c(large()).ok()).collect();
+        assert!((1..8).contains(&stored.len()), "{} batches", stored.len());
+        stored.extend((0..8).map(|_| quiet.session.send_d2c(vec![D2cMessage::default()]).unwrap()));
+        disks.set_stalled(false);
+        for stored in stored {
+            assert_eq!(stored.await.unwrap(), Ok(()));
+        }
+
+        let auth = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
+        let posts = (0..12).map(|_| hub.router.send_d2c(device(), auth, large()));
+        let results = futures_util::future::join_all(posts).await;
+        assert!(results.contains(&Ok(())), "requests wait for the next round");
+        assert!(results.contains(&Err(HubError::Busy)), "but not forever");
+        drop(congestion);
     });
 }
