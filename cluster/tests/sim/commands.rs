@@ -170,28 +170,23 @@ fn groups_take_turns_when_their_commands_exceed_one_write() {
     let groups: Vec<_> = (1..=8).map(GroupId).collect();
     let machines = groups.iter().map(|group| (*group, Machine::<1, 1>)).collect();
     let config = EngineConfig::new(NodeId(1), Some(vec![NodeId(1)]));
-    let mut engine: Engine<_, GroupId, ()> =
+    let mut engine: Engine<_, (), ()> =
         Engine::open(config, log.clone(), Arc::new(MemoryStore::new()), machines).unwrap();
     let command = Bytes::from(vec![1; 3 << 20]);
-    // Each group sends its next command as soon as it has an answer.
-    let mut idle = groups.clone();
-    let mut answered = Vec::new();
-    while answered.len() < 3 * groups.len() {
-        for group in idle.drain(..) {
-            engine.propose(group, command.clone(), None, group);
+    let mut written = Vec::new();
+    // A write is full with three commands, but every group gets a new one during each write.
+    for _ in 0..12 {
+        let Some(request) = engine.poll().unwrap().write else { continue };
+        for group in &groups {
+            engine.propose(*group, command.clone(), None, ());
         }
-        let out = engine.poll().unwrap();
-        if let Some(request) = out.write {
-            let applied = engine.poll().unwrap().completions;
-            idle.extend(applied.iter().map(|(group, _)| *group));
-            answered.extend(applied.iter().filter(|it| it.1.is_ok()).map(|it| it.0));
-            log.write(&request.write).unwrap();
-            engine.on_persisted(request.token);
-        }
-        idle.extend(out.completions.iter().map(|(group, _)| *group));
-        answered.extend(out.completions.iter().filter(|it| it.1.is_ok()).map(|it| it.0));
+        engine.poll().unwrap();
+        let has_command = |write: &GroupWrite| write.entries.iter().any(|it| it.data.len() > 1000);
+        written.extend(request.write.groups.iter().filter(|it| has_command(&it.1)).map(|it| it.0));
+        log.write(&request.write).unwrap();
+        engine.on_persisted(request.token);
     }
     for group in groups {
-        assert!(answered.iter().filter(|it| **it == group).count() >= 2, "{answered:?}");
+        assert!(written.contains(&group), "{written:?}");
     }
 }
