@@ -1,7 +1,9 @@
 """A webhook decides about devices, and devices move between this hub and a linked one."""
 
 import json
+import socket
 import threading
+from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -132,6 +134,18 @@ def test_revocation_and_disabling_do_not_wait_for_the_webhook(hub, allocator, tm
     allocator.before_response = intervene
     assert device.try_to_register().json["status"] == "disabled"
     assert statuses == [200]
+
+
+@pytest.mark.one_node("each node has a limit of its own")
+def test_webhook_that_hangs_does_not_block_another_one(hub, allocator):
+    allocator.response = 200, {"iotHubHostName": OWN}
+    device = Enrollment(hub, group=True, **allocator.fields).device()
+    with ThreadPoolExecutor(129) as pool, socket.create_server((OWN, 0), backlog=256) as silent:
+        webhook = {"webhookUrl": f"http://{OWN}:{silent.getsockname()[1]}/", "apiVersion": "2021-10-01"}
+        group = Enrollment(hub, group=True, allocationPolicy="custom", customAllocationDefinition=webhook)
+        answered, _ = wait([pool.submit(group.device().try_to_register) for _ in range(129)], return_when=FIRST_COMPLETED)
+        assert [request.result().status for request in answered] == [429]
+        device.register()
 
 
 @pytest.mark.parametrize("outwards", [True, False])

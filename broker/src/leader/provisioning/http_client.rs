@@ -1,5 +1,6 @@
 //! Sends requests to allocation webhooks and linked hubs. Each request has its own connection.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -11,7 +12,8 @@ use hyper::http::request::Builder;
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use ironhub_domain::provisioning::{Refusal, RefusalCause};
-use tokio::sync::{OnceCell, Semaphore};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use crate::client::tls::{Connector, Stream};
@@ -21,17 +23,31 @@ use crate::outbound::Outbound;
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Requests of a node at the same time. Each one needs a socket, and memory for its response.
-const REQUESTS_MAX: usize = 128;
+const REQUESTS_MAX: usize = 256;
 
 pub(super) struct HttpClient {
     outbound: Outbound,
     tls: OnceCell<Connector>,
-    permits: Semaphore,
+    /// The host and port of each running request.
+    running: Mutex<Vec<Weak<str>>>,
 }
 
 impl HttpClient {
     pub(super) fn new(outbound: Outbound) -> Self {
-        Self { outbound, tls: OnceCell::new(), permits: Semaphore::new(REQUESTS_MAX) }
+        Self { outbound, tls: OnceCell::new(), running: Mutex::default() }
+    }
+
+    /// Counts a request until the result is dropped. A host gets at most as many places as remain free, so that slow
+    /// hosts leave room for the others.
+    fn try_acquire(&self, host: &str) -> Option<Arc<str>> {
+        let mut running = self.running.lock();
+        running.retain(|request| request.strong_count() > 0);
+        let own = running.iter().filter_map(Weak::upgrade).filter(|it| **it == *host).count();
+        (own < REQUESTS_MAX - running.len()).then(|| {
+            let permit = Arc::from(host);
+            running.push(Arc::downgrade(&permit));
+            permit
+        })
     }
 
     /// Sends JSON or an empty body to the URL of `request`. Returns the response, unless it means that the server may
@@ -43,9 +59,10 @@ impl HttpClient {
         body: String,
         response_bytes_max: usize,
     ) -> Result<(StatusCode, Bytes), Refusal> {
-        let _permit = self.permits.try_acquire().map_err(|_| {
-            let why = format!("{REQUESTS_MAX} requests to webhooks and linked hubs are running");
-            RefusalCause::Throttled.because(why)
+        let host = request.uri_ref().and_then(Uri::authority).map_or("", |it| it.as_str());
+        let _permit = self.try_acquire(host).ok_or_else(|| {
+            RefusalCause::Throttled
+                .because(format!("{server}: too many requests wait for a response"))
         })?;
         let why = match timeout(TIME_LIMIT, self.exchange(request, body, response_bytes_max)).await
         {
@@ -94,5 +111,20 @@ impl HttpClient {
         let create = || async { Connector::new(self.outbound.trust(), &[b"http/1.1"]) };
         let tls = self.tls.get_or_try_init(create).await?;
         Ok(Box::new(tls.handshake(stream, host.trim_matches(['[', ']'])).await?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_hosts_leave_room_for_others_within_the_limit() {
+        let client = HttpClient::new(Outbound::default());
+        let fill = |host| std::iter::from_fn(|| client.try_acquire(host)).collect::<Vec<_>>();
+        let permits = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"].map(fill);
+        assert_eq!(permits.each_ref().map(Vec::len), [128, 64, 32, 16, 8, 4, 2, 1, 1, 0]);
+        drop(permits);
+        assert_eq!(fill("j").len(), 128);
     }
 }
