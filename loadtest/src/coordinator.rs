@@ -60,6 +60,7 @@ struct Coordinator<'a> {
     merger: Merger<'a>,
     /// The commands, each with its process after it has started.
     commands: Vec<(&'a Command, Option<Child>)>,
+    failure: Option<String>,
 }
 
 pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow::Result<Run> {
@@ -95,7 +96,8 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
     let shares = job.shares;
     let merger = Merger::new(plan, shares);
     let commands = commands.iter().map(|command| (command, None)).collect();
-    let mut coordinator = Coordinator { plan, shares, control, events, merger, commands };
+    let mut coordinator =
+        Coordinator { plan, shares, control, events, merger, commands, failure: None };
     tokio::select! {
         result = coordinator.wait_until_ready() => result?,
         _ = tokio::signal::ctrl_c() => bail!("interrupted while connecting"),
@@ -118,6 +120,7 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
         warmup_seconds: plan.warmup,
         measured_seconds: end.saturating_sub(plan.warmup),
         interrupted,
+        failure: coordinator.failure,
         sweep: None,
         loads,
         generator,
@@ -129,26 +132,22 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
 }
 
 impl Coordinator<'_> {
-    async fn receive(&mut self) -> anyhow::Result<Event> {
-        match self.events.recv().await {
-            Some(Event::Failed(error)) => bail!(error),
-            event => event.context("the generator has ended early"),
-        }
-    }
-
     async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
         let spinner = ProgressBar::new_spinner().with_message("connecting");
         spinner.enable_steady_tick(SAMPLE_INTERVAL);
         for _ in 0..self.shares {
-            let Event::Ready(loads) = self.receive().await? else { bail!("unexpected event") };
-            self.merger.add_connections(loads);
+            match self.events.recv().await.context("the generator has ended early")? {
+                Event::Ready(loads) => self.merger.add_connections(loads),
+                Event::Failed(error) => bail!(error),
+                Event::Sample(_) | Event::Idle | Event::Done => bail!("unexpected event"),
+            }
         }
         spinner.finish_and_clear();
         self.merger.check_connections()
     }
 
     /// Collects samples until all threads have ended. Returns the second at which the measurement ended, and whether the
-    /// user has interrupted it.
+    /// user or a failure has interrupted it.
     async fn follow(
         &mut self,
         epoch: Instant,
@@ -165,7 +164,7 @@ impl Coordinator<'_> {
         let mut done = 0;
         while done < self.shares {
             tokio::select! {
-                event = self.receive() => match event? {
+                event = self.events.recv() => match event.context("the generator has ended early")? {
                     Event::Sample(sample) => match self.merger.add(sample) {
                         Some(line) if bar.is_hidden() => eprintln!("{line}"),
                         Some(line) => bar.println(line),
@@ -176,7 +175,15 @@ impl Coordinator<'_> {
                         last_second = epoch.elapsed().as_secs() as u32;
                     }
                     Event::Done => done += 1,
-                    Event::Ready(_) | Event::Failed(_) => bail!("unexpected event"),
+                    Event::Failed(error) => {
+                        self.failure = Some(error);
+                        is_interrupted = true;
+                        self.merger.discard_incomplete_seconds();
+                        end = end.min(self.merger.seconds());
+                        self.control.send_replace(Phase::Stop);
+                        break;
+                    }
+                    Event::Ready(_) => bail!("unexpected event"),
                 },
                 _ = ticks.tick() => bar.set_position(epoch.elapsed().as_millis() as u64),
                 _ = &mut interrupt, if !is_interrupted => {

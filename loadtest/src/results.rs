@@ -25,7 +25,10 @@ pub struct Run {
     pub hosts: String,
     pub warmup_seconds: u32,
     pub measured_seconds: u32,
+    /// The run ended early, by Ctrl-C or by a failure.
     pub interrupted: bool,
+    /// The error of an agent or a thread of the generator.
+    pub failure: Option<String>,
     /// The key and the value of `--sweep`.
     pub sweep: Option<(String, String)>,
     pub loads: Vec<LoadResult>,
@@ -100,6 +103,9 @@ pub struct HubUsage {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct HubPoint {
     pub second: i64,
+    /// A node did not answer at the start or the end of this second, so the values are not those of the whole hub.
+    #[serde(default)]
+    pub is_partial: bool,
     pub cores: f64,
     pub rss_bytes: u64,
     /// Only with `--pid`.
@@ -198,7 +204,8 @@ impl Run {
     }
 
     pub fn is_success(&self) -> bool {
-        self.loads.iter().all(|load| load.errors.total() == 0)
+        self.failure.is_none()
+            && self.loads.iter().all(|load| load.errors.total() == 0)
             && self.commands.iter().all(|command| !command.failed)
     }
 
@@ -221,6 +228,11 @@ impl Run {
         }
         if self.interrupted {
             warnings.push(format!("Interrupted after {} s.", self.measured_seconds));
+        }
+        if let Some(failure) = &self.failure {
+            warnings.push(format!(
+                "The generator failed, so the last operations are missing: {failure}"
+            ));
         }
         if self.hub.as_ref().is_some_and(|hub| !hub.is_complete) {
             warnings.push(

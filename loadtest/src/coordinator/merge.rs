@@ -70,6 +70,11 @@ impl<'a> Merger<'a> {
         self.times.len() as u32
     }
 
+    /// Call this after a thread has failed. The others have continued with only a part of the load.
+    pub fn discard_incomplete_seconds(&mut self) {
+        self.pending.clear();
+    }
+
     /// Returns a line of progress if the sample completes a second.
     pub fn add(&mut self, sample: Sample) -> Option<String> {
         let second = sample.second;

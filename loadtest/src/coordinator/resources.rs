@@ -113,9 +113,11 @@ pub fn summarize(readings: &Readings, run: &Run, is_from_metrics: bool) -> Optio
     let mut timeline = Vec::new();
     let mut is_complete = true;
     let seconds = 1 - i64::from(run.warmup_seconds)..=run.measured_seconds.into();
-    for (second, current) in seconds.zip(&readings[1..]) {
-        let mut point = HubPoint { second, ..HubPoint::default() };
-        for (now, last) in current.iter().zip(&mut last) {
+    for (second, ends) in seconds.zip(readings.windows(2)) {
+        // A local process without a reading has ended, and really uses nothing.
+        let is_partial = is_from_metrics && ends.iter().flatten().any(Option::is_none);
+        let mut point = HubPoint { second, is_partial, ..HubPoint::default() };
+        for (now, last) in ends[1].iter().zip(&mut last) {
             is_complete &= now.is_some();
             let Some(now) = now else { continue };
             let before = last.replace(*now).unwrap_or(*now);
@@ -151,7 +153,8 @@ fn smooth(timeline: &[HubPoint]) -> Vec<HubPoint> {
     let points = timeline.iter().enumerate().map(|(at, point)| {
         let end = timeline.len().min(at + METRICS_SMOOTHING_SECONDS + 1);
         let near = &timeline[at.saturating_sub(METRICS_SMOOTHING_SECONDS)..end];
-        let cores = near.iter().map(|point| point.cores).sum::<f64>() / near.len() as f64;
+        let near = near.iter().filter(|other| other.is_partial == point.is_partial);
+        let cores = near.clone().map(|point| point.cores).sum::<f64>() / near.count() as f64;
         HubPoint { cores, ..point.clone() }
     });
     points.collect()

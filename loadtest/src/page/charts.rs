@@ -99,8 +99,10 @@ pub fn resource_charts(runs: &[Run]) -> Vec<Chart> {
     for (number, run) in runs.iter().enumerate() {
         let label = if runs.len() == 1 { "broker" } else { &run.name };
         let timeline = run.hub.as_ref().map_or(&[][..], |hub| &hub.timeline);
+        let first = timeline.iter().find(|it| !it.is_partial);
         for (chart, (_, value)) in charts.iter_mut().zip(values) {
-            let points = timeline.iter().map(|it| (it.second as f64, value(it, &timeline[0])));
+            let read = |point: &HubPoint| value(point, first?).filter(|_| !point.is_partial);
+            let points = timeline.iter().map(|it| (it.second as f64, read(it)));
             let points: Points = points.collect();
             if points.iter().any(|(_, value)| value.is_some()) {
                 chart.lines.push(solid(label, color(number), points));

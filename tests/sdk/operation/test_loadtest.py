@@ -53,11 +53,11 @@ def scenario_file(tmp_path, loads, commands=()):
 
 @contextmanager
 def running_agent(hub, threads):
-    """Yields the address of an agent."""
+    """Yields the address and the process id of an agent."""
     command = [PROGRAM, "agent", "--listen", "127.0.0.1:0", "--threads", str(threads), *access(hub, "agents-")]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={"IRONHUB_LOADTEST_SECRET": SECRET}) as process:
         try:
-            yield process.stdout.readline().split()[-1]
+            yield process.stdout.readline().split()[-1], process.pid
         finally:
             process.kill()
 
@@ -111,7 +111,7 @@ def test_agents_share_the_load_and_refuse_strangers(hub, tmp_path):
                          [{"at": 0, "run": f"echo once >> {marker}"}])
     before = counters(hub)
     with ExitStack() as stack:
-        agents = ",".join(stack.enter_context(running_agent(hub, threads)) for threads in (1, 2))
+        agents = ",".join(stack.enter_context(running_agent(hub, threads))[0] for threads in (1, 2))
         arguments = ["run", file, "--agents", agents, "--create", "--duration", 1, "--timeout", 60]
         refused = loadtest(*arguments, secret="x" * 32)
         assert refused.returncode == 1 and "IRONHUB_LOADTEST_SECRET is the same" in refused.stderr, refused.stderr
@@ -123,6 +123,14 @@ def test_agents_share_the_load_and_refuse_strangers(hub, tmp_path):
     assert marker.read_text() == "once\n"
 
 
+def test_a_lost_agent_ends_the_run_and_keeps_its_results(hub, tmp_path):
+    with running_agent(hub, 1) as (kept, _), running_agent(hub, 2) as (lost, pid):
+        file = scenario_file(tmp_path, [{"scenario": "telemetry", "devices": 3, "rate": 30}], [{"at": 3, "run": f"kill -9 {pid}"}])
+        (run,) = measure("run", file, "--agents", f"{kept},{lost}", "--create", "--duration", 300, status=1)["runs"]
+    assert run["interrupted"] and lost in run["failure"], run["failure"]
+    assert run["loads"][0]["succeeded"] > 0 and len(run["loads"][0]["timeline"]) == run["measured_seconds"] < 300
+
+
 @pytest.mark.one_node("stopping all nodes would move the leaders")
 def test_a_hub_that_hangs_does_not_reduce_the_load(hub, tmp_path):
     pids = [node.process.pid for node in hub.nodes]
@@ -130,10 +138,12 @@ def test_a_hub_that_hangs_does_not_reduce_the_load(hub, tmp_path):
              for protocol in ("mqtt", "amqp", "https")]
     file = scenario_file(tmp_path, loads, [{"at": 0, "run": f"kill -STOP {' '.join(map(str, pids))}"}])
     try:
-        (run,) = measure("run", file, *access(hub, "hang-"), "--create", "--duration", 3, "--timeout", 1, status=1)["runs"]
+        (run,) = measure("run", file, *access(hub, "hang-"), "--create", "--duration", 3, "--timeout", 1,
+                         "--metrics", hub.nodes[0].address, status=1)["runs"]
     finally:
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
+    assert run["hub"]["timeline"][-1]["is_partial"]
     for load in run["loads"]:
         assert load["succeeded"] + load["failed"] + load["unanswered"] + load["unsent"] == 60, load
         assert load["unanswered"] > 0 and load["unsent"] > 0, load
