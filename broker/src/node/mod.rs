@@ -25,6 +25,7 @@ mod monitor;
 mod network;
 mod placement;
 mod previous_format;
+mod reclaim;
 mod recover;
 mod runner;
 mod secrets;

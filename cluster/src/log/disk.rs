@@ -10,17 +10,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
-
-use parking_lot::Mutex;
 
 /// Name of the file whose lock keeps a second process out.
 const LOCK_NAME: &str = "LOCK";
 /// Zeros written at once where the file system cannot preallocate.
 const ZERO_CHUNK_BYTES: usize = 1 << 20;
-/// Pause between the releases of two deleted files, in which the disk catches up with other work.
-const RELEASE_PAUSE: Duration = Duration::from_millis(50);
 
 /// One open file. All offsets are bytes from the start.
 pub trait DiskFile: Send + Sync + 'static {
@@ -77,8 +71,6 @@ pub struct FileDisk {
     path: PathBuf,
     directory: File,
     _lock: File,
-    /// The thread that closes the file that was deleted last. It first waits for the thread before it.
-    releasing: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl FileDisk {
@@ -109,21 +101,7 @@ impl FileDisk {
             Err(TryLockError::Error(error)) => return Err(error),
         }
         let directory = File::open(&path)?;
-        Ok(FileDisk { path, directory, _lock: lock, releasing: Mutex::default() })
-    }
-
-    /// Closes a deleted file on another thread. The file system frees its blocks then, which takes up to 100 ms for a segment.
-    fn release(&self, file: File) {
-        let mut releasing = self.releasing.lock();
-        let earlier = releasing.take().filter(|thread| !thread.is_finished());
-        let close = move || {
-            if earlier.is_some_and(|thread| thread.join().is_ok()) {
-                thread::sleep(RELEASE_PAUSE);
-            }
-            drop(file);
-        };
-        // Without a thread, the file is closed here.
-        *releasing = thread::Builder::new().name("log-release".into()).spawn(close).ok();
+        Ok(FileDisk { path, directory, _lock: lock })
     }
 }
 
@@ -134,13 +112,7 @@ impl Disk for FileDisk {
             .write(true)
             .create_new(true)
             .open(self.path.join(name))?;
-        preallocate(&file, bytes).or_else(|error| match self.releasing.lock().take() {
-            Some(thread) if is_full(&error) => {
-                let _ = thread.join();
-                preallocate(&file, bytes)
-            }
-            _ => Err(error),
-        })?;
+        preallocate(&file, bytes)?;
         Ok(Arc::new(RealFile(file)))
     }
 
@@ -161,13 +133,7 @@ impl Disk for FileDisk {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        let path = self.path.join(name);
-        let file = File::open(&path);
-        std::fs::remove_file(path)?;
-        if let Ok(file) = file {
-            self.release(file);
-        }
-        Ok(())
+        std::fs::remove_file(self.path.join(name))
     }
 
     fn sync_dir(&self) -> io::Result<()> {
