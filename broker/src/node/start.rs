@@ -29,7 +29,7 @@ use super::links::Links;
 use super::membership::Membership;
 use super::runner::Runner;
 use super::shared_files::SharedFiles;
-use super::{backup, comparison, files, leader_log, reclaim, secrets, status, storage, tasks};
+use super::{backup, comparison, files, leader_log, secrets, status, storage, tasks};
 use crate::config::{ClusterConfig, Config, Leaders, ListenAddr, connection_files};
 use crate::frontends::Listeners;
 use crate::hub::Environment;
@@ -168,7 +168,6 @@ pub(super) async fn start(
     let _ = admin.cluster.set(cluster.clone());
 
     start_guard(&config, &cluster, node.clone(), prometheus.clone());
-    reclaim::start(&config, Arc::downgrade(&cluster)).context("starting a thread")?;
     actix_rt::spawn(super::monitor::run(cluster.clone(), prometheus));
     actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender));
     actix_rt::spawn(tasks::announce(cluster.clone(), place.clone(), admin.may_be_ready.clone()));
