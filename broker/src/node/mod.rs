@@ -116,7 +116,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     let is_reachable = config.cluster.advertise.is_some();
     let mut signal = std::pin::pin!(shutdown::wait_for_signal());
     let started = tokio::select! {
-        started = start::start(config, listeners, prometheus, &admin) => started?,
+        started = start::start(config.clone(), listeners, prometheus, &admin) => started?,
         signal = &mut signal => {
             signal.context("waiting for signals")?;
             return Ok(());
@@ -146,6 +146,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         }
         reason = node.wait_for_failure() => Some(reason.to_string()),
         reason = files.wait_for_failure() => Some(reason),
+        reason = reclaim::run(&config) => Some(reason),
         ended = serving => return ended,
         error = outdated => Some(error.to_string()),
     };

@@ -9,9 +9,11 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::Weak;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
+
+use ironhub_cluster::log::disk::is_full;
+use tokio::sync::oneshot;
 
 use crate::config::Config;
 use crate::hub::guard;
@@ -28,19 +30,33 @@ const BACKLOG_MAX: usize = 16;
 /// No file is kept open unless this much space is free above the level at which the guard begins to limit writes.
 const SPARE_BYTES_MIN: u64 = 512 << 20;
 
-/// Starts the thread. It ends after `owner` was dropped.
-pub(super) fn start<T: Send + Sync + 'static>(config: &Config, owner: Weak<T>) -> io::Result<()> {
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    /// Fatal to the node, because the kernel may not report the same error to the log or the state store.
+    #[error("fsync of {0}: {1}")]
+    Sync(PathBuf, io::Error),
+    #[error(transparent)]
+    Other(#[from] io::Error),
+}
+
+/// Runs the thread until the future is dropped. Returns only if the node must stop, with the reason.
+pub(super) async fn run(config: &Config) -> String {
     let slowdown = guard::disk_levels(config).slowdown;
     let mut directories = [("log", "log"), ("state", "sst")]
         .map(|(name, extension)| Directory::new(config.data_dir.join(name), extension));
-    let run = move || {
-        while owner.strong_count() > 0 {
+    let (sender, failure) = oneshot::channel();
+    let work = move || {
+        while !sender.is_closed() {
             for directory in &mut directories {
                 let free = guard::space(&directory.path).map_or(0, |space| space.free);
                 let spare = free.saturating_sub(slowdown);
-                if let Err(error) = directory.scan(spare).and_then(|()| directory.free_next()) {
-                    tracing::debug!(%error, "deleted files are freed at once");
-                    directory.close_all();
+                match directory.scan(spare).and_then(|()| directory.free_next()) {
+                    Ok(()) => {}
+                    Err(error @ Error::Sync(..)) => return drop(sender.send(error.to_string())),
+                    Err(Error::Other(error)) => {
+                        tracing::debug!(%error, "deleted files are freed at once");
+                        directory.close_all();
+                    }
                 }
             }
             if directories.iter().all(|directory| directory.deleted.is_empty()) {
@@ -48,7 +64,10 @@ pub(super) fn start<T: Send + Sync + 'static>(config: &Config, owner: Weak<T>) -
             }
         }
     };
-    thread::Builder::new().name("reclaim".into()).spawn(run).map(drop)
+    match thread::Builder::new().name("reclaim".into()).spawn(work) {
+        Ok(_) => failure.await.unwrap_or_else(|_| "the thread \"reclaim\" has panicked".into()),
+        Err(error) => format!("cannot start a thread: {error}"),
+    }
 }
 
 struct Directory {
@@ -71,7 +90,7 @@ impl Directory {
     }
 
     /// Finds the files that were deleted, and opens new ones.
-    fn scan(&mut self, spare_bytes: u64) -> io::Result<()> {
+    fn scan(&mut self, spare_bytes: u64) -> Result<(), Error> {
         if spare_bytes < SPARE_BYTES_MIN {
             self.close_all();
             return Ok(());
@@ -104,10 +123,16 @@ impl Directory {
     }
 
     /// Truncates one deleted file until it is empty, or the next scan is due.
-    fn free_next(&mut self) -> io::Result<()> {
+    fn free_next(&mut self) -> Result<(), Error> {
         let Some(file) = self.deleted.pop_front().filter(is_only_handle) else { return Ok(()) };
         // Otherwise a crash could bring back the name of a truncated file.
-        File::open(&self.path)?.sync_all()?;
+        File::open(&self.path)?.sync_all().map_err(|error| {
+            if is_full(&error) {
+                Error::Other(error)
+            } else {
+                Error::Sync(self.path.clone(), error)
+            }
+        })?;
         let next_scan = Instant::now() + SCAN_INTERVAL;
         for step in (0..file.metadata()?.len().div_ceil(STEP_BYTES)).rev() {
             let start = Instant::now();
@@ -179,6 +204,18 @@ mod tests {
         }
         assert_eq!(observers.map(|it| it.metadata().unwrap().len()), [0, BYTES, BYTES, BYTES]);
         fs::remove_dir_all(directory.path).unwrap();
+    }
+
+    #[test]
+    fn failed_sync_is_fatal() {
+        let mut directory = create_directory("reclaim-sync", [0]);
+        directory.scan(SPARE_BYTES_MIN).unwrap();
+        fs::remove_file(directory.path.join("0.sst")).unwrap();
+        directory.scan(SPARE_BYTES_MIN).unwrap();
+        fs::remove_dir(&directory.path).unwrap();
+        // Linux refuses to sync this device.
+        directory.path = "/dev/null".into();
+        assert!(matches!(directory.free_next(), Err(Error::Sync(..))));
     }
 
     #[test]
