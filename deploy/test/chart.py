@@ -17,8 +17,10 @@ CHART = HERE.parent / "helm" / "ironhub"
 KUBERNETES = ("1.32", "1.37")
 
 
-def helm(*arguments):
-    return subprocess.run(["helm", *map(str, arguments)], capture_output=True, text=True, timeout=60)
+def helm(command, *arguments):
+    """Later values replace the image of `image.yaml`."""
+    arguments = ["helm", command, "-f", HERE / "image.yaml", *arguments]
+    return subprocess.run(list(map(str, arguments)), capture_output=True, text=True, timeout=60)
 
 
 def render(*arguments, release="hub", namespace="iot", version=KUBERNETES[-1]):

@@ -13,11 +13,10 @@ import sys
 import tempfile
 import time
 
+import disasters
 from load import TRANSPORTS, Load, missing
 
 CHART = pathlib.Path(__file__).parent.parent / "helm" / "ironhub"
-# Waits for the pods, too. Otherwise Kubernetes may not start all nodes of a hub that is installed again immediately.
-UNINSTALL = ("uninstall", "hub", "--wait", "--cascade", "foreground")
 EXAMPLES = """\
 The cluster needs about 3 GB of memory, volumes, and the permission to delete pods and to drain nodes. This machine must
 reach the services of the cluster by their names, such as hub.default.svc.
@@ -59,10 +58,17 @@ class Cluster:
     def ironhub(self, *arguments, node=1):
         return self.kubectl("exec", f"hub-{node}", "-c", "ironhub", "--", "ironhub", *arguments, seconds=60)
 
-    def upgrade(self, *arguments, wait=True):
+    def all_values(self):
         repository, _, tag = self.image.rpartition(":")
-        self.helm("upgrade", "--install", "hub", CHART, *self.values, "--set", f"image.repository={repository},image.tag={tag}",
-                  *arguments, "--create-namespace", *(["--wait", "--timeout", "10m"] if wait else []))
+        return [*self.values, "--set", f"image.repository={repository},image.tag={tag}"]
+
+    def upgrade(self, *arguments, wait=True):
+        self.helm("upgrade", "--install", "hub", CHART, *self.all_values(), *arguments,
+                  *(["--wait", "--timeout", "10m"] if wait else []))
+
+    def uninstall(self, **options):
+        """Waits for the pods, too. Otherwise Kubernetes may not start all nodes of a hub that is installed again immediately."""
+        self.helm("uninstall", "hub", "--wait", "--cascade", "foreground", **options)
 
     def ready(self, seconds=300):
         """Waits until all nodes are ready, the cluster has no problem, and all replicas have the same data. Returns the
@@ -130,7 +136,7 @@ class Cluster:
         return [line for line in lines if " https: " not in line]
 
     def remove(self):
-        subprocess.run(["helm", "-n", self.options.namespace, *UNINSTALL], capture_output=True)
+        self.uninstall(check=False)
         self.kubectl("delete", "pvc,secret", "-l", "app.kubernetes.io/instance=hub")
 
 
@@ -309,6 +315,15 @@ def cut_network(seconds, everywhere=False):
     return step
 
 
+def reinstall(cluster):
+    cluster.uninstall()
+    cluster.upgrade("--set", "replicas=3")
+
+
+STEPS_WITHOUT_LOAD = {"uninstall and install again": reinstall, "disaster: two lost volumes": disasters.recover,
+                      "disaster: restore a backup": disasters.restore}
+
+
 def chosen_steps(options):
     """Returns the steps, each with the longest interruption of a device that is acceptable, in seconds."""
     steps = [("grow to three nodes", grow, 30), ("rolling upgrade", roll, 60), ("stuck upgrade", stuck_upgrade, 60),
@@ -360,6 +375,8 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         folder = pathlib.Path(folder)
         cluster = Cluster(options, folder)
+        cluster.kubectl("create", "namespace", options.namespace, check=False)
+        cluster.kubectl("label", "--overwrite", "namespace", options.namespace, "pod-security.kubernetes.io/enforce=restricted")
         cluster.remove()
         cluster.upgrade("--set", f"replicas={1 if 'grow to three nodes' in [name for name, *_ in steps] else 3}")
         cluster.check_memory()
@@ -386,12 +403,13 @@ def main():
         assert not lost, f"{len(lost)} of {len(load.acknowledged)} acknowledged messages are lost: {sorted(lost)[:5]}"
         print(f"{len(load.acknowledged)} acknowledged messages, none lost")
 
-        cluster.helm(*UNINSTALL)
-        cluster.upgrade("--set", "replicas=3")
-        cluster.ready()
-        cluster.ironhub("device", "show", "test-mqtt")
+        for name, step in STEPS_WITHOUT_LOAD.items():
+            if options.steps in name:
+                step(cluster)
+                cluster.ready()
+                cluster.ironhub("device", "show", "test-mqtt")
+                print(f"{name}: the hub has its devices", flush=True)
         cluster.remove()
-        print("uninstalled, installed again with all data, and deleted")
 
 
 if __name__ == "__main__":

@@ -99,7 +99,7 @@ def test_a_restore_fills_the_volume_of_the_first_node_before_any_node_starts():
         validate(document, KUBERNETES[-1])
         for pod in pods(document):
             check_restricted(pod)
-    assert [o["metadata"]["name"] for o in objects if o["kind"] in ("StatefulSet", "Job", "CronJob")] == ["hub-restore"]
+    assert [o["metadata"]["name"] for o in objects if o["kind"] in ("StatefulSet", "Job", "CronJob")] == ["hub-restore-1"]
     claim = only(objects, "PersistentVolumeClaim")
     template = only(render(*values), "StatefulSet")["spec"]["volumeClaimTemplates"][0]
     assert claim["metadata"]["name"] == f"{template['metadata']['name']}-hub-1"
@@ -240,14 +240,16 @@ def test_all_settings_of_the_nodes_are_accepted():
 
 def test_adapters_reach_their_port_if_they_are_enabled():
     for enabled in (False, True):
-        objects = render("--set", f"gateway.enabled={str(enabled).lower()}")
+        objects = render("--set", f"gateway.enabled={str(enabled).lower()},service.type=LoadBalancer")
         node = only(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
         allowed = only(objects, "NetworkPolicy")["spec"]["ingress"][0]["ports"]
-        service = next(one for one in objects if one["kind"] == "Service" and "clusterIP" not in one["spec"])
+        services = [(one["metadata"]["name"], one["spec"].get("type", "ClusterIP")) for one in objects
+                    if one["kind"] == "Service" and 7443 in [port["port"] for port in one["spec"]["ports"]]]
         assert ("0.0.0.0:7443" in [variable.get("value") for variable in node["env"]]) == enabled
         assert ({"name": "gateway", "containerPort": 7443} in node["ports"]) == enabled
         assert ({"port": "gateway"} in allowed) == enabled
-        assert ({"name": "gateway", "port": 7443, "targetPort": "gateway"} in service["spec"]["ports"]) == enabled
+        assert services == [("hub-gateway", "ClusterIP")] * enabled
+        assert ({"name": "IRONHUB_TLS_NAMES", "value": "hub.iot.svc,hub-gateway.iot.svc"} in node["env"]) == enabled
 
 
 def test_names_need_no_cluster_domain():
@@ -259,7 +261,18 @@ def test_notes_are_rendered():
         result = helm("install", "hub", CHART, "-f", values, "--dry-run=client")
         assert result.returncode == 0, result.stderr
         notes = result.stdout.split("NOTES:")[1]
-        assert "device create" in notes and "<no value>" not in notes
+        assert "device create" in notes and "ironhub console" in notes and "<no value>" not in notes
+
+
+def test_notes_of_a_restore_warn_of_a_new_secret():
+    values = "restore.enabled=true,backup.existingClaim=backups"
+    notes = helm("install", "hub", CHART, "--set", values, "--dry-run=client").stdout.split("NOTES:")[1]
+    assert "logs job/hub-restore-1" in notes and "HTTP 401" in notes and "patch secret hub-credentials" in notes
+
+
+def test_the_chart_has_no_default_image():
+    """A name without a registry would mean Docker's official library."""
+    assert yaml.safe_load((CHART / "values.yaml").read_text())["image"]["repository"] == ""
 
 
 @pytest.mark.parametrize("nodes, advice", [(1, "set `hostname`"), (3, "install it again")])

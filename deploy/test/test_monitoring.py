@@ -203,6 +203,21 @@ def test_alerts_fire_only_with_a_problem(name, lines, tmp_path):
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+def test_a_schedule_that_never_succeeds_raises_an_alert(tmp_path):
+    def case(job, values, fires):
+        series = [{"series": f'ironhub_backups_latest_timestamp_seconds{{job="{job}"}}', "values": values}]
+        check = {"expr": 'count(ALERTS{alertstate="firing"})', "eval_time": "49h",
+                 "exp_samples": [{"labels": "{}", "value": 1}] * fires}
+        return {"interval": "30m", "input_series": series, "promql_expr_test": [check]}
+
+    groups = only(render("--set", "monitoring.alerts=true,backup.schedule=@daily,backup.existingClaim=missing"), "PrometheusRule")["spec"]
+    (tmp_path / "rules.yaml").write_text(json.dumps(groups))
+    cases = [case(JOB, "0x100", True), case(JOB, "0x40 72000x60", False), case("without/schedule", "0x100", False)]
+    (tmp_path / "test.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "evaluation_interval": "30m", "tests": cases}))
+    result = subprocess.run(["promtool", "test", "rules", tmp_path / "test.yaml"], capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
 def with_target(series):
     """Adds the labels of a scrape target."""
     name, _, labels = series.rstrip("}").partition("{")

@@ -79,7 +79,7 @@ def test_the_settings_job_changes_the_hub(hub, tmp_path):
 def test_the_restore_job_reads_the_backup_of_the_cron_job(hub, tmp_path):
     values = ["--set", "backup.schedule=@daily,backup.existingClaim=backups"]
     backup = only(render(*values), "CronJob")["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]
-    restore = pod(render(*values, "--set", "restore.enabled=true"), "-restore")
+    restore = pod(render(*values, "--set", "restore.enabled=true"), "-restore-1")
     for container in (backup, restore):
         (tmp_path / container["name"]).mkdir()
         status, output = run(hub, tmp_path / container["name"], container)

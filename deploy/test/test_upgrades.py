@@ -13,9 +13,9 @@ MUTABLE = {"replicas", "ordinals", "template", "updateStrategy", "revisionHistor
            "persistentVolumeClaimRetentionPolicy"}
 
 
-def upgrade(existing, *arguments):
-    """Renders the check of an upgrade, without a cluster from which the chart could read the existing StatefulSet."""
-    check = '{{ include "ironhub.checkUpgrade" (list $ $.Values.global.existing) }}'
+def upgrade(existing, *arguments, check='"ironhub.checkUpgrade" (list $ $.Values.global.existing)'):
+    """Renders the check of an upgrade, without a cluster from which the chart could read the existing objects."""
+    check = "{{ include " + check + " }}"
     extra = [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "check"}, "data": {"check": check}}]
     return helm("template", "hub", CHART, "-n", "iot", "--set-json", f"global.existing={json.dumps(existing)}",
                 "--set-json", f"extraObjects={json.dumps(extra)}", *arguments)
@@ -51,3 +51,17 @@ def test_changes_that_need_a_decision_are_refused(existing, changed, expected):
         assert result.returncode != 0 and expected in " ".join(result.stderr.split()), result.stderr
     else:
         assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize("nodes, is_second_attempt, old", [
+    ([], False, None),
+    ([1, 2, 3], False, "data-hub-1 data-hub-2 data-hub-3"),
+    ([2, 3], False, "data-hub-2 data-hub-3"),
+    ([1], True, None),
+    ([1, 3], True, "data-hub-3"),
+])
+def test_a_restore_beside_old_volumes_is_refused(nodes, is_second_attempt, old):
+    check = f'"ironhub.checkOldVolumes" (list $ $.Values.global.existing {json.dumps(is_second_attempt)})'
+    result = upgrade([f"data-hub-{node}" for node in nodes], check=check)
+    assert (result.returncode != 0) == bool(old), result.stderr
+    assert not old or f"kubectl -n iot delete pvc {old}" in result.stderr, result.stderr

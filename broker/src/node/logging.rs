@@ -21,8 +21,9 @@ const VALUE_BYTES_MAX: usize = 4096;
 pub fn install() -> anyhow::Result<()> {
     let text = std::env::var("IRONHUB_LOG").ok().filter(|text| !text.is_empty());
     let text = text.unwrap_or_else(|| "info".to_owned());
-    let filter =
-        log_level::parse(&text).map_err(|error| anyhow::anyhow!("IRONHUB_LOG: {error}"))?;
+    let filter = log_level::check(&text)
+        .and_then(|()| log_level::parse(&text))
+        .map_err(|error| anyhow::anyhow!("IRONHUB_LOG: {error}"))?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)

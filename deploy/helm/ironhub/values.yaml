@@ -20,8 +20,8 @@ log:
   format: "json"
 
 image:
-  # Image of the hub, without a tag
-  repository: "ironhub"
+  # Image of the hub, without a tag. Required, unless the chart is that of a release
+  repository: ""
   # Tag of the image. Empty: the version of the hub that belongs to the chart
   tag: ""
   # Digest of the image, such as `sha256:…`; replaces the tag
@@ -100,7 +100,8 @@ service:
   proxyProtocol: []
 
 gateway:
-  # Accept adapters for devices with other protocols on port 7443; see the [gateway guide](../../../docs/GATEWAY.md)
+  # Accept adapters for devices with other protocols on port 7443 of the service `hub-gateway`, which is only reachable
+  # inside the cluster; see the [gateway guide](../../../docs/GATEWAY.md)
   enabled: false
 # Address on which the hub listens. Use `[::]` in clusters with IPv6
 listenAddress: "0.0.0.0"

@@ -73,3 +73,9 @@ until ironhub ca download --admin {{ $name }}-nodes.{{ .Release.Namespace }}.svc
 cp {{ .Values.tls.privateAuthority | ternary "/etc/ironhub/ca/ca.crt" "/etc/ssl/certs/ca-certificates.crt" }} /tmp/hub/ca.pem
 {{- end }}
 {{- end }}
+
+{{/* Commands for the operator that store the present key of the hub in the secret. */}}
+{{- define "ironhub.copyOwnerKey" -}}
+key=$(kubectl -n {{ .Release.Namespace }} exec {{ include "ironhub.name" . }}-1 -c ironhub -- ironhub policy show iothubowner | sed -n '1s/.*SharedAccessKey=//p')
+kubectl -n {{ .Release.Namespace }} patch secret {{ include "ironhub.credentials" . }} --patch "{\"stringData\": {\"owner-key\": \"$key\"}}"
+{{- end }}

@@ -14,16 +14,20 @@ not restart its first node. */}}
 - name: IRONHUB_ADVERTISE
   value: $(POD_NAME).{{ $name }}-nodes.{{ .Release.Namespace }}.svc
 - name: IRONHUB_JOIN
-  valueFrom: {configMapKeyRef: {name: {{ $name }}-nodes, key: join, optional: true}}
+  valueFrom: {configMapKeyRef: {name: {{ $name }}-nodes, key: join}}
 - name: IRONHUB_JOIN_TOKEN_FILE
   value: /etc/ironhub/credentials/join-token
 - name: IRONHUB_OWNER_KEY_FILE
   value: /etc/ironhub/credentials/owner-key
 - name: IRONHUB_HOSTNAME
   value: {{ include "ironhub.hostname" . | quote }}
-# Applications in the cluster connect to the service.
+# Applications in the cluster connect to the services.
+{{- $services := list (include "ironhub.serviceName" .) }}
+{{- if .Values.gateway.enabled }}
+{{- $services = append $services (printf "%s-gateway.%s.svc" $name .Release.Namespace) }}
+{{- end }}
 - name: IRONHUB_TLS_NAMES
-  value: {{ concat (list (include "ironhub.serviceName" .)) (eq .Values.tls.source "hub" | ternary .Values.tls.dnsNames list) | join "," | quote }}
+  value: {{ concat $services (eq .Values.tls.source "hub" | ternary .Values.tls.dnsNames list) | join "," | quote }}
 - name: IRONHUB_HUB_PARTITIONS
   value: {{ .Values.partitions | quote }}
 {{- range $name, $port := dict "MQTTS" "8883" "AMQPS" "5671" "HTTPS" "443" "ADMIN" "9600" "CLUSTER" "7400" }}

@@ -46,7 +46,9 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "ironhub.metadata" (list . "-restore" dict) | nindent 2 }}
+  {{- /* A job cannot be changed or started again, so each upgrade replaces it. */}}
+  {{- $labels := dict "app.kubernetes.io/component" "restore" }}
+  {{- include "ironhub.metadata" (list . (printf "-restore-%d" .Release.Revision) (dict "labels" $labels)) | nindent 2 }}
 spec:
   backoffLimit: 0
   template:
@@ -83,7 +85,7 @@ containers:
         folder=${IRONHUB_BACKUP_TARGET%%\?*}
         token=${IRONHUB_BACKUP_TARGET#"$folder"}
         IRONHUB_BACKUP_TARGET=${folder%/}/${BACKUP_FILE:-}$token
-        exec ironhub backup restore --data-dir /var/lib/ironhub/data
+        exec ironhub backup restore --data-dir /var/lib/ironhub/data{{ if include "ironhub.findRestoreJob" $root | fromJson }} --replace{{ end }}
     env: []
     resources:
       {{- toYaml $root.Values.resources | nindent 6 }}

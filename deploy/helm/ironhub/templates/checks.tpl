@@ -1,6 +1,9 @@
 {{/* Refuses values that contradict each other, or that an existing installation cannot take over. */}}
 {{- define "ironhub.check" -}}
 {{- with .Values -}}
+{{- if not .image.repository -}}
+{{- fail "image.repository: required, because no image is published yet; build one with `docker build`, and push it to your registry" -}}
+{{- end -}}
 {{- if and (not .persistence.enabled) (gt (int .replicas) 1) -}}
 {{- fail "persistence.enabled: must be true with replicas: 3, because a restarted node would lose its data" -}}
 {{- end -}}
@@ -22,9 +25,18 @@
 {{- if and .restore.enabled (lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "ironhub.name" $)) -}}
 {{- fail "restore.enabled: this hub exists; uninstall it and delete its volumes first, or restore into another release" -}}
 {{- end -}}
-{{- $restore := lookup "batch/v1" "Job" $.Release.Namespace (printf "%s-restore" (include "ironhub.name" $)) -}}
+{{- $restore := include "ironhub.findRestoreJob" $ | fromJson -}}
 {{- if and $restore (not .restore.enabled) (not ($restore.status).succeeded) -}}
-{{- fail "restore.enabled: the restore job has not succeeded, so the nodes would create an empty hub; read its log, or delete the job" -}}
+{{- fail (printf "restore.enabled: the job %s has not succeeded, so the nodes would create an empty hub; read its log, and upgrade with restore.enabled=true for another attempt" $restore.metadata.name) -}}
+{{- end -}}
+{{- if .restore.enabled -}}
+{{- $claims := list -}}
+{{- range $node := list 1 2 3 -}}
+{{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "ironhub.name" $) $node) -}}
+{{- $claims = append $claims .metadata.name -}}
+{{- end -}}
+{{- end -}}
+{{- include "ironhub.checkOldVolumes" (list $ $claims $restore) -}}
 {{- end -}}
 {{- if and (eq .tls.source "secret") (not .tls.secretName) -}}
 {{- fail "tls.secretName: required with tls.source: secret" -}}
@@ -96,6 +108,30 @@
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "ironhub.name" .) -}}
 {{- include "ironhub.checkUpgrade" (list $ .) -}}
 {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* The job of the latest attempt to restore a backup as JSON, or an empty object. */}}
+{{- define "ironhub.findRestoreJob" -}}
+{{- $found := dict -}}
+{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items -}}
+{{- if and (regexMatch (printf "^%s-restore-[0-9]+$" (include "ironhub.name" $)) .metadata.name) (not .metadata.deletionTimestamp) -}}
+{{- $found = . -}}
+{{- end -}}
+{{- end -}}
+{{ toJson $found }}
+{{- end }}
+
+{{/* Nodes with the volumes of the old hub would run it beside the restored one. Arguments: the root context, the names of the
+existing claims, and the job of an earlier attempt, to which the claim of the first node belongs. */}}
+{{- define "ironhub.checkOldVolumes" -}}
+{{- $root := index . 0 -}}
+{{- $old := index . 1 -}}
+{{- if index . 2 -}}
+{{- $old = without $old (printf "data-%s-1" (include "ironhub.name" $root)) -}}
+{{- end -}}
+{{- if $old -}}
+{{- fail (printf "restore.enabled: volumes of an earlier hub exist. Restore into another release, or delete them with all their data:\n  kubectl -n %s delete pvc %s" $root.Release.Namespace (join " " $old)) -}}
 {{- end -}}
 {{- end }}
 

@@ -2,10 +2,9 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "ironhub.metadata" (list . "-nodes" dict) | nindent 2 }}
-{{- if gt (int .Values.replicas) 1 }}
 data:
+  # A single node needs the list, too: it creates a hub only if it knows that no other node has one.
   join: {{ include "ironhub.members" . }}
-{{- end }}
 {{- if not .Values.credentials.existingSecret }}
 ---
 apiVersion: v1

@@ -61,9 +61,7 @@ if grep -q 'HTTP 40[0-4])' /tmp/settings.log; then status=2; fi
 if grep -q 'HTTP 401)' /tmp/settings.log; then
   cat >&2 <<'END'
 The secret does not contain the present key of the policy iothubowner. Run these commands, and upgrade again:
-{{- $namespace := .Release.Namespace }}
-  key=$(kubectl -n {{ $namespace }} exec {{ include "ironhub.name" . }}-1 -c ironhub -- ironhub policy show iothubowner | sed -n '1s/.*SharedAccessKey=//p')
-  kubectl -n {{ $namespace }} patch secret {{ include "ironhub.credentials" . }} --patch "{\"stringData\": {\"owner-key\": \"$key\"}}"
+  {{- include "ironhub.copyOwnerKey" . | nindent 2 }}
 END
 fi
 exit "$status"

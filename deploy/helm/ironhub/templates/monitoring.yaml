@@ -24,7 +24,20 @@ kind: PrometheusRule
 metadata:
   {{- include "ironhub.metadata" (list $ "" (dict "labels" .labels)) | nindent 2 }}
 spec:
-  {{- $.Files.Get "alerts/ironhub.yaml" | replace "https://github.com/ironhub/ironhub/blob/main/docs/runbooks" .runbookUrl | nindent 2 }}
+  {{- $.Files.Get "alerts/ironhub.yaml" | trim | replace "https://github.com/ironhub/ironhub/blob/main/docs/runbooks" .runbookUrl | nindent 2 }}
+    {{- if $.Values.backup.schedule }}
+    {{- $job := printf "%s/%s" $.Release.Namespace (include "ironhub.name" $) }}
+    # Only the chart knows that this hub should have backups.
+    - name: ironhub-backups
+      rules:
+        - alert: IronhubBackupOld
+          expr: max by (job) (last_over_time(ironhub_backups_latest_timestamp_seconds{job="{{ $job }}"}[1h])) == 0
+          for: 2d
+          labels: {severity: warning}
+          annotations:
+            summary: No scheduled backup of {{ $job }} has succeeded
+            runbook_url: {{ .runbookUrl }}/IronhubBackupOld.md
+    {{- end }}
 {{- end }}
 {{- if .dashboards }}
 ---

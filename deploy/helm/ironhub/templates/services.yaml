@@ -23,9 +23,22 @@ spec:
     - {name: mqtts, port: 8883, targetPort: mqtts{{ with .Values.service.nodePorts.mqtts }}, nodePort: {{ . }}{{ end }}}
     - {name: amqps, port: 5671, targetPort: amqps{{ with .Values.service.nodePorts.amqps }}, nodePort: {{ . }}{{ end }}}
     - {name: https, port: 443, targetPort: https{{ with .Values.service.nodePorts.https }}, nodePort: {{ . }}{{ end }}}
-    {{- if .Values.gateway.enabled }}
+{{- if .Values.gateway.enabled }}
+---
+# Adapters act for many devices, so their port is not part of the service that can be public.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "ironhub.metadata" (list . "-gateway" dict) | nindent 2 }}
+spec:
+  selector:
+    {{- include "ironhub.nodeSelector" . | nindent 4 }}
+  {{- with .Values.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
+  ports:
     - {name: gateway, port: 7443, targetPort: gateway}
-    {{- end }}
+{{- end }}
 ---
 # Names of the single nodes, and the address for metrics.
 apiVersion: v1

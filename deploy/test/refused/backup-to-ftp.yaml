@@ -1,0 +1,2 @@
+# '/backup/url'
+backup: {schedule: "@daily", url: "ftp://x"}

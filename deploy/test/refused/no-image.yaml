@@ -1,0 +1,2 @@
+# image.repository: required
+image: {repository: ""}
