@@ -22,7 +22,9 @@ const PIECE_BYTES: usize = 4 << 20;
 /// No device waits for these requests, so they may be retried often and take longer.
 const RETRIES_MAX: usize = 5;
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
-const CALL_TIME_MAX: Duration = Duration::from_secs(120);
+const STALL_TIME: Duration = Duration::from_secs(60);
+/// Time from the first attempt in which a request is retried. S3 refuses its signature afterwards.
+const RETRY_TIME: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct AzureContainer {
     pub(super) objects: Arc<dyn ObjectStore>,
@@ -142,12 +144,12 @@ impl Writer {
 }
 
 pub(super) fn client(outbound: &Outbound) -> Result<ObjectClient, BlobError> {
-    ObjectClient::new(outbound, CONNECT_TIME_MAX, CALL_TIME_MAX)
+    ObjectClient::new(outbound, CONNECT_TIME_MAX, STALL_TIME)
         .map_err(|error| BlobError::Remote(error.to_string()))
 }
 
 pub(super) fn retries() -> RetryConfig {
-    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: CALL_TIME_MAX, ..RetryConfig::default() }
+    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIME, ..RetryConfig::default() }
 }
 
 fn path(name: &BlobName) -> Result<Path, BlobError> {

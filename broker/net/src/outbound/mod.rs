@@ -8,6 +8,8 @@
 mod networks;
 #[cfg(feature = "cloud-storage")]
 mod objects;
+#[cfg(feature = "cloud-storage")]
+mod progress;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -8,12 +8,12 @@ use async_trait::async_trait;
 use http_body_util::{BodyExt, Limited};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
-    HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{Certificate, Url, redirect};
 
+use super::progress::Progress;
 use super::{ConnectError, Networks, Outbound};
 
 /// Longest body of a response, in bytes. The hub requests at most 4 MiB at a time, so a longer body is an error.
@@ -28,14 +28,16 @@ const ERROR_CODE: &str = "x-ms-error-code";
 pub struct ObjectClient {
     client: reqwest::Client,
     outbound: Outbound,
+    stall: Duration,
 }
 
 impl ObjectClient {
-    /// `connect` is the time limit for connecting, and `call` the limit for a request including its response.
+    /// `connect` is the time limit for connecting. A request may take any time, but fails after a period of `stall` without
+    /// progress.
     pub fn new(
         outbound: &Outbound,
         connect: Duration,
-        call: Duration,
+        stall: Duration,
     ) -> Result<Self, reqwest::Error> {
         // reqwest uses the TLS provider of the process.
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -50,9 +52,8 @@ impl ObjectClient {
             .dns_resolver(Resolver(outbound.clone()))
             .tls_certs_merge(authorities)
             .connect_timeout(connect)
-            .timeout(call)
             .build()?;
-        Ok(Self { client, outbound: outbound.clone() })
+        Ok(Self { client, outbound: outbound.clone(), stall })
     }
 
     /// Checks the host of a URL if it is an IP address, because such a host is not resolved. `Url` normalizes its
@@ -80,7 +81,25 @@ impl HttpConnector for ObjectClient {
 impl HttpService for ObjectClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         self.check_literal(&request.uri().to_string())?;
-        let (head, body) = self.client.call(request).await.map_err(extract_refusal)?.into_parts();
+        let progress = Progress::default();
+        tokio::select! {
+            biased;
+            response = self.exchange(request, &progress) => response,
+            stall = progress.wait_for_stall(self.stall) => Err(HttpError::new(HttpErrorKind::Timeout, stall)),
+        }
+    }
+}
+
+impl ObjectClient {
+    /// Sends a request, and reads the whole response.
+    async fn exchange(
+        &self,
+        request: HttpRequest,
+        progress: &Progress,
+    ) -> Result<HttpResponse, HttpError> {
+        let request = request.map(|body| reqwest::Body::wrap(progress.count(body)));
+        let response = self.client.execute(request.try_into().map_err(classify)?).await;
+        let (head, body) = hyper::Response::from(response.map_err(classify)?).into_parts();
         let is_trusted = self.outbound.networks == Networks::Any;
         if !is_trusted && !head.status.is_success() {
             // The body is not used: it would become part of an error text that services can read, and it may come from
@@ -89,19 +108,17 @@ impl HttpService for ObjectClient {
             let code: String = code.unwrap_or_default().chars().take(CODE_BYTES_MAX).collect();
             return Ok(HttpResponse::from_parts(head, code.into()));
         }
-        let body = Limited::new(body, ANSWER_BYTES_MAX).map_err(|error| {
-            match error.downcast::<HttpError>() {
-                Ok(error) => *error,
-                Err(error) => HttpError::new_boxed(HttpErrorKind::Unknown, error),
-            }
-        });
-        Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)))
+        let body = Limited::new(progress.count(body), ANSWER_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| match error.downcast::<reqwest::Error>() {
+            Ok(error) => classify(*error),
+            Err(error) => HttpError::new_boxed(HttpErrorKind::Unknown, error),
+        })?;
+        Ok(HttpResponse::from_parts(head, body.to_bytes().into()))
     }
 }
 
-/// Finds the error for a refused address among the causes of an error, and returns it directly, so that the request is
-/// not retried.
-fn extract_refusal(error: HttpError) -> HttpError {
+/// Chooses the kind of an error, by which `object_store` decides on a retry. All requests of the hub can be repeated.
+fn classify(error: reqwest::Error) -> HttpError {
     let mut cause = error.source();
     while let Some(found) = cause {
         if let Some(ConnectError::Refused { host, address }) = found.downcast_ref() {
@@ -110,7 +127,9 @@ fn extract_refusal(error: HttpError) -> HttpError {
         }
         cause = found.source();
     }
-    error
+    let kind = if error.is_builder() { HttpErrorKind::Unknown } else { HttpErrorKind::Request };
+    // The URL can contain a token.
+    HttpError::new(kind, error.without_url())
 }
 
 struct Resolver(Outbound);
@@ -123,5 +142,55 @@ impl Resolve for Resolver {
             let addresses = outbound.resolve(name.as_str(), 0).await?;
             Ok(Box::new(addresses.into_iter()) as Addrs)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    const STALL: Duration = Duration::from_secs(2);
+    const PIECES: usize = 25;
+    const PIECE: usize = 1 << 20;
+
+    /// Sends a request to a server that needs more than `STALL` for each direction, and sends `pieces` of its response.
+    async fn call(pieces: usize) -> Result<HttpResponse, HttpError> {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(PIECE as u32 / 4).unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let listener = socket.listen(1).unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut buffer = vec![0; PIECE];
+            while !buffer.starts_with(b"\r\n\r\n") {
+                buffer.copy_within(1..4, 0);
+                buffer[3] = stream.read_u8().await.unwrap();
+            }
+            for _ in 0..PIECES {
+                tokio::time::sleep(STALL / 20).await;
+                stream.read_exact(&mut buffer).await.unwrap();
+            }
+            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", PIECES * PIECE / 8);
+            stream.write_all(head.as_bytes()).await.unwrap();
+            for _ in 0..pieces {
+                tokio::time::sleep(STALL / 20).await;
+                stream.write_all(&buffer[..PIECE / 8]).await.unwrap();
+            }
+            std::future::pending::<()>().await;
+        });
+        let client = ObjectClient::new(&Outbound::default().to_any_address(), 30 * STALL, STALL);
+        let request = hyper::Request::put(url).body(vec![0; PIECES * PIECE].into());
+        client.unwrap().call(request.unwrap()).await
+    }
+
+    #[tokio::test]
+    async fn a_slow_request_fails_only_when_it_stops_advancing() {
+        let (slow, stalled) = tokio::join!(call(PIECES), call(1));
+        assert_eq!(slow.unwrap().into_body().bytes().await.unwrap().len(), PIECES * PIECE / 8);
+        assert_eq!(stalled.unwrap_err().kind(), HttpErrorKind::Timeout);
     }
 }
