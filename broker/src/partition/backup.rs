@@ -4,14 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use ironhub_api::records::Record;
+use ironhub_api::wire;
 use ironhub_cluster::GroupId;
-use ironhub_cluster::storage::{Area, Change, StateStore, StateView, StorageError};
+use ironhub_cluster::storage::{Area, Change, StateView, StorageError};
 use ironhub_domain::blob::{Blob, FileId, FileRecord};
-use ironhub_domain::document::DocumentKind;
-use ironhub_domain::partition::{EventLog, Stream};
+use ironhub_domain::configuration::StoredConfiguration;
+use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
+use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::ids::IdentityId;
+use ironhub_domain::partition::{EventLog, RestoreTime, Stream};
+use ironhub_domain::time::UnixMs;
+use ironhub_domain::twin::Twin;
 
-use super::keys;
-use super::record_source::{RecordSource, decode};
+use super::keys::{self, Key};
+use super::record_source::{RecordSource, damage_error, decode};
 use super::records::SYSTEM;
 
 /// The size of a hub.
@@ -32,7 +38,7 @@ pub(crate) fn measure(view: &dyn StateView, partitions: u32) -> Result<Totals, S
     for group in (1..=partitions).map(GroupId) {
         totals.devices += view.read(&keys::counts(group))?.unwrap_or_default().devices;
         for log in read_event_logs(view, group)?.into_values() {
-            totals.events += log.next_sequence - log.first_sequence;
+            totals.events += log.count_from(0);
             totals.event_bytes += log.bytes();
         }
         view.try_scan(&keys::blobs::all_blobs(group), |_, value| {
@@ -74,27 +80,70 @@ pub(crate) fn document_key(kind: DocumentKind, id: &str) -> Vec<u8> {
     keys::document(SYSTEM, kind, id).bytes
 }
 
-/// Applies [`EventLog::skip_lost_offsets`] to all event logs, also to those that had no events in a partition yet.
-pub(crate) fn skip_lost_offsets(
-    store: &dyn StateStore,
+/// Raises every counter that clients see, so that no number or ETag is issued twice. Passes the changed rows to `write`.
+pub(crate) fn skip_lost_numbers(
+    view: &dyn StateView,
     partitions: u32,
+    time: RestoreTime,
+    write: &mut dyn FnMut(&[Change]) -> Result<(), StorageError>,
 ) -> Result<(), StorageError> {
     let groups = (1..=partitions).map(GroupId);
-    let view = store.view()?;
+    // Includes the logs that had no events in a partition yet.
     let mut streams = BTreeSet::from([Stream::BUILT_IN]);
     for group in groups.clone() {
-        streams.extend(read_event_logs(&*view, group)?.into_keys());
+        streams.extend(read_event_logs(view, group)?.into_keys());
     }
-    let random = rand::random();
-    let mut changes = Vec::new();
     for group in groups {
         for key in streams.iter().map(|stream| keys::event_log(group, *stream)) {
-            let mut log = store.read(&key)?.unwrap_or_default();
-            log.skip_lost_offsets(random);
-            changes.push(Change::Put(Area::Records, key.bytes, log.encode()));
+            let mut log = view.read(&key)?.unwrap_or_default();
+            log.skip_lost_numbers(time);
+            write(&[put(key, &log)])?;
         }
+        view.try_scan(&keys::devices_after(group, None), |_, value| {
+            let DeviceIdentity { id, created, .. } = decode(value)?;
+            write(&raise_identity(view, group, &IdentityId::device(id), created, time)?)?;
+            Ok(ControlFlow::Continue(()))
+        })?;
+        view.try_scan(&keys::modules_after(group, None), |key, value| {
+            let ModuleIdentity { created, .. } = decode(value)?;
+            let id =
+                keys::key_identity(key).ok_or_else(|| damage_error("module", "invalid key"))?;
+            write(&raise_identity(view, group, &id, created, time)?)?;
+            Ok(ControlFlow::Continue(()))
+        })?;
     }
-    store.write(&changes)
+    let kind = DocumentKind::Configuration;
+    for mut document in view.read_all::<Document>(&keys::documents(SYSTEM, kind))? {
+        // The hub itself reports a document that it cannot read.
+        let Ok(mut stored) = wire::decode::<StoredConfiguration>(document.body) else { continue };
+        if let Some(configuration) = &mut stored.configuration {
+            configuration.etag_counter = time.raise_sequence(configuration.etag_counter);
+        }
+        document.body = wire::encode(&stored).into();
+        write(&[put(keys::document(SYSTEM, kind, &document.id), &document)])?;
+    }
+    Ok(())
+}
+
+/// A twin or queue without a record gets one, because it may have been changed after the backup.
+fn raise_identity(
+    view: &dyn StateView,
+    group: GroupId,
+    identity: &IdentityId,
+    created: UnixMs,
+    time: RestoreTime,
+) -> Result<[Change; 2], StorageError> {
+    let twin_key = keys::twin(group, identity);
+    let mut twin = view.read(&twin_key)?.unwrap_or_else(|| Twin::new(created));
+    time.raise_twin(&mut twin);
+    let queue_key = keys::c2d::queue(group, identity);
+    let mut queue = view.read(&queue_key)?.unwrap_or_default();
+    queue.next_sequence = time.raise_sequence(queue.next_sequence);
+    Ok([put(twin_key, &twin), put(queue_key, &queue)])
+}
+
+fn put<R: Record>(key: Key<R>, record: &R) -> Change {
+    Change::Put(Area::Records, key.bytes, record.encode())
 }
 
 fn read_event_logs(

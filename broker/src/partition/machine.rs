@@ -32,7 +32,7 @@ impl Logs {
     pub(super) fn get_mut(&mut self, stream: Stream) -> &mut EventLog {
         match stream {
             Stream::BUILT_IN => &mut self.built_in,
-            other => self.others.entry(other).or_default(),
+            other => self.others.entry(other).or_insert_with(|| self.built_in.new_sibling()),
         }
     }
 

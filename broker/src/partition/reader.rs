@@ -68,28 +68,10 @@ impl EventReader {
         let log = self.bounds();
         match self.find_position(log, position) {
             Err(refusal @ HubError::InvalidArgument(_)) => {
-                self.find_restart(&log, position)?.ok_or(refusal)
+                log.find_restart(position).ok_or(refusal)
             }
             found => found,
         }
-    }
-
-    /// Returns the first event after the latest restore, if an unknown position can be that of an event that the restore
-    /// has lost.
-    fn find_restart(
-        &self,
-        log: &EventLog,
-        position: StartPosition,
-    ) -> Result<Option<u64>, HubError> {
-        let Some(offset) = log.restore_offset() else { return Ok(None) };
-        let restart = self.first_from_offset(log, offset, true)?;
-        let is_lost = match position {
-            StartPosition::Offset { value, .. } if value <= log.last_offset => {
-                self.first_from_offset(log, value, true)? == restart
-            }
-            _ => true,
-        };
-        Ok(is_lost.then_some(restart))
     }
 
     fn find_position(&self, log: EventLog, position: StartPosition) -> Result<u64, HubError> {
@@ -187,7 +169,8 @@ impl EventReader {
             let middle = low + (high.0 - low) / 2;
             match self.row_at(log, middle)? {
                 Some(row) if wanted(&row) => high = (row.first_sequence, row.first_offset),
-                Some(row) => low = row.end(),
+                // After a restore, the middle can be in a gap behind the row.
+                Some(row) => low = row.end().max(middle + 1),
                 // The row was deleted after the counters were read.
                 None => low = middle + 1,
             }
@@ -214,7 +197,7 @@ impl EventReader {
         Ok(row.end())
     }
 
-    /// Returns the row that contains this event, if it still exists.
+    /// Returns the last row that starts at or before this sequence number, if it still exists.
     fn row_at(&self, log: &EventLog, sequence: u64) -> Result<Option<RowHeader>, StorageError> {
         let from = self.key(log.first_sequence);
         let to = self.key(sequence.saturating_add(1));
@@ -223,7 +206,7 @@ impl EventReader {
             found = Some(read_header(key, value));
             ControlFlow::Break(())
         })?;
-        Ok(found.transpose()?.filter(|row| sequence < row.end()))
+        found.transpose()
     }
 
     fn key(&self, sequence: u64) -> Vec<u8> {

@@ -7,6 +7,7 @@ import signal
 import stat
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from types import SimpleNamespace
@@ -28,6 +29,7 @@ from transfers import cli
 from uploads import CONTENT, storage_info, url
 from uploads import client as upload_client
 from waiting import LIMIT, until
+from webhook import Webhook
 
 pytestmark = pytest.mark.one_node("the tests start hubs of one and of three nodes themselves")
 PARTITIONS = ("--hub-partitions", "4")
@@ -115,7 +117,9 @@ def test_clients_continue_with_the_restored_hub(hubs, tmp_path, old_kind, new_ki
     # All clients use the files of the old hub.
     assert read_settings(old) == before.settings
     assert eventhub.read_all(old) == before.events
-    assert old.registry.twin(device)["properties"] == before.twin["properties"]
+    for name, section in old.registry.twin(device)["properties"].items():
+        assert section.pop("$version") > before.twin["properties"][name].pop("$version")
+        assert section == before.twin["properties"][name]
     assert container(old, "firmware").download_blob("image").readall() == CONTENT
     assert subprocess.check_output(["curl", "-sf", "--cacert", old.ca, signed_url]) == CONTENT
     with open(old.ca) as ca:
@@ -151,16 +155,63 @@ def test_a_consumer_of_lost_events_misses_no_new_one(hubs, tmp_path):
     old.stop()
     backup(old, "restore", tmp_path / "hub.backup", "--replace")
     old.start()
+    assert eventhub.last_numbers(old) == {"0": 1}
     with eventhub.receiving(old, "0", starting_position=lost[-1]["sequence"]) as by_number:
         until(by_number.started.is_set, lambda: f"the receiver starts: {by_number.errors}")
         # These events have the same sizes as the lost ones.
         eventhub.send(device, 8)
-        assert [event["sequence"] for event in by_number.wait_for(8)] == list(range(2, 10))
-    for position in (lost[1], lost[2], lost[-1]):
-        with eventhub.receiving(old, "0", starting_position=position["offset"]) as by_offset:
-            assert [event["sequence"] for event in by_offset.wait_for(8)] == list(range(2, 10))
+        new = [event["sequence"] for event in by_number.wait_for(8)]
+    assert new == list(range(new[0], new[0] + 8)) and lost[-1]["sequence"] < new[0] < 2**53
+    for position in (lost[1]["offset"], lost[2]["offset"], lost[-1]["offset"], lost[-1]["sequence"]):
+        with eventhub.receiving(old, "0", starting_position=position) as late:
+            assert [event["sequence"] for event in late.wait_for(8)] == new
     with eventhub.receiving(old, "0", starting_position="3") as foreign:
         assert "invalid" in str(foreign.wait_for_error())
+    assert len(cli(old, "message", "list", "--json").stdout.split('"sensor"')) == 1 + 10
+
+
+def test_no_number_is_issued_twice_when_a_backup_is_restored_twice(hubs, tmp_path):
+    hub = hubs(OneNodeHub, "hub", "--hub-partitions", "1").start()
+    device = hub.device("sensor")
+    module = device.add_module("filter")
+    configuration = {"id": "c", "content": {"deviceContent": {"properties.desired.a": 1}}, "targetCondition": "tags.x = 1"}
+    assert hub.registry.request("PUT", "/configurations/c", configuration).status == 200
+    backup(hub, "create", tmp_path / "hub.backup")
+
+    def use(server):
+        """Returns numbers that must increase, and texts that must differ."""
+        # The backup does not have this endpoint.
+        routing.put(hub, {**routing.webhook_routing(server), "routes": [routing.route("r", "DeviceMessages", "hook", "events")]})
+        eventhub.send(device, 1)
+        [posted] = server.wait_for(1)
+        [event] = eventhub.read_all(hub)["0"]
+        assert hub.registry.request("POST", "/devices/sensor/messages/deviceBound", "hello").status == 204
+        message = hub.registry.request("GET", "/devices/sensor/messages/deviceBound", authorization=device.token())
+        numbers = [posted["SequenceNumber"], event["sequence"], int(event["offset"]), int(message.headers["iothub-sequencenumber"])]
+        changed = hub.registry.request("PUT", "/configurations/c", configuration, {"If-Match": "*"}).json
+        texts = [server.requests[0][1]["webhook-id"], changed["etag"]]
+        for identity in (device, module):
+            hub.registry.update_twin(identity, {"properties": {"desired": {"a": 2}}})
+            twin = hub.registry.twin(identity)
+            numbers += [twin["version"], twin["properties"]["desired"]["$version"]]
+            texts.append(twin["etag"])
+            assert twin["version"] < 2**31
+        return numbers, texts
+
+    rounds = []
+    for is_restored in (False, True, True):
+        if is_restored:
+            hub.kill()
+            # The versions of twins jump by two for each second.
+            until(lambda: time.time() > started + 1, "the next second")
+            backup(hub, "restore", tmp_path / "hub.backup", "--replace")
+            hub.start()
+        started = time.time()
+        with contextlib.closing(Webhook()) as server:
+            rounds.append(use(server))
+    numbers, texts = zip(*rounds)
+    assert all(first < second < third for first, second, third in zip(*numbers)), numbers
+    assert all(len(set(same)) == 3 for same in zip(*texts)), texts
 
 
 def test_files_of_a_stopped_node_are_included_and_lost_files_are_listed(hubs, tmp_path):

@@ -1,16 +1,26 @@
 //! Event logs, documents, and the properties of the hub.
 
 use ironhub_domain::document::{Document, DocumentKind};
-use ironhub_domain::partition::{EventLog, HubInfo, Stream, TrimMark};
+use ironhub_domain::partition::{EventLog, Gap, Gaps, HubInfo, Stream, TrimMark};
 
-use crate::wire::Malformed;
+use crate::wire::{Inline, Malformed};
 
 message!(HubInfo { 1 name, 2 entity, 3 partitions, 4 created });
 
 through!(Stream, u32, |stream| stream.0, |number| Ok(Stream(number)));
 message!(TrimMark { 1 sequence, 2 offset, 3 stream });
 message!(EventLog {
-    1 first_sequence, 2 first_offset, 3 next_sequence, 4 next_offset, 5 last_offset, 6 last_enqueued
+    1 first_sequence, 2 first_offset, 3 next_sequence, 4 next_offset, 5 last_offset, 6 last_enqueued,
+    7 gaps as Inline
+});
+message!(Gap { 1 start_sequence, 2 end_sequence, 3 start_offset, 4 end_offset });
+
+struct GapList {
+    gaps: Vec<Gap>,
+}
+message!(GapList { 1 gaps });
+through!(message Gaps, GapList, |it| GapList { gaps: it.iter().copied().collect() }, |it| {
+    Ok(it.gaps.into_iter().collect())
 });
 
 // The same number as in the keys of records.

@@ -108,7 +108,7 @@ pub struct Origin {
 /// An event as consumers read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Starts at 0 in each partition and has no gaps.
+    /// Starts at 0 in each partition. Only a restore leaves a gap.
     pub sequence: u64,
     /// Increases strictly: the number of bytes before this event in the partition.
     pub offset: u64,

@@ -2,16 +2,14 @@
 //!
 //! Events are numbered in batches, without decoding them. The offset of an event is the offset of its batch, plus the
 //! position of the event within the encoded batch. Offsets therefore increase strictly, and tell the size of all
-//! preceding events. Only a restore leaves a gap in them, a multiple of [`OFFSET_GAP`].
+//! preceding events. Only a restore leaves a [`Gap`] in offsets and sequence numbers, so never subtract them.
 
+use std::ops::Range;
+
+use super::restore::{Gap, Gaps, RestoreTime};
 use crate::error::{HubError, refuse};
 use crate::event::StartPosition;
 use crate::time::UnixMs;
-
-/// The unit of the offsets that a restore leaves out: 16 TiB, more than a log contains or has lost since its backup.
-const OFFSET_GAP: u64 = 1 << 44;
-/// Most units that one restore leaves out. Clients that store offsets as JavaScript numbers have room for 512.
-const GAPS_MAX: u64 = 16;
 
 /// The number of an event log in a partition. Each endpoint has its own log. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,7 +27,7 @@ pub struct EventLog {
     pub first_sequence: u64,
     /// The offset of the batch that contains this event.
     pub first_offset: u64,
-    /// The sequence number of the next event. Starts at 0, without gaps.
+    /// The sequence number after that of the last event. The next event gets it, unless it is the first after a restore.
     pub next_sequence: u64,
     /// The offset of the next batch.
     pub next_offset: u64,
@@ -37,6 +35,8 @@ pub struct EventLog {
     pub last_offset: u64,
     /// The time of the last event. Keeps its value when this event is deleted.
     pub last_enqueued: UnixMs,
+    /// The numbers that restores have left out.
+    pub gaps: Gaps,
 }
 
 /// A batch of events to append.
@@ -79,6 +79,14 @@ impl EventLog {
         let NewBatch { count, bytes, last_event_at, stamped } = append;
         if count == 0 || last_event_at >= bytes || (last_event_at == 0) != (count == 1) {
             return Err(HubError::Internal("inconsistent numbers of an event batch".into()));
+        }
+        if let Some(gap) = self.open_gap() {
+            if self.is_empty() {
+                self.first_sequence = gap.end_sequence;
+                self.first_offset = gap.end_offset;
+            }
+            self.next_sequence = gap.end_sequence;
+            self.next_offset = gap.end_offset;
         }
         let appended = BatchPosition {
             first_sequence: self.next_sequence,
@@ -143,25 +151,72 @@ impl EventLog {
 
     /// The size of the events from this offset on.
     pub fn bytes_from(&self, offset: u64) -> u64 {
-        self.next_offset.saturating_sub(offset) % OFFSET_GAP
+        let gaps = self.gaps.iter().map(|gap| gap.start_offset..gap.end_offset);
+        length_without(offset..self.next_offset, gaps)
     }
 
-    /// Continues a restored log above the offsets of all events that were lost. Consumers may have checkpoints at those
-    /// events, and would skip new events with the same offsets. The size of the gap depends on `random`, so that two
-    /// restores of the same backup rarely get the same offsets.
-    pub fn skip_lost_offsets(&mut self, random: u64) {
-        self.next_offset += (1 + random % GAPS_MAX) * OFFSET_GAP;
+    /// The number of stored events from this sequence number on.
+    pub fn count_from(&self, sequence: u64) -> u64 {
+        self.count(sequence.max(self.first_sequence)..self.next_sequence)
+    }
+
+    /// The number of events with these sequence numbers, including deleted ones.
+    pub fn count(&self, sequences: Range<u64>) -> u64 {
+        length_without(sequences, self.gaps.iter().map(|gap| gap.start_sequence..gap.end_sequence))
+    }
+
+    /// Moves the end of a range of sequence numbers back to the start of the gap that precedes it, if there is one.
+    pub fn skip_gap_before(&self, end: u64) -> u64 {
+        let gap = self.gaps.iter().find(|it| (it.start_sequence..=it.end_sequence).contains(&end));
+        gap.map_or(end, |gap| gap.start_sequence)
+    }
+
+    /// Lets the next event continue above the numbers of all events that the backup does not have.
+    pub fn skip_lost_numbers(&mut self, time: RestoreTime) {
+        let open = self.open_gap();
+        self.gaps.push(Gap {
+            start_sequence: self.next_sequence,
+            end_sequence: time
+                .raise_sequence(open.map_or(self.next_sequence, |it| it.end_sequence)),
+            start_offset: self.next_offset,
+            end_offset: time.raise_offset(open.map_or(self.next_offset, |it| it.end_offset)),
+        });
+    }
+
+    /// The gap of a restore that no event has followed yet.
+    fn open_gap(&self) -> Option<Gap> {
+        self.gaps.iter().next().filter(|gap| gap.start_sequence == self.next_sequence).copied()
+    }
+
+    /// An empty log that begins after the newest gap of this one. Its endpoint may have had events that the backup lacks.
+    pub fn new_sibling(&self) -> Self {
+        let newest = self.gaps.iter().take(1);
+        let gaps = newest.map(|gap| Gap { start_sequence: 0, start_offset: 0, ..*gap });
+        Self { gaps: gaps.collect(), ..Self::default() }
     }
 
     /// A number that changes with each restore. 0 before the first one.
     pub fn generation(&self) -> u64 {
-        self.next_offset / OFFSET_GAP
+        self.gaps.iter().next().map_or(0, |gap| gap.end_sequence)
     }
 
-    /// An offset between the restored events and those after the latest restore. `None` if the log was never restored.
-    pub fn restore_offset(&self) -> Option<u64> {
-        Some(self.generation() * OFFSET_GAP).filter(|offset| *offset > 0)
+    /// Returns where a consumer continues whose unknown position can be that of an event that a restore has lost.
+    pub fn find_restart(&self, position: StartPosition) -> Option<u64> {
+        let mut gaps = self.gaps.iter();
+        let gap = match position {
+            StartPosition::Offset { value, .. } if value <= self.last_offset => {
+                gaps.find(|gap| (gap.start_offset..gap.end_offset).contains(&value))
+            }
+            _ => gaps.next(),
+        };
+        gap.map(|gap| gap.start_sequence.max(self.first_sequence))
     }
+}
+
+fn length_without(range: Range<u64>, gaps: impl Iterator<Item = Range<u64>>) -> u64 {
+    let overlaps =
+        gaps.map(|gap| gap.end.min(range.end).saturating_sub(gap.start.max(range.start)));
+    range.end.saturating_sub(range.start).saturating_sub(overlaps.sum())
 }
 
 #[cfg(test)]

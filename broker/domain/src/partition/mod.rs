@@ -11,6 +11,7 @@ pub mod job_command;
 pub mod outcome;
 pub mod payloads;
 pub mod records;
+pub mod restore;
 pub mod retention;
 
 pub use command::{Command, apply};
@@ -20,4 +21,5 @@ pub use job_command::{DeviceJobUpdate, JobCommand, JobRowsAction};
 pub use outcome::Outcome;
 pub use payloads::{EnqueueC2d, IdentityPut, PatchReported, PutWithTwin, UpdateTwin};
 pub use records::Records;
+pub use restore::{Gap, Gaps, RestoreTime};
 pub use retention::Retention;

@@ -49,6 +49,7 @@ impl Cutoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::partition::{NewBatch, RestoreTime};
 
     #[track_caller]
     fn check(retention: Retention, first_offset: u64, last_enqueued: u64, keeps: bool) {
@@ -75,8 +76,9 @@ mod tests {
 
     #[test]
     fn offsets_that_a_restore_left_out_have_no_size() {
-        let mut log = EventLog { next_offset: 1000, ..EventLog::default() };
-        log.skip_lost_offsets(5);
+        let mut log = EventLog { next_sequence: 9, next_offset: 990, ..EventLog::default() };
+        log.skip_lost_numbers(RestoreTime(UnixMs(5)));
+        log.append(NewBatch { count: 1, bytes: 10, last_event_at: 0, stamped: UnixMs(0) }).unwrap();
         assert_eq!(log.bytes(), 1000);
         let cutoff = Retention { age_ms: u64::MAX, bytes_max: Some(400) }.cutoff(&log, UnixMs(0));
         let range = |first_offset| EventRange { first_offset, last_enqueued: UnixMs(0) };

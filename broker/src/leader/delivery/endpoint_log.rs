@@ -129,8 +129,8 @@ impl EndpointLog {
     /// Skips and counts events that expired before their delivery. Returns the counters of the log.
     pub(super) fn skip_old(&mut self) -> EventLog {
         let log = *self.watch.borrow_and_update();
-        if log.first_sequence > self.next() {
-            let gone = log.first_sequence - self.next();
+        let gone = log.count(self.next()..log.first_sequence);
+        if gone > 0 {
             tracing::warn!(
                 endpoint = self.endpoint,
                 partition = self.number(),
@@ -138,6 +138,8 @@ impl EndpointLog {
                 "events expired before they were delivered"
             );
             self.health.count_dropped(&self.endpoint, gone);
+        }
+        if log.first_sequence > self.next() {
             self.advance(log.first_sequence);
         }
         log

@@ -92,9 +92,7 @@ impl Deliveries {
             for RunningTasks { config, tasks } in running.values_mut() {
                 self.follow_leaders(config, tasks);
                 for task in tasks {
-                    let log = task.reader.bounds();
-                    let next = task.cursor.next().max(log.first_sequence);
-                    let waiting = log.next_sequence.saturating_sub(next);
+                    let waiting = task.reader.bounds().count_from(task.cursor.next());
                     self.state.health.waiting(&config.endpoint.name, task.partition, Some(waiting));
                 }
             }

@@ -66,7 +66,7 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, targe
         match written {
             Ok(end) => {
                 drop(spans);
-                let count = end - endpoint_log.next();
+                let count = endpoint_log.bounds().count(endpoint_log.next()..end);
                 endpoint_log.advance(end);
                 endpoint_log.health.count_delivered(&endpoint, number, count, clock::now());
                 endpoint_log.save().await;

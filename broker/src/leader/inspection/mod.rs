@@ -94,9 +94,8 @@ impl Leader {
         run_blocking(move || {
             for position in &mut positions {
                 let reader = leader.open_reader(position.partition, position.stream)?;
-                let log = reader.bounds();
-                let next = position.next.max(log.first_sequence);
-                position.waiting = log.next_sequence.saturating_sub(next);
+                let next = position.next;
+                position.waiting = reader.bounds().count_from(next);
                 position.oldest = reader.read(next, 1, 1)?.first().map(|event| event.enqueued);
             }
             Ok(positions)

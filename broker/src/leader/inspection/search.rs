@@ -110,7 +110,7 @@ fn search_log(
     let mut step = search.max as u64;
     let mut matches = Matches::new();
     while end > log.first_sequence {
-        let from = end.saturating_sub(step).max(log.first_sequence);
+        let from = log.skip_gap_before(end).saturating_sub(step).max(log.first_sequence);
         let mut oldest = None;
         visit(reader, from..end, |event| {
             oldest.get_or_insert(event.enqueued);

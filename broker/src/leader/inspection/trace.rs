@@ -170,7 +170,9 @@ fn describe_delivery(
     let next = positions.iter().map(|it| it.next).max().unwrap_or_default();
     match copy {
         Some(copy) if copy.sequence >= next => {
-            json!({ "state": "waiting", "ahead": copy.sequence - next })
+            // The difference can include the gap of a restore.
+            let waiting = positions.iter().map(|it| it.waiting).max().unwrap_or(u64::MAX);
+            json!({ "state": "waiting", "ahead": (copy.sequence - next).min(waiting) })
         }
         Some(_) => json!({ "state": "ended" }),
         None => json!({ "state": "missing" }),

@@ -19,9 +19,10 @@ use bytes::Bytes;
 use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
-use ironhub_cluster::storage::{Area, Change, StateStore};
+use ironhub_cluster::storage::{Area, Change, StateStore, StorageError};
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::limits::PARTITIONS_MAX;
+use ironhub_domain::partition::RestoreTime;
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::Authority;
 
@@ -129,18 +130,25 @@ impl Restore {
             rows.iter().all(|(key, _)| backup::is_key_of_hub(key, self.header.partitions)),
             "the backup is damaged: a row belongs to no partition"
         );
+        let changes =
+            rows.iter().map(|(key, value)| Change::Put(area, key.to_vec(), value.to_vec()));
+        Ok(self.write(&changes.collect::<Vec<_>>())?)
+    }
+
+    fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
         while !self.store.has_room() {
             std::thread::sleep(FLUSH_CHECK);
         }
-        let changes =
-            rows.iter().map(|(key, value)| Change::Put(area, key.to_vec(), value.to_vec()));
-        Ok(self.store.write(&changes.collect::<Vec<_>>())?)
+        self.store.write(changes)
     }
 
     /// Makes the written data the hub in the data directory. Returns the directory to which an earlier hub was moved.
     pub async fn finish(self, now: UnixMs) -> anyhow::Result<Option<PathBuf>> {
         let new = &self.staging.new;
-        backup::skip_lost_offsets(&*self.store, self.header.partitions)?;
+        let partitions = self.header.partitions;
+        backup::skip_lost_numbers(&*self.store.view()?, partitions, RestoreTime(now), &mut |it| {
+            self.write(it)
+        })?;
         SharedFiles::load(&*self.store)?.write(new)?;
         secrets::write_authorities(new, &[Authority::generate()?])?;
         self.create_replicas().await.context("starting the restored partitions")?;

@@ -2,9 +2,10 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::StartPosition::{
     self, Earliest, EnqueuedTime, Latest, Offset, Sequence,
 };
-use ironhub_domain::partition::{Command, Stream, TrimMark};
+use ironhub_domain::partition::{Command, RestoreTime, Retention, Stream, TrimMark};
 
 use super::*;
+use crate::partition::{backup, retention};
 
 /// Ten rows of three events in two batches. The rows have the times 1000, 1010, …, and the second batch is 5 ms later.
 fn filled() -> Rig {
@@ -86,5 +87,41 @@ fn start_positions_in_an_empty_partition_resolve_to_the_next_event() {
     let time = UnixMs(5);
     for position in [Earliest, Latest, EnqueuedTime { time, inclusive: false }] {
         assert_eq!(reader.resolve(position), Ok(0), "{position:?}");
+    }
+}
+
+#[test]
+fn positions_and_retention_cross_the_gaps_of_restores() {
+    let mut rig = filled();
+    for restore in 1..=2 {
+        let time = RestoreTime(UnixMs(1_800_000_000_000 + restore));
+        let view = rig.store.view().unwrap();
+        backup::skip_lost_numbers(&*view, 1, time, &mut |it| rig.store.write(it)).unwrap();
+        rig = Rig::over(rig.store);
+        let lost = Sequence { value: rig.reader().bounds().next_sequence + 5, inclusive: false };
+        let restart = rig.reader().resolve(lost).unwrap();
+        rig.apply(&[batch("d1", 2000 * restore, &["new"])]);
+        assert_eq!(bodies(&rig.reader().read(restart, usize::MAX, 9).unwrap()), ["new"]);
+    }
+    let all = rig.all();
+    let reader = rig.reader();
+    assert_eq!((all.len(), reader.bounds().count_from(0)), (32, 32));
+    let first_at = |position| reader.read(reader.resolve(position).unwrap(), 1, 1).unwrap().pop();
+    for (index, event) in all.iter().enumerate() {
+        let next = all.get(index + 1);
+        assert_eq!(first_at(Sequence { value: event.sequence, inclusive: false }).as_ref(), next);
+        assert_eq!(first_at(Offset { value: event.offset, inclusive: false }).as_ref(), next);
+        let found = first_at(EnqueuedTime { time: event.enqueued, inclusive: true });
+        assert_eq!(found.as_ref(), all.iter().find(|it| it.enqueued >= event.enqueued));
+    }
+    for before_gap in [29, 30] {
+        let lost = Offset { value: all[before_gap].offset + 5000, inclusive: false };
+        assert_eq!(first_at(lost).as_ref(), all.get(before_gap + 1));
+    }
+    for (now, remaining) in [(1050, 17), (1500, 2), (3000, 1), (5000, 0)] {
+        let limits = Retention { age_ms: 0, bytes_max: Some(1 << 20) };
+        let trim = retention::trim_command(&reader, &limits, UnixMs(now)).unwrap().unwrap();
+        rig.apply_one(commands::encode(&trim));
+        assert_eq!(rig.all().len(), remaining);
     }
 }
