@@ -97,6 +97,8 @@ def test_service_recovers_from_a_crash_and_from_a_backup(machine, arch):
 
     machine.run("systemctl enable --now ironhub-backup.timer; systemctl start ironhub-backup.service")
     assert "ironhub-backup.service" in machine.run("systemctl list-timers")
+    # All users can read command lines, and the target can contain a token.
+    assert "argv[]=/usr/bin/ironhub backup create ;" in machine.run("systemctl show -p ExecStart ironhub-backup.service")
     machine.run(f"systemctl stop ironhub\n"
                 f"ironhub backup restore /var/backups/ironhub --data-dir {DATA} --replace\n"
                 "systemctl start ironhub")

@@ -1,5 +1,7 @@
 //! Reads a backup from a hub (docs/BACKUP.md).
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::SendRequest;
@@ -9,10 +11,24 @@ use tokio::time::timeout;
 use super::rest::{Call, RESPONSE_TIMEOUT, header_text, refusal};
 use super::{ClientError, RestClient, blobs};
 
+/// Interval between the requests of [`BackupReader::keep_alive`]. The hub ends a backup after five minutes without one.
+const KEEP_ALIVE: Duration = Duration::from_secs(60);
+
+/// The file system of a node.
+#[derive(Clone, Copy, Debug)]
+pub struct HubDisk {
+    /// Its size.
+    pub bytes: u64,
+    /// With less free space, the node slows devices down.
+    pub keep_free_bytes: u64,
+}
+
 /// A running backup. All parts use one connection, so that a distant hub is not slowed down by handshakes.
 pub struct BackupReader {
     /// Hexadecimal digits that tell the hub from others with the same host name, also from its restored copies.
     pub hub: String,
+    /// The disk of the node that makes the backup.
+    pub disk: HubDisk,
     rest: RestClient,
     path: String,
     sender: Option<SendRequest<Full<Bytes>>>,
@@ -27,7 +43,17 @@ impl RestClient {
         };
         // It becomes part of a file name.
         let hub = hub.chars().filter(char::is_ascii_hexdigit).collect();
-        Ok(BackupReader { hub, rest: self.clone(), path: format!("/backups/{id}"), sender: None })
+        let disk = HubDisk {
+            bytes: json["diskBytes"].as_u64().unwrap_or_default(),
+            keep_free_bytes: json["keepFreeBytes"].as_u64().unwrap_or_default(),
+        };
+        Ok(BackupReader {
+            hub,
+            disk,
+            rest: self.clone(),
+            path: format!("/backups/{id}"),
+            sender: None,
+        })
     }
 }
 
@@ -39,30 +65,60 @@ impl BackupReader {
         part: u64,
         bytes_max: usize,
     ) -> Result<Option<Bytes>, ClientError> {
-        let read = timeout(RESPONSE_TIMEOUT, self.exchange(part, bytes_max)).await;
-        read.map_err(|_| ClientError::timeout(&self.rest.address.connect_to, RESPONSE_TIMEOUT))?
-    }
-
-    async fn exchange(&mut self, part: u64, max: usize) -> Result<Option<Bytes>, ClientError> {
         let rest = &self.rest;
         let request =
             rest.request(Call::new(Method::GET, format!("{}/parts/{part}", self.path)))?;
-        let mut sender = match self.sender.take() {
-            Some(sender) if !sender.is_closed() => sender,
-            _ => blobs::open(&rest.address, &rest.trust).await?,
+        let silent = |_| ClientError::timeout(&rest.address.connect_to, RESPONSE_TIMEOUT);
+        let open = self.sender.take().filter(|sender| !sender.is_closed());
+        let exchange = async {
+            let mut sender = match open {
+                Some(sender) => sender,
+                None => blobs::open(&rest.address, &rest.trust).await?,
+            };
+            sender.ready().await.map_err(|error| rest.bad_reply(error))?;
+            let reply =
+                sender.send_request(request).await.map_err(|error| rest.bad_reply(error))?;
+            Ok::<_, ClientError>((sender, reply))
         };
-        sender.ready().await.map_err(|error| rest.bad_reply(error))?;
-        let reply = sender.send_request(request).await.map_err(|error| rest.bad_reply(error))?;
-        let (head, body) = reply.into_parts();
-        let body = Limited::new(body, max).collect().await;
-        let body = body.map_err(|error| rest.bad_reply(error))?.to_bytes();
+        let (sender, reply) = timeout(RESPONSE_TIMEOUT, exchange).await.map_err(silent)??;
+        let (head, frames) = reply.into_parts();
+        let mut frames = Limited::new(frames, bytes_max);
+        let mut body = Vec::new();
+        // A part may take any time on a slow line, as long as it advances.
+        while let Some(frame) = timeout(RESPONSE_TIMEOUT, frames.frame()).await.map_err(silent)? {
+            if let Some(data) = frame.map_err(|error| rest.bad_reply(error))?.data_ref() {
+                body.extend_from_slice(data);
+            }
+        }
         self.sender = Some(sender);
         match head.status {
-            StatusCode::OK => Ok(Some(body)),
+            StatusCode::OK => Ok(Some(body.into())),
             StatusCode::NO_CONTENT => Ok(None),
             status => {
                 let name = header_text(&head.headers, "iothub-errorcode").unwrap_or_default();
                 Err(refusal(status.as_u16(), &name, &body))
+            }
+        }
+    }
+
+    /// Requests the latest part again at intervals, so that the hub waits while the caller stores it. Runs until dropped.
+    pub fn keep_alive(
+        &self,
+        part: u64,
+        bytes_max: usize,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let mut reader = Self {
+            hub: self.hub.clone(),
+            disk: self.disk,
+            rest: self.rest.clone(),
+            path: self.path.clone(),
+            sender: None,
+        };
+        async move {
+            loop {
+                tokio::time::sleep(KEEP_ALIVE).await;
+                // The request for the next part reports errors.
+                drop(reader.read(part, bytes_max).await);
             }
         }
     }

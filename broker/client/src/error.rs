@@ -101,6 +101,18 @@ impl ClientError {
         Self::Timeout { address: address.to_owned(), waited }
     }
 
+    /// Whether the request may succeed later, for example after an election. A change may have been applied nevertheless.
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            // The hub answers with 500 if the leader has failed during the request.
+            Self::Refused { status, .. } => matches!(status, 429 | 500 | 502..=504),
+            // A node that stops closes connections during their handshake.
+            Self::Tls { reason, .. } => !reason.contains("certificate"),
+            Self::Connect { .. } | Self::BadReply { .. } | Self::Timeout { .. } => true,
+            _ => false,
+        }
+    }
+
     /// Whether the hub returned that an entity other than a device does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { name, .. } if ["GenericNotFound", "ModuleNotFound", "ContainerNotFound", "BlobNotFound"].contains(&name.as_str()))

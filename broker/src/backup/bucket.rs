@@ -12,16 +12,18 @@ use tokio::runtime::Handle;
 
 use super::location::{Folder, Location, NewFile};
 use crate::blob::Bucket;
+use crate::client::backups::HubDisk;
 use crate::outbound::{Networks, Outbound};
 
 /// Bytes per request of an upload. S3 permits 10,000 parts, so a backup there can have 312 GiB.
 const PART_BYTES: usize = 32 << 20;
 /// Bytes per request of a download. The outbound client refuses much larger responses.
 const RANGE_BYTES: usize = 4 << 20;
+/// Without other credentials, the library asks the metadata service of EC2 at this address.
+const METADATA_SERVICE: &str = "169.254.169.254";
 /// Words in an error, and the usual solution.
-const HINTS: [(&str, &str); 3] = [
+const HINTS: [(&str, &str); 2] = [
     ("certificate", "; if the storage has its own certificate authority, add --outbound-ca-file"),
-    ("169.254.169.254", "; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
     (
         "403 Forbidden",
         "; the credentials must permit to read, write, list and delete in the whole bucket or container",
@@ -77,7 +79,7 @@ impl Folder for BucketFolder {
         Ok(Box::new(Download { reader, runtime: self.runtime.clone() }))
     }
 
-    fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>> {
+    fn create(&self, name: &str, _: HubDisk) -> io::Result<Box<dyn NewFile>> {
         let writer =
             BufWriter::with_capacity(self.bucket.objects.clone(), self.path(name), PART_BYTES);
         let writer = Some(writer.with_max_concurrency(2));
@@ -93,6 +95,11 @@ impl Folder for BucketFolder {
 fn explain(error: impl Into<anyhow::Error>) -> io::Error {
     let error = error.into();
     let mut text = error.to_string();
+    if text.contains(METADATA_SERVICE) {
+        return io::Error::other(
+            "no credentials for S3 found; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give this machine an IAM role",
+        );
+    }
     let cause = error.root_cause().to_string();
     if !text.contains(&cause) {
         text = format!("{text}: {cause}");

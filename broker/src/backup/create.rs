@@ -1,7 +1,6 @@
 //! `ironhub backup create`: reads a backup from the hub, verifies it on the way, and stores it.
 
 use std::io::Write;
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -14,13 +13,10 @@ use super::location::{self, Location};
 use super::summary::{Summary, Verifier};
 use super::{CreateArgs, print_result, usage};
 use crate::client::backups::BackupReader;
-use crate::client::{ClientError, RestClient};
+use crate::client::{ClientError, RestClient, retry};
 use crate::clock;
 use crate::node::backup::format::{ENTRY_BYTES_MAX, PartReader};
 
-/// Requests for the same step, while the hub cannot be reached or elects a leader.
-const REQUESTS_MAX: u32 = 10;
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A backup starts again when another node takes the lead.
 const ATTEMPTS_MAX: u32 = 3;
 
@@ -69,7 +65,7 @@ pub(super) fn run(args: &CreateArgs, runtime: &Runtime) -> anyhow::Result<()> {
 fn report(backup: &BackupReader, stored: &anyhow::Result<Summary>, runtime: &Runtime) {
     match stored {
         Ok(summary) if summary.is_complete() => {
-            if let Err(error) = runtime.block_on(backup.report_stored()) {
+            if let Err(error) = runtime.block_on(retry(async || backup.report_stored().await)) {
                 eprintln!("warning: the metrics of the hub do not count this backup: {error}");
             }
         }
@@ -111,11 +107,18 @@ impl<'a> Download<'a> {
     ) -> anyhow::Result<Summary> {
         let path = target.folder.describe(name);
         let writing = format!("writing {path}");
-        let file = target.folder.create(name).context(writing.clone())?;
+        let file = target.folder.create(name, backup.disk).context(writing.clone())?;
         let mut file = envelope::wrap(file, recipients).context(writing.clone())?;
         let parts = PartReader::new(|number| {
             let part = self.read(backup, number)?;
-            file.write_all(part.as_deref().unwrap_or_default()).context(writing.clone())?;
+            // A slow upload can block for long. A pipe can block for ever, so the hub does not wait for it.
+            let waiting = (!target.is_stream())
+                .then(|| self.runtime.spawn(backup.keep_alive(number, ENTRY_BYTES_MAX)));
+            let written = file.write_all(part.as_deref().unwrap_or_default());
+            if let Some(task) = waiting {
+                task.abort();
+            }
+            written.context(writing.clone())?;
             Ok(part)
         });
         let mut verifier = Verifier::new(Box::new(parts), path, "backing up")?;
@@ -134,38 +137,17 @@ impl<'a> Download<'a> {
     /// Repeats a request after temporary errors. The outer error is a signal.
     fn request<T>(
         &mut self,
-        mut send: impl AsyncFnMut() -> Result<T, ClientError>,
+        send: impl AsyncFnMut() -> Result<T, ClientError>,
     ) -> anyhow::Result<Result<T, ClientError>> {
         let [interrupt, terminate] = &mut self.signals;
-        let sent = async {
-            for _ in 1..REQUESTS_MAX {
-                match send().await {
-                    Err(error) if is_temporary(&error) => tokio::time::sleep(RETRY_DELAY).await,
-                    result => return result,
-                }
-            }
-            send().await
-        };
         self.runtime.block_on(async {
             tokio::select! {
                 biased;
                 _ = interrupt.recv() => bail!("interrupted"),
                 _ = terminate.recv() => bail!("terminated"),
-                result = sent => Ok(result),
+                result = retry(send) => Ok(result),
             }
         })
-    }
-}
-
-fn is_temporary(error: &ClientError) -> bool {
-    match error {
-        ClientError::Refused { status, .. } => matches!(status, 429 | 503),
-        // A node that stops closes connections during their handshake.
-        ClientError::Tls { reason, .. } => !reason.contains("certificate"),
-        ClientError::Connect { .. }
-        | ClientError::BadReply { .. }
-        | ClientError::Timeout { .. } => true,
-        _ => false,
     }
 }
 

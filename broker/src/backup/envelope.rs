@@ -70,6 +70,10 @@ pub(super) fn unwrap(
         file = Box::new(
             decrypted.with_context(|| format!("cannot decrypt it with {}", path.display()))?,
         );
+    } else if identity.is_some() {
+        anyhow::bail!(
+            "the backup is not encrypted, so somebody may have replaced it; to use it anyway, omit --identity"
+        );
     }
     if starts_with(&mut file, LZ4_MAGIC).context("the backup is damaged")? {
         file = Box::new(FrameDecoder::new(file));

@@ -6,11 +6,15 @@ use std::io::{self, BufReader, IsTerminal, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
+use indicatif::HumanBytes;
 use ironhub_domain::time::UnixMs;
 use tokio::runtime::Runtime;
 
-use super::{SharedArgs, envelope, usage};
+use super::{SharedArgs, envelope, escape, usage};
+use crate::client::backups::HubDisk;
+use crate::hub::disk_levels::DiskLevels;
+use crate::hub::guard::{self, Space};
 
 /// The name for standard input and output.
 const STREAM: &str = "-";
@@ -31,7 +35,8 @@ pub(super) trait Folder {
     fn describe(&self, name: &str) -> String;
     fn list(&self) -> io::Result<Vec<String>>;
     fn open(&self, name: &str) -> io::Result<Box<dyn Read>>;
-    fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>>;
+    /// A file on a disk leaves the space free that a hub needs there.
+    fn create(&self, name: &str, hub: HubDisk) -> io::Result<Box<dyn NewFile>>;
     fn delete(&self, name: &str) -> io::Result<()>;
 }
 
@@ -49,7 +54,7 @@ impl Location {
             #[cfg(feature = "cloud-storage")]
             return super::bucket::parse(text, args.outbound_ca_file.clone(), runtime.handle());
             #[cfg(not(feature = "cloud-storage"))]
-            bail!("this program was built without the feature cloud-storage; use a path");
+            anyhow::bail!("this program was built without the feature cloud-storage; use a path");
         }
         if text.is_empty() || text.split('/').next().is_some_and(|first| first.ends_with(':')) {
             return Err(usage(
@@ -68,11 +73,11 @@ impl Location {
         self.name.as_deref() == Some(STREAM)
     }
 
-    /// The named file, or the newest backup in the folder.
-    pub(super) fn find_source(&self) -> anyhow::Result<String> {
+    /// The named file, or the newest backup of each hub in the folder.
+    pub(super) fn find_sources(&self) -> anyhow::Result<Vec<String>> {
         match &self.name {
-            Some(name) => Ok(name.clone()),
-            None => find_newest(&self.list()?).with_context(|| self.folder.describe("")),
+            Some(name) => Ok(vec![name.clone()]),
+            None => Ok(find_newest(&self.list()?)),
         }
     }
 
@@ -81,7 +86,7 @@ impl Location {
         for name in find_old(&self.list()?, newest, keep) {
             let path = self.folder.describe(name);
             self.folder.delete(name).with_context(|| format!("deleting the old backup {path}"))?;
-            eprintln!("deleted {path}");
+            eprintln!("deleted {}", escape(&path));
         }
         Ok(())
     }
@@ -107,17 +112,11 @@ fn hub_of(name: &str) -> Option<&str> {
     (time.len() == 15 && time.bytes().all(|it| it.is_ascii_digit() || it == b'T')).then_some(hub)
 }
 
-fn find_newest(names: &[String]) -> anyhow::Result<String> {
+fn find_newest(names: &[String]) -> Vec<String> {
     let sorted: BTreeSet<&String> = names.iter().collect();
     let newest: BTreeMap<&str, &String> =
         sorted.into_iter().filter_map(|name| Some((hub_of(name)?, name))).collect();
-    match newest.into_values().collect::<Vec<_>>()[..] {
-        [] => bail!("no file with a name like ironhub-HOST-ID-TIME.backup found; name the file"),
-        [newest] => Ok(newest.clone()),
-        ref several => {
-            bail!("there are backups of several hubs; name one of their newest files: {several:?}")
-        }
-    }
+    newest.into_values().cloned().collect()
 }
 
 /// Includes the partial files of commands that were killed.
@@ -159,7 +158,7 @@ impl Folder for Directory {
         Ok(Box::new(BufReader::new(File::open(self.0.join(name))?)))
     }
 
-    fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>> {
+    fn create(&self, name: &str, hub: HubDisk) -> io::Result<Box<dyn NewFile>> {
         if name == STREAM {
             if io::stdout().is_terminal() {
                 return Err(io::Error::other("standard output is a terminal; redirect it"));
@@ -177,6 +176,7 @@ impl Folder for Directory {
             ));
         }
         DirBuilder::new().recursive(true).mode(0o700).create(self.path())?;
+        let keep_free = space_to_keep(guard::space(self.path())?, hub);
         let partial = self.path().join(format!("{name}{PARTIAL}"));
         let file = OpenOptions::new()
             .write(true)
@@ -186,11 +186,21 @@ impl Folder for Directory {
             .open(&partial)?;
         file.try_lock().map_err(|_| io::Error::other("another backup is writing this file"))?;
         file.set_len(0)?;
-        Ok(Box::new(PartialFile { file, partial, path, unsynced: 0 }))
+        Ok(Box::new(PartialFile { file, partial, path, keep_free, unsynced: 0 }))
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
         fs::remove_file(self.0.join(name))
+    }
+}
+
+/// A client cannot tell whether a node uses a disk, so it assumes that one does. A disk of the same size as that of the hub
+/// probably has the same settings.
+fn space_to_keep(disk: Space, hub: HubDisk) -> u64 {
+    if disk.size == hub.bytes {
+        hub.keep_free_bytes
+    } else {
+        DiskLevels::new(disk.size, guard::disk_reserve(disk)).slowdown
     }
 }
 
@@ -204,11 +214,21 @@ struct PartialFile {
     file: File,
     partial: PathBuf,
     path: PathBuf,
+    /// Bytes that remain free on the disk.
+    keep_free: u64,
     unsynced: usize,
 }
 
 impl Write for PartialFile {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        if guard::space(&self.partial)?.free < self.keep_free.saturating_add(data.len() as u64) {
+            let text = format!(
+                "the disk has no room for this backup, because {} must remain free for a hub. Choose another disk, or \
+                 delete older backups and lower --keep",
+                HumanBytes(self.keep_free)
+            );
+            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+        }
         if self.unsynced >= SYNC_BYTES {
             self.flush()?;
         }
@@ -248,9 +268,9 @@ mod tests {
         let mut names =
             vec![name("a", 3), name("a", 1), name("a", 4), name("a", 2), partial.clone()];
         names.extend(["ironhub-a-final.backup".to_owned(), "a.txt".to_owned()]);
-        assert_eq!(find_newest(&names).unwrap(), name("a", 4));
+        assert_eq!(find_newest(&names), [name("a", 4)]);
         names.push(name("a-1", 0));
-        assert!(find_newest(&names).is_err() && find_newest(&[]).is_err());
+        assert_eq!(find_newest(&names), [name("a", 4), name("a-1", 0)]);
         assert_eq!(find_old(&names, &name("a", 3), 2), [&partial, &name("a", 1)]);
         assert_eq!(find_old(&names, &name("a", 3), 3), [&partial]);
     }

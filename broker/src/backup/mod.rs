@@ -15,7 +15,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use ironhub_cli::connection::ConnectionArgs;
 use ironhub_cli::{CommandError, EXIT_REFUSED, complain};
@@ -102,7 +102,7 @@ struct SourceArgs {
     /// container, the newest backup is read
     #[arg(value_name = "FILE|DIR|URL", env = "IRONHUB_BACKUP_TARGET", hide_env_values = true)]
     source: String,
-    /// File with the private key of age that decrypts the backup
+    /// File with the private key of age that decrypts the backup; a backup without encryption is then refused
     #[arg(long, env = "IRONHUB_BACKUP_IDENTITY", value_name = "FILE")]
     identity: Option<PathBuf>,
     #[command(flatten)]
@@ -134,8 +134,15 @@ struct SharedArgs {
 /// Runs a command, and returns the exit code of the process.
 pub fn run(args: &BackupArgs) -> ExitCode {
     let Err(error) = try_run(&args.command) else { return ExitCode::SUCCESS };
-    complain(&format!("{error:#}"));
+    complain(&escape(&format!("{error:#}")));
     ExitCode::from(error.downcast_ref().map_or(EXIT_REFUSED, CommandError::exit_code))
+}
+
+/// The names and the content of backups come from others, who must not control the terminal.
+fn escape(text: &str) -> String {
+    let escape_one =
+        |it: char| if it.is_control() { it.escape_default().to_string() } else { it.to_string() };
+    text.chars().map(escape_one).collect()
 }
 
 /// The error for an invalid argument.
@@ -164,9 +171,35 @@ fn open(
     activity: &'static str,
 ) -> anyhow::Result<Verifier<'static>> {
     let location = Location::parse(&args.source, &args.shared, runtime)?;
-    let name = location.find_source()?;
-    let path = location.folder.describe(&name);
-    let file = location.folder.open(&name).with_context(|| format!("reading {path}"))?;
+    let folder = location.folder.describe("");
+    let names = location.find_sources()?;
+    match &names[..] {
+        [name] => open_file(&location, name, args, activity),
+        [] => bail!(
+            "{folder}: no file with a name like ironhub-HOST-ID-TIME.backup found; name the file"
+        ),
+        several => {
+            // One of them may be that of an empty hub that has taken the place of the lost one.
+            for name in several {
+                let content = match open_file(&location, name, args, activity) {
+                    Ok(backup) => summary::describe_hub(backup.header()),
+                    Err(error) => format!("cannot be read: {}", error.root_cause()),
+                };
+                eprintln!("{}", escape(&format!("{name}: {content}")));
+            }
+            bail!("{folder}: there are backups of several hubs; name one of the files above")
+        }
+    }
+}
+
+fn open_file(
+    location: &Location,
+    name: &str,
+    args: &SourceArgs,
+    activity: &'static str,
+) -> anyhow::Result<Verifier<'static>> {
+    let path = location.folder.describe(name);
+    let file = location.folder.open(name).with_context(|| format!("reading {path}"))?;
     let content = envelope::unwrap(file, args.identity.as_deref()).context(path.clone())?;
     Verifier::new(content, path.clone(), activity).context(path)
 }

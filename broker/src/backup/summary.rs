@@ -8,6 +8,7 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
 use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
+use super::escape;
 use crate::node::backup::format::{BackupEntry, Decoder, Header, Missing};
 
 /// Interval between two lines about the progress if there is no terminal, for the logs of scheduled backups.
@@ -68,7 +69,7 @@ impl<'a> Verifier<'a> {
                 summary.bytes += sizes.sum::<u64>();
             }
             BackupEntry::Missing(missing) => {
-                self.bar.suspend(|| eprintln!("warning: {}", describe(missing)));
+                self.bar.suspend(|| eprintln!("warning: {}", escape(&describe(missing))));
                 if summary.missing.len() < MISSING_LISTED_MAX {
                     summary.missing.push(missing.clone());
                 }
@@ -109,6 +110,17 @@ fn describe(Missing { node, file, reason }: &Missing) -> String {
     }
 }
 
+/// The host name, the time of the backup, and the numbers of devices and events.
+pub(super) fn describe_hub(header: &Header) -> String {
+    format!(
+        "hub {} at {}: {}, {}",
+        header.hostname,
+        UnixMs(header.created).iso8601(),
+        count(header.devices, "device"),
+        count(header.events, "event"),
+    )
+}
+
 fn count(number: u64, noun: &str) -> String {
     format!("{} {noun}{}", HumanCount(number), if number == 1 { "" } else { "s" })
 }
@@ -124,17 +136,14 @@ impl Summary {
         if json {
             return format!("{:#}", self.to_json());
         }
-        let Header { hostname, created, partitions, devices, events, .. } = &self.header;
         format!(
             "{verb} {} in {:.1} s\n\
-             hub {hostname} at {}: {}, {}, {}, {}, {} uncompressed{}",
-            self.location,
+             {}, {}, {}, {} uncompressed{}",
+            escape(&self.location),
             self.started.elapsed().as_secs_f64(),
-            UnixMs(*created).iso8601(),
-            count(*devices, "device"),
-            count(*events, "event"),
+            escape(&describe_hub(&self.header)),
             count(self.header.large_blobs, "large file"),
-            count((*partitions).into(), "partition"),
+            count(self.header.partitions.into(), "partition"),
             HumanBytes(self.bytes),
             if self.is_complete() { "" } else { "; some files are missing" },
         )

@@ -3,7 +3,7 @@
 //! It runs in threads of its own on every node that has contact with the majority, and outlives changes of leaders. With
 //! `--cluster-leaders together`, it runs only on the node that leads the system partition. `node/runner.rs` decides this.
 
-mod disk_levels;
+pub(crate) mod disk_levels;
 pub(crate) mod guard;
 mod housekeeping;
 pub(crate) mod hub_env;

@@ -77,6 +77,8 @@ pub(super) struct Cluster {
     /// The secrets that admit nodes. The cluster port follows them.
     pub(super) secrets: watch::Sender<Arc<Secrets>>,
     pub(super) backups: backup::Sessions,
+    /// The free space below which this node slows devices down.
+    pub(super) slowdown_bytes: u64,
     /// Set before the cluster port opens.
     pub(super) files: OnceLock<Arc<Files>>,
 }

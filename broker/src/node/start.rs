@@ -212,6 +212,7 @@ fn create_cluster(
         peers: OnceLock::new(),
         forwarded: OnceLock::new(),
         backups: backup::Sessions::new(),
+        slowdown_bytes: guard::disk_levels(config).slowdown,
         files: OnceLock::new(),
         changing: Default::default(),
         sharing: Default::default(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use ironhub_client::{ClientError, RestClient};
+use ironhub_client::{ClientError, RestClient, retry};
 use serde_json::Value;
 
 use super::count;
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn until_ended(rest: &RestClient, id: &str) -> Result<Value, ClientError> {
     let bar = bar();
     loop {
-        let job = rest.job(id).await?;
+        let job = retry(async || rest.job(id).await).await?;
         let status = job["status"].as_str().unwrap_or_default().to_owned();
         if ["completed", "failed", "cancelled"].contains(&status.as_str()) {
             bar.finish_and_clear();

@@ -34,7 +34,7 @@ pub(super) async fn run_job(
                 break Err(CommandError::Refused("interrupted, job cancelled".into()));
             }
         }
-        job = rest.transfer(&id).await?;
+        job = ironhub_client::retry(async || rest.transfer(&id).await).await?;
     };
     bar.finish_and_clear();
     ended?;

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, internal_error};
 use super::membership::Membership;
 use crate::clock;
+use crate::hub::guard;
 use export::Export;
 pub(super) use sessions::Sessions;
 
@@ -30,7 +31,12 @@ impl Cluster {
         self.partition(GroupId(0))?.read_barrier().await?;
         let export = Export::new(self.clone(), created).await.map_err(internal_error)?;
         let id = self.backups.start(created.0, move |output| export.write(output))?;
-        Ok(json!({ "id": id.to_string(), "hub": hex::encode(&self.hub.0[..4]) }))
+        Ok(json!({
+            "id": id.to_string(),
+            "hub": hex::encode(&self.hub.0[..4]),
+            "diskBytes": guard::space(&self.data_dir).map_or(0, |disk| disk.size),
+            "keepFreeBytes": self.slowdown_bytes,
+        }))
     }
 
     /// Remembers that a client has stored the backup with this id.
