@@ -62,6 +62,50 @@ def test_wrong_clock_deletes_nothing(hub):
     assert received and received[2] == b"command", "the device gets the message when the clock is right"
 
 
+def send_command(hub, device, body):
+    answer = hub.registry.request("POST", f"/devices/{device.id}/messages/deviceBound", body)
+    assert answer.status < 300, answer
+
+
+def set_clock(hub, seconds):
+    corrections = hub.log.read_text().count("is corrected")
+    hub.clock.set(seconds)
+    until(lambda: hub.log.read_text().count("is corrected") > corrections, "the hub follows the clock")
+
+
+def test_clock_that_is_minutes_or_hours_off_deletes_no_command(hub):
+    hub.start()
+    assert hub.registry.request("PATCH", "/settings", {"c2d": {"default_ttl_seconds": 240}}).status == 200
+    device = hub.device("dev")
+    send_command(hub, device, b"before the jump")
+    set_clock(hub, 300)
+    delete_old_data(hub, 25)
+    set_clock(hub, -5 * 3600)
+    send_command(hub, device, b"while the clock is behind")
+    set_clock(hub, 0)
+    for hours, seconds in ((26, 300), (27, 0)):
+        hub.kill()
+        hub.clock.set(seconds)
+        hub.start()
+        delete_old_data(hub, hours)
+    received = [HttpsDevice(device).take() for _ in range(2)]
+    assert [one and one[2] for one in received] == [b"before the jump", b"while the clock is behind"]
+
+
+def test_command_that_expired_during_a_stop_is_held_back(hub):
+    hub.start()
+    assert hub.registry.request("PATCH", "/settings", {"c2d": {"default_ttl_seconds": 240}}).status == 200
+    device = hub.device("dev")
+    send_command(hub, device, b"old")
+    hub.kill()
+    hub.clock.set(300)
+    hub.start()
+    send_command(hub, device, b"new")
+    assert HttpsDevice(device).take()[2] == b"new"
+    set_clock(hub, 0)
+    assert until(HttpsDevice(device).take, "the correction releases the message")[2] == b"old"
+
+
 def test_times_of_events_are_right_after_the_clock_was_ahead(hub):
     hub.start()
     device = hub.device("dev")

@@ -44,7 +44,7 @@ choice!(Command {
     0x22 MarkDesiredSeen { 1 identity, 2 version },
     0x28 UpdatePresence { 1 identity, 2 presence as Required },
     0x30 EnqueueC2d(..enqueue),
-    0x31 LockC2d { 1 identity, 2 tokens, 3 holder, 4 now },
+    0x31 LockC2d { 1 identity, 2 tokens, 3 holder, 4 now, 5 skip },
     0x32 SettleC2d { 1 identity, 2 lock, 3 settlement, 4 deliveries_max, 5 now },
     0x33 ReleaseC2d { 1 identity, 2 now, 3 delivery_policy, 4 keep },
     0x34 SweepC2d { 1 identity, 2 now, 3 delivery_policy },

@@ -9,6 +9,29 @@ use time::macros::format_description;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct UnixMs(pub u64);
 
+/// Milliseconds for which the hub has run since its creation. No wall clock affects it, and it never advances faster than the
+/// true time, so a deadline on it is never too early.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct RunningMs(pub u64);
+
+/// A moment on the hub's clock and in its running time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HubTime {
+    /// The time that clients see. It may be wrong, and may jump.
+    pub clock: UnixMs,
+    pub running: RunningMs,
+    /// How often the hub has started. The start of a single node of a running hub does not count.
+    pub run: u32,
+}
+
+impl HubTime {
+    /// For tests: a moment of a hub that has run since 1970 with a right clock.
+    #[doc(hidden)]
+    pub const fn at(milliseconds: u64) -> Self {
+        Self { clock: UnixMs(milliseconds), running: RunningMs(milliseconds), run: 1 }
+    }
+}
+
 /// The text for a time that was never set, in the registry's JSON (service-protocols.md 2.1).
 pub const NEVER_ISO8601: &str = "0001-01-01T00:00:00Z";
 

@@ -5,19 +5,17 @@ mod machine;
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use ironhub_domain::c2d::{Entry, Queue, QueueTime};
-use ironhub_domain::clock_history::{ClockHistory, EARLIEST, StartFacts};
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::c2d::Queue;
+use ironhub_domain::clock_history::{ClockHistory, EARLIEST, MachineClock, TimeSource};
+use ironhub_domain::time::{HubTime, RunningMs, UnixMs};
 use parking_lot::Mutex;
 
 use crate::metrics::process;
 
 /// Differences to other clocks that do not count, in milliseconds. A busy node takes up to a second to answer.
 const TOLERANCE_MS: i64 = 2000;
-/// Interval in which the history is stored. After a crash, the hub has forgotten this running time at most.
-const SAVE_EVERY: Duration = Duration::from_secs(5 * 60);
 
 static START: LazyLock<(Duration, i64)> = LazyLock::new(|| (machine::running(), millis(wall())));
 static CORRECTION_MS: AtomicI64 = AtomicI64::new(0);
@@ -29,7 +27,6 @@ struct Recorder {
     history: ClockHistory,
     /// Until when the history has the running time.
     at: Duration,
-    saved: Option<(ClockHistory, Instant)>,
 }
 
 /// The wall clock of a node.
@@ -65,20 +62,27 @@ pub(crate) fn cautious_now(age: u64) -> UnixMs {
     with_history(|history| history.cautious_now(age)).map_or_else(now, |time| time.min(now()))
 }
 
-/// The time for commands on a queue of cloud-to-device messages. `absolute` returns the expiry that the sender of a message
-/// determined, if there is one.
-pub(crate) fn queue_time(queue: &Queue, absolute: impl Fn(&Entry) -> Option<UnixMs>) -> QueueTime {
-    let now = now();
-    let time = with_history(|history| {
-        queue
-            .time(now, |entry| history.deadlines(entry.enqueued, entry.expires, || absolute(entry)))
-    });
-    time.unwrap_or(QueueTime { now, doubtful: Vec::new() })
+/// The time for starting jobs.
+pub(crate) fn steady_now() -> UnixMs {
+    with_history(|history| history.steady_now()).unwrap_or_else(now)
 }
 
-/// Whether [`queue_time`] is [`now`] for all queues, as long as no clock was ever wrong.
-pub(crate) fn is_even() -> bool {
-    with_history(|history| history.has_exact_deadlines()).unwrap_or(true)
+/// The time for commands on queues of cloud-to-device messages.
+pub(crate) fn hub_time() -> HubTime {
+    // Only the hubs of unit tests run without a history. In run 0, no message of a later run expires.
+    with_history(|history| history.now()).unwrap_or_else(|| {
+        let clock = now();
+        HubTime { clock, running: RunningMs(clock.0), run: 0 }
+    })
+}
+
+/// The sequence numbers of the messages that must not be delivered, because they may have expired during a stop of the hub.
+pub(crate) fn find_doubtful(queue: &Queue) -> Vec<u64> {
+    let doubtful = with_history(|history| {
+        let entries = queue.entries.iter().filter(|entry| history.may_have_expired(entry));
+        entries.map(|entry| entry.sequence).collect()
+    });
+    doubtful.unwrap_or_default()
 }
 
 fn with_history<T>(read: impl FnOnce(&mut ClockHistory) -> T) -> Option<T> {
@@ -110,40 +114,56 @@ pub(crate) fn of_this_node() -> NodeClock {
     }
 }
 
-/// Starts to record the history when this node leads. `newest_event` is the time of the newest stored event.
-pub(crate) fn resume(mut history: ClockHistory, newest_event: Option<UnixMs>) {
-    let is_synchronized = of_this_node().is_synchronized;
-    let facts = StartFacts {
-        newest_event,
-        has_no_time: !is_synchronized && !machine::has_battery_clock(),
-        machine_up: machine::uptime().as_millis() as u64,
-    };
-    let wall = now();
-    let continued = history.start(wall, facts);
-    CORRECTION_MS.fetch_add(millis(continued) - millis(wall), Ordering::Relaxed);
-    if is_synchronized {
-        history.confirm();
+fn machine_clock() -> MachineClock {
+    let time = now();
+    let own = of_this_node();
+    MachineClock {
+        time,
+        is_synchronized: own.is_synchronized && is_near(own.time, time),
+        uptime_without_battery: (!machine::has_battery_clock())
+            .then(|| machine::uptime().as_millis() as u64),
     }
-    if let Some(stopped) = history.unconfirmed_ms() {
-        tracing::warn!(
-            time = continued.iso8601(),
-            seconds_since_last_run = stopped / 1000,
-            "the clock may be wrong; messages that may have expired since the last run wait until it is confirmed"
-        );
-    }
-    process::clock_unconfirmed(history.unconfirmed_ms().is_some());
-    *HISTORY.lock() = Some(Recorder { history, at: machine::running(), saved: None });
 }
 
-/// The current history, for the other nodes.
+/// Continues the history when this node leads: its own if that is current, or else the stored one with a new run. Returns
+/// whether a new run begins.
+pub(crate) fn resume(mut stored: ClockHistory) -> bool {
+    if with_history(|history| history.now().run >= stored.now().run) == Some(true) {
+        return false;
+    }
+    let machine = machine_clock();
+    stored.start(machine);
+    let continued = stored.now().clock;
+    CORRECTION_MS.fetch_add(millis(continued) - millis(machine.time), Ordering::Relaxed);
+    if stored.is_doubtful() {
+        tracing::warn!(
+            time = continued.iso8601(),
+            "the clock may be wrong; messages that may have expired since the last run are held back"
+        );
+    }
+    record(stored);
+    true
+}
+
+/// The current history, for the other nodes and the disks.
 pub(crate) fn history() -> Option<ClockHistory> {
     with_history(|history| history.clone())
 }
 
-/// Takes over the history of the node that records it.
-pub(crate) fn adopt(history: ClockHistory) {
-    process::clock_unconfirmed(history.unconfirmed_ms().is_some());
-    *HISTORY.lock() = Some(Recorder { history, at: machine::running(), saved: None });
+/// Takes over the history of the node that records it. `requested` is the [`running_ms`] at which this node asked for it.
+pub(crate) fn adopt(mut history: ClockHistory, requested: u64) {
+    // The reply is up to this old. Without the difference, the running time would step back, and messages would expire early.
+    let age_max = running_ms().saturating_sub(requested);
+    let received = history.now();
+    if let Some(own) = with_history(|own| own.now()).filter(|own| own.run == received.run) {
+        history.advance(own.running.0.saturating_sub(received.running.0).min(age_max));
+    }
+    record(history);
+}
+
+fn record(history: ClockHistory) {
+    process::clock_unconfirmed(history.is_doubtful());
+    *HISTORY.lock() = Some(Recorder { history, at: machine::running() });
 }
 
 /// Forgets the history when the hub ends on this node.
@@ -152,54 +172,44 @@ pub(crate) fn pause() {
     process::clock_unconfirmed(false);
 }
 
-/// The history, if it must be stored now.
-pub(crate) fn history_to_save() -> Option<ClockHistory> {
-    let mut recorder = HISTORY.lock();
-    let recorder = recorder.as_mut()?;
-    let history = recorder.advance().clone();
-    let is_saved = recorder
-        .saved
-        .as_ref()
-        .is_some_and(|(saved, at)| at.elapsed() < SAVE_EVERY && saved.has_same_jumps(&history));
-    (!is_saved).then_some(history)
-}
-
-/// Notes that this history is stored.
-pub(crate) fn mark_saved(history: ClockHistory) {
-    if let Some(recorder) = HISTORY.lock().as_mut() {
-        recorder.saved = Some((history, Instant::now()));
-    }
-}
-
-/// Sets the hub's clock to the median of these clocks, which were read just now.
+/// Sets the hub's clock to the median of these clocks, which were read just now. If time servers have set some of them, only
+/// those count.
 pub(crate) fn follow(clocks: &[NodeClock]) {
     let before = now();
-    // Ignore machines that have no time yet.
-    let clocks: Vec<NodeClock> = clocks
-        .iter()
-        .copied()
-        .filter(|clock| clock.time >= EARLIEST || before < EARLIEST)
-        .collect();
+    let (source, times) = select_reliable(clocks, before);
+    if times.is_empty() {
+        return;
+    }
     let reference = with_history(|history| history.expected_now()).unwrap_or(before);
-    let times = clocks.iter().map(|clock| millis(clock.time)).collect();
     let correction = correction(millis(before), millis(reference), times);
     if correction != 0 {
         tracing::warn!(milliseconds = correction, "the hub's clock was wrong and is corrected");
         CORRECTION_MS.fetch_add(correction, Ordering::Relaxed);
     }
-    let now = now();
-    let unconfirmed = with_history(|history| {
-        if correction != 0 {
-            history.correct(now);
-        } else if !clocks.is_empty() {
-            history.note_plausible_time();
+    // The clock of a machine that has just started without a battery confirms only itself.
+    let is_unset = with_history(|history| history.source()) == Some(TimeSource::LastStop)
+        && source == TimeSource::Clock
+        && machine_clock().is_unset();
+    let is_doubtful = with_history(|history| {
+        // A new leader's clock may differ from the history of the former one.
+        if correction != 0 || !is_near(history.now().clock, now()) {
+            history.correct(now(), source);
+        } else if !is_unset {
+            history.confirm(source);
         }
-        if clocks.iter().any(|clock| clock.is_synchronized && is_near(clock.time, now)) {
-            history.confirm();
-        }
-        history.unconfirmed_ms().is_some()
+        history.is_doubtful()
     });
-    process::clock_unconfirmed(unconfirmed.unwrap_or(false));
+    process::clock_unconfirmed(is_doubtful.unwrap_or(false));
+}
+
+/// The times of the clocks with the best source. Machines that have no time yet count only if the hub has none either.
+fn select_reliable(clocks: &[NodeClock], now: UnixMs) -> (TimeSource, Vec<i64>) {
+    let has_server = clocks.iter().any(|clock| clock.is_synchronized);
+    let reliable = clocks.iter().filter(|clock| {
+        clock.is_synchronized == has_server && (clock.time >= EARLIEST || now < EARLIEST)
+    });
+    let source = if has_server { TimeSource::TimeServer } else { TimeSource::Clock };
+    (source, reliable.map(|clock| millis(clock.time)).collect())
 }
 
 fn millis(time: UnixMs) -> i64 {
@@ -225,7 +235,7 @@ fn correction(now: i64, expected: i64, mut clocks: Vec<i64>) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use super::correction;
+    use super::*;
 
     const NOW: i64 = 1_800_000_000_000;
     const DAYS: i64 = 2 * 24 * 3_600_000;
@@ -246,6 +256,14 @@ mod tests {
             let clocks = differences.iter().map(|difference| NOW + difference).collect();
             assert_eq!(correction(NOW, NOW, clocks), *expected, "{differences:?}");
         }
+    }
+
+    #[test]
+    fn a_clock_with_a_time_server_wins_over_those_without() {
+        let clocks = [(NOW + DAYS, false), (NOW, true), (NOW + DAYS, false)].map(
+            |(time, is_synchronized)| NodeClock { time: UnixMs(time as u64), is_synchronized },
+        );
+        assert_eq!(select_reliable(&clocks, clocks[0].time), (TimeSource::TimeServer, vec![NOW]));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::RunningMs;
 
 use super::HubState;
 use super::actor::Directory;
@@ -19,8 +19,8 @@ const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// Interval between checks whether all nodes have attached their sessions.
 const RESUMES_CHECK: Duration = Duration::from_millis(100);
 
-/// Maximum number of queues that one round processes for each partition. The next round continues after them, because queues
-/// with messages that may have expired stay due.
+/// Maximum number of queues that one round processes for each partition. The next round continues after them, so that
+/// queues whose commands fail hold back no others.
 const QUEUES_AT_ONCE: usize = 256;
 /// Maximum number of queues that are processed at the same time.
 const UNDER_WAY_MAX: usize = 16;
@@ -93,14 +93,15 @@ async fn reset_connection(directory: &Directory, identity: IdentityId) -> Result
 /// Processes the queues that are due after `last`, and replaces it.
 async fn sweep_partition(
     directory: &Directory,
-    last: &mut Option<(UnixMs, IdentityId)>,
+    last: &mut Option<(RunningMs, IdentityId)>,
 ) -> Result<(), HubError> {
     let context = directory.context();
     if !context.partition().is_led() {
         return Ok(());
     }
-    let due = context
-        .read(|store, group| records::c2d_due(store, group, clock::now(), last, QUEUES_AT_ONCE))?;
+    let now = clock::hub_time().running;
+    let due =
+        context.read(|store, group| records::c2d_due(store, group, now, last, QUEUES_AT_ONCE))?;
     stream::iter(due)
         .for_each_concurrent(UNDER_WAY_MAX, |identity| async move {
             if let Err(error) = sweep_queue(directory, identity).await {

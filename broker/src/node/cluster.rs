@@ -11,8 +11,6 @@ use ironhub_cluster::placement::ReplicaState;
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::{GroupId, NodeId, ReplicaId};
 use ironhub_domain::HubError;
-use ironhub_domain::partition::Stream;
-use ironhub_domain::time::UnixMs;
 use ironhub_peer::{Members, Peers, Secrets};
 use serde_json::Value;
 use tokio::sync::{Mutex, watch};
@@ -136,13 +134,6 @@ impl Cluster {
     /// The state of all partitions on this node.
     pub(super) fn statuses(&self) -> Vec<(u32, GroupStatus)> {
         self.partitions().iter().map(|it| (it.group().0, it.status())).collect()
-    }
-
-    /// The time of the newest event that this node has applied.
-    pub(super) fn newest_event(&self) -> Option<UnixMs> {
-        let logs = (1..=self.partitions)
-            .filter_map(|group| self.watermarks.subscribe(GroupId(group), Stream::BUILT_IN));
-        logs.map(|log| log.borrow().last_enqueued).max().filter(|time| time.0 > 0)
     }
 
     /// The list of members, as this node has applied it, with its ETag. `None` before there is one.

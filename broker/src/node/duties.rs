@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::Context;
 use futures_util::future::BoxFuture;
 use ironhub_cluster::GroupId;
-use ironhub_domain::clock_history::ClockHistory;
 
 use super::cluster::Cluster;
 use super::membership::Membership;
@@ -49,8 +48,9 @@ impl NodeDuties for Duties {
             cluster.condition.old_nodes.store(!membership.has_codec, Ordering::Relaxed);
             // From here on, the hub can have data, and must not be created again.
             cluster.remember(&membership)?;
-            if clock::history().is_none() {
-                clock::resume(ClockHistory::from_json(&membership.clock), cluster.newest_event());
+            if clock::resume(membership.clock) {
+                // Before a message can arrive, so that no two runs have the same number.
+                super::timekeeping::save(cluster).await;
             }
             Ok(membership.nodes.len() == 1)
         })

@@ -79,7 +79,7 @@ mod tests {
         ] {
             let node = members.map(|members| {
                 let text =
-                    format!(r#"{{"format":2,"node_id":1,"partitions":4,"members":{{{members}}}}}"#);
+                    format!(r#"{{"format":3,"node_id":1,"partitions":4,"members":{{{members}}}}}"#);
                 serde_json::from_str::<NodeFile>(&text).unwrap()
             });
             let step = |flags: &[&str]| {

@@ -22,7 +22,7 @@ use crate::config::{ClusterConfig, Config};
 
 pub(super) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 /// Properties of a data directory. A copy is in the directory of the log, so that the loss of one file does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -363,7 +363,7 @@ mod tests {
         let mut new = old.clone();
         new.serial();
         new.announce(NodeId(1), "new:7400", "");
-        let text = r#"{"format":2,"node_id":1,"partitions":4}"#;
+        let text = r#"{"format":3,"node_id":1,"partitions":4}"#;
         let mut node: NodeFile = serde_json::from_str(text).unwrap();
         assert!(node.is_creating());
         // After a crash, the state has an older list until the log is applied.

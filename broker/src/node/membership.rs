@@ -7,6 +7,7 @@ use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::HubId;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
+use ironhub_domain::clock_history::ClockHistory;
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::partition::Command;
 use ironhub_domain::registry::{IfMatch, PutMode};
@@ -35,9 +36,8 @@ pub(super) struct Membership {
     pub(super) next_serial: u32,
     /// The nodes by id.
     pub(super) nodes: BTreeMap<u64, NodeEntry>,
-    /// How the hub's clock ran ([`ClockHistory`](ironhub_domain::clock_history::ClockHistory)).
-    #[serde(default)]
-    pub(super) clock: serde_json::Value,
+    #[serde(with = "clock_json")]
+    pub(super) clock: ClockHistory,
     /// No node needs the [previous format](super::previous_format). An old node drops this field.
     #[serde(default)]
     pub(super) has_codec: bool,
@@ -56,6 +56,20 @@ pub(super) struct Membership {
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
     #[serde(default)]
     pub(super) latest_backup: u64,
+}
+
+mod clock_json {
+    use serde::{Deserializer, Serializer, de};
+
+    use super::{ClockHistory, Deserialize, Serialize};
+
+    pub(super) fn serialize<S: Serializer>(clock: &ClockHistory, to: S) -> Result<S::Ok, S::Error> {
+        clock.to_json().serialize(to)
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<ClockHistory, D::Error> {
+        ClockHistory::from_json(Deserialize::deserialize(from)?).map_err(de::Error::custom)
+    }
 }
 
 /// A node of the hub.
@@ -93,7 +107,7 @@ impl Membership {
         Self {
             next_serial: 1,
             nodes: BTreeMap::from([(node, entry)]),
-            clock: serde_json::Value::Null,
+            clock: ClockHistory::default(),
             has_codec: true,
             replicates_files: true,
             spreads_leaders: false,

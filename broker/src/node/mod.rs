@@ -35,6 +35,7 @@ mod status;
 mod storage;
 mod systemd;
 mod tasks;
+mod timekeeping;
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;

@@ -172,6 +172,7 @@ pub(super) async fn start(
     actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender));
     actix_rt::spawn(tasks::announce(cluster.clone(), place.clone(), admin.may_be_ready.clone()));
     actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
+    actix_rt::spawn(super::timekeeping::run(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
     actix_rt::spawn(files.run());
     actix_rt::spawn(leader_log::run(cluster.partitions()));

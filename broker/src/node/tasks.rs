@@ -234,7 +234,7 @@ async fn maintain(cluster: &Cluster, balancer: &mut Balancer) -> Option<serde_js
     let reports = collect_reports(cluster, &membership).await;
     cluster.tickets.renew(Instant::now());
     cluster.keep_files_for_backup(cluster.backups.ids().pop());
-    follow_clocks(cluster, &membership, &reports).await;
+    follow_clocks(&membership, &reports);
     let partitions = cluster.statuses();
     // A new leader may not have applied the newest list of members yet.
     if partitions.first().is_some_and(|(_, system)| system.leadership.leading) {
@@ -247,11 +247,7 @@ async fn maintain(cluster: &Cluster, balancer: &mut Balancer) -> Option<serde_js
     Some(status::cluster(is_ready, &membership, &reports, &partitions))
 }
 
-async fn follow_clocks(
-    cluster: &Cluster,
-    membership: &Membership,
-    reports: &BTreeMap<u64, Report>,
-) {
+fn follow_clocks(membership: &Membership, reports: &BTreeMap<u64, Report>) {
     let clocks = reports
         .values()
         .map(|it| NodeClock { time: UnixMs(it.clock), is_synchronized: it.has_synchronized_clock });
@@ -259,16 +255,6 @@ async fn follow_clocks(
     // Without a majority, the only clock could be the wrong one.
     if clocks.len() > membership.nodes.len() / 2 {
         clock::follow(&clocks);
-    }
-    let Some(history) = clock::history_to_save() else { return };
-    let change = cluster.change(|hub: &mut Membership| {
-        hub.clock = history.to_json();
-        Ok::<_, HubError>(true)
-    });
-    match change.await {
-        Ok(_) => clock::mark_saved(history),
-        // The next round tries again.
-        Err(error) => tracing::debug!(%error, "failed to store how the clock ran"),
     }
 }
 
@@ -309,12 +295,14 @@ async fn follow(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> 
 }
 
 async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
+    let requested = clock::running_ms();
     let status = calls::call(cluster.peers.get()?, leader, &GetStatus {}).await.ok()?;
     cluster.keep_files_for_backup(status.backup);
     // This node may lead next.
     clock::follow(&[NodeClock { time: UnixMs(status.time), is_synchronized: false }]);
-    if let Some(history) = status.clock_history.filter(|_| cluster.is_spread()) {
-        clock::adopt(ClockHistory::from_json(&history));
+    let history = status.clock_history.and_then(|history| ClockHistory::from_json(history).ok());
+    if let Some(history) = history.filter(|_| cluster.is_spread()) {
+        clock::adopt(history, requested);
     }
     let keys = status.ticket_keys.iter().filter_map(|key| hex::decode(key).ok()?.try_into().ok());
     cluster.tickets.adopt(keys.collect());

@@ -16,7 +16,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::job::{DeviceJob, JobId};
 use ironhub_domain::notice::{Notice, NoticeKind};
 use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Records, Stream};
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::RunningMs;
 use ironhub_domain::twin::Twin;
 use ironhub_domain::upload::UploadTicket;
 
@@ -45,7 +45,7 @@ impl Transaction<'_, '_> {
     fn set_c2d_due(
         &mut self,
         identity: &IdentityId,
-        due: Option<UnixMs>,
+        due: Option<RunningMs>,
     ) -> Result<(), StorageError> {
         let before = self.c2d_queue(identity)?.and_then(|queue| queue.next_due());
         if before != due {

@@ -14,7 +14,6 @@ mod http;
 mod https;
 mod mqtt;
 mod mqtt_client;
-mod old_data;
 /// MQTT packets of a client. The tests of the codec define them, and use more of them than these tests.
 #[allow(dead_code)]
 #[path = "../../wire/src/mqtt/tests/client.rs"]

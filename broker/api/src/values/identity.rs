@@ -6,7 +6,7 @@ use ironhub_domain::configuration::{ConfigurationId, DesiredPath};
 use ironhub_domain::device_log::{Client, Protocol};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::job::JobId;
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::{HubTime, RunningMs, UnixMs};
 
 use crate::wire::Malformed;
 
@@ -23,6 +23,8 @@ pub(super) fn parse_path(text: &str) -> Result<DesiredPath, Malformed> {
 message!(IdentityId { 1 device, 2 module });
 
 through!(UnixMs, u64, |time| time.0, |time| Ok(UnixMs(time)));
+through!(RunningMs, u64, |time| time.0, |time| Ok(RunningMs(time)));
+message!(HubTime { 1 clock, 2 running, 3 run });
 
 through!(SocketAddr, String, |address| address.to_string(), |text| {
     text.parse().map_err(|_| Malformed::new("invalid address"))

@@ -41,7 +41,8 @@ through!(LockToken, [u8; 16], |token| token.0, |bytes| Ok(LockToken(bytes)));
 names!(Holder { 1 Session, 2 Request, 3 StoredSession });
 message!(Lock { 1 token, 2 until, 3 holder });
 message!(Entry {
-    1 sequence, 2 enqueued, 3 expires, 4 delivery_count, 5 lock, 6 ack, 7 message_id, 8 sent
+    1 sequence, 2 enqueued, 3 expires, 4 delivery_count, 5 lock, 6 ack, 7 message_id, 8 sent,
+    9 has_absolute_expiry, 10 deadline, 11 run
 });
 message!(Queue { 1 next_sequence, 2 entries });
 message!(DeliveryPolicy { 1 sent, 2 deliveries_max });

@@ -7,7 +7,6 @@
 pub mod accept;
 pub mod message;
 pub mod queue;
-pub mod queue_time;
 #[cfg(test)]
 mod tests;
 pub mod transitions;
@@ -15,5 +14,4 @@ pub mod transitions;
 pub use accept::{check_expiry, expiry};
 pub use message::{AckMode, C2dMessage, C2dProperties};
 pub use queue::{Delivery, DeliveryPolicy, Entry, Holder, Lock, LockToken, Queue, Settlement};
-pub use queue_time::QueueTime;
 pub use transitions::RemovedMessage;

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::c2d::message::{AckMode, C2dMessage};
 use crate::ids::parse_uuid;
-use crate::time::UnixMs;
+use crate::time::{HubTime, RunningMs, UnixMs};
 
 /// The lock token of a delivery: a random UUID. It is also the AMQP delivery tag (device-protocols.md 3.7).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -66,7 +66,7 @@ pub struct DeliveryPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lock {
     pub token: LockToken,
-    pub until: UnixMs,
+    pub until: RunningMs,
     pub holder: Holder,
 }
 
@@ -78,7 +78,14 @@ pub struct Entry {
     pub sequence: u64,
     /// The time at which the hub received the message.
     pub enqueued: UnixMs,
+    /// The expiry that clients see. The message is removed at its `deadline`, because the clock may be wrong.
     pub expires: UnixMs,
+    /// The sender has named `expires`.
+    pub has_absolute_expiry: bool,
+    /// The running time at its arrival, plus its time to live.
+    pub deadline: RunningMs,
+    /// The [run](HubTime::run) of the hub in which it arrived.
+    pub run: u32,
     /// The number of deliveries that did not complete or reject the message.
     pub delivery_count: u32,
     /// `None` if the message is not locked.
@@ -90,6 +97,18 @@ pub struct Entry {
     pub ack: AckMode,
     /// Copied from the message, because feedback contains it.
     pub message_id: Option<String>,
+}
+
+impl Entry {
+    /// Whether the hub has run for the whole time to live. A node that has missed a start of the hub cannot know that.
+    pub fn has_expired(&self, now: HubTime) -> bool {
+        self.deadline <= now.running && self.run <= now.run
+    }
+
+    /// Whether the message has a lock that has not expired.
+    pub fn is_locked(&self, now: HubTime) -> bool {
+        self.lock.is_some_and(|lock| now.running < lock.until)
+    }
 }
 
 /// The queue of a device or module.

@@ -8,7 +8,7 @@ use crate::c2d::message::{AckMode, C2dMessage};
 use crate::c2d::queue::{DeliveryPolicy, Entry, Holder, Lock, LockToken, Queue, Settlement};
 use crate::limits::{C2D_LOCK_MS, C2D_QUEUE_MAX, C2D_SHORT_NUMBERS};
 use crate::notice::FeedbackStatus;
-use crate::time::UnixMs;
+use crate::time::{HubTime, RunningMs, UnixMs};
 
 /// A message that was removed from its queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,18 +51,14 @@ impl DeliveryPolicy {
 impl Entry {
     /// The time at which the message needs attention: its lock expires, or, without a lock, the message. If a message
     /// expires while it is locked, it is removed when the lock is released.
-    fn due(&self) -> UnixMs {
-        self.lock.map_or(self.expires, |lock| lock.until)
-    }
-
-    fn is_locked(&self, now: UnixMs) -> bool {
-        self.lock.is_some_and(|lock| now < lock.until)
+    fn due(&self) -> RunningMs {
+        self.lock.map_or(self.deadline, |lock| lock.until)
     }
 }
 
 impl Queue {
     /// The next time at which [`sweep`](Self::sweep) is needed; `None` if the queue is empty.
-    pub fn next_due(&self) -> Option<UnixMs> {
+    pub fn next_due(&self) -> Option<RunningMs> {
         self.entries.iter().map(Entry::due).min()
     }
 
@@ -71,9 +67,9 @@ impl Queue {
     pub fn sweep(
         &mut self,
         delivery_policy: &DeliveryPolicy,
-        now: UnixMs,
+        now: HubTime,
     ) -> (u32, Vec<RemovedMessage>) {
-        self.release_locks(delivery_policy, now, |_, lock| lock.until <= now)
+        self.release_locks(delivery_policy, now, |_, lock| lock.until <= now.running)
     }
 
     /// Releases the locks of the session, except those of the messages with the sequence numbers in `keep`. Also does the work
@@ -82,17 +78,17 @@ impl Queue {
         &mut self,
         keep: &[u64],
         delivery_policy: &DeliveryPolicy,
-        now: UnixMs,
+        now: HubTime,
     ) -> (u32, Vec<RemovedMessage>) {
         self.release_locks(delivery_policy, now, |sequence, lock| {
-            lock.until <= now || lock.holder.is_session() && !keep.contains(&sequence)
+            lock.until <= now.running || lock.holder.is_session() && !keep.contains(&sequence)
         })
     }
 
     fn release_locks(
         &mut self,
         delivery_policy: &DeliveryPolicy,
-        now: UnixMs,
+        now: HubTime,
         must_release: impl Fn(u64, &Lock) -> bool,
     ) -> (u32, Vec<RemovedMessage>) {
         let mut released = 0;
@@ -103,7 +99,7 @@ impl Queue {
             entry.delivery_count = entry.delivery_count.saturating_add(counts.into());
             if counts && entry.delivery_count >= delivery_policy.deliveries_max {
                 removed.push(RemovedMessage::new(entry, FeedbackStatus::DeliveryCountExceeded));
-            } else if entry.lock.is_none() && entry.expires <= now {
+            } else if entry.lock.is_none() && entry.has_expired(now) {
                 removed.push(RemovedMessage::new(entry, FeedbackStatus::Expired));
             } else {
                 released += u32::from(lock.is_some());
@@ -114,9 +110,9 @@ impl Queue {
     }
 
     /// Removes expired messages that are not locked.
-    fn expire(&mut self, now: UnixMs) -> Vec<RemovedMessage> {
+    fn expire(&mut self, now: HubTime) -> Vec<RemovedMessage> {
         let expired =
-            self.entries.extract_if(.., |entry| entry.expires <= now && !entry.is_locked(now));
+            self.entries.extract_if(.., |entry| entry.has_expired(now) && !entry.is_locked(now));
         expired.map(|entry| RemovedMessage::new(entry, FeedbackStatus::Expired)).collect()
     }
 
@@ -125,7 +121,7 @@ impl Queue {
         &mut self,
         message: &C2dMessage,
         expires: UnixMs,
-        now: UnixMs,
+        now: HubTime,
     ) -> Result<(u64, Vec<RemovedMessage>), HubError> {
         let removed = self.expire(now);
         if self.entries.len() >= C2D_QUEUE_MAX {
@@ -137,10 +133,14 @@ impl Queue {
             sequence += 1;
         }
         self.next_sequence = sequence + 1;
+        let ttl = expires.0.saturating_sub(now.clock.0);
         self.entries.push(Entry {
             sequence,
-            enqueued: now,
+            enqueued: now.clock,
             expires,
+            has_absolute_expiry: message.system.absolute_expiry.is_some(),
+            deadline: RunningMs(now.running.0.saturating_add(ttl)),
+            run: now.run,
             delivery_count: 0,
             lock: None,
             sent: false,
@@ -151,18 +151,23 @@ impl Queue {
     }
 
     /// Locks the oldest available messages, one for each lock token, for [`C2D_LOCK_MS`]. Releases expired locks first
-    /// without counting their deliveries, so these messages are delivered again in their original order.
+    /// without counting their deliveries, so these messages are delivered again in their original order. `skip` has the sequence
+    /// numbers of messages that are held back.
     ///
     /// Returns the entries with their new locks, and with the previous value of [`Entry::sent`].
     pub fn lock(
         &mut self,
         tokens: &[LockToken],
+        skip: &[u64],
         holder: Holder,
-        now: UnixMs,
+        now: HubTime,
     ) -> (Vec<Entry>, Vec<RemovedMessage>) {
         let (_, removed) = self.sweep(&DeliveryPolicy::default(), now);
-        let until = UnixMs(now.0.saturating_add(C2D_LOCK_MS));
-        let available = self.entries.iter_mut().filter(|entry| entry.lock.is_none());
+        let until = RunningMs(now.running.0.saturating_add(C2D_LOCK_MS));
+        let available = self
+            .entries
+            .iter_mut()
+            .filter(|entry| entry.lock.is_none() && !skip.contains(&entry.sequence));
         let locked = available.zip(tokens).map(|(entry, token)| {
             entry.lock = Some(Lock { token: *token, until, holder });
             let locked = entry.clone();
@@ -179,10 +184,10 @@ impl Queue {
         token: LockToken,
         settlement: Settlement,
         deliveries_max: u32,
-        now: UnixMs,
+        now: HubTime,
     ) -> Result<Option<RemovedMessage>, HubError> {
         let index = self.entries.iter().position(|entry| {
-            entry.lock.is_some_and(|lock| lock.token == token && now < lock.until)
+            entry.lock.is_some_and(|lock| lock.token == token && now.running < lock.until)
         });
         let index = index.ok_or(HubError::LockLost)?;
         let entry = &mut self.entries[index];
@@ -194,7 +199,7 @@ impl Queue {
                 entry.delivery_count = entry.delivery_count.saturating_add(1);
                 if entry.delivery_count >= deliveries_max {
                     FeedbackStatus::DeliveryCountExceeded
-                } else if entry.expires <= now {
+                } else if entry.has_expired(now) {
                     FeedbackStatus::Expired
                 } else {
                     return Ok(None);

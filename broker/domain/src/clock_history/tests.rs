@@ -1,48 +1,52 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::{ClockHistory, StartFacts};
-use crate::c2d::{C2dMessage, Queue, QueueTime};
+use super::{ClockHistory, MachineClock, TimeSource};
+use crate::c2d::{C2dMessage, DeliveryPolicy, Queue};
 use crate::time::UnixMs;
 
-const MINUTE: i64 = 60_000;
+const SECOND: i64 = 1000;
+const MINUTE: i64 = 60 * SECOND;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 /// The clock of a machine without a time, minus the right time.
 const EPOCH: i64 = MINUTE - TODAY;
 /// 24 December 2026.
 const TODAY: i64 = 1_798_070_400_000;
-const RETENTION: u64 = DAY as u64;
-const TTL: u64 = HOUR as u64;
 
-/// A hub with one event log and one queue, on a machine whose clock may be wrong. Knows the right time.
-struct SimulatedNode {
-    history: ClockHistory,
-    time: i64,
-    /// The machine's clock minus the right time.
-    error: i64,
-    /// For how long the hub has run.
+/// A message, as an observer with the right time sees it.
+struct Message {
+    ttl: i64,
+    /// The right time at its arrival.
+    arrived: i64,
+    /// For how long the hub had run then.
     ran: i64,
-    /// The hub's clock and the running time for each event.
-    events: Vec<(UnixMs, i64)>,
-    queue: Queue,
-    /// The right time at which each message arrived, and the running time.
-    messages: Vec<(i64, i64)>,
+    /// The running time that crashes had lost until then.
+    lost: i64,
 }
 
-impl SimulatedNode {
+/// A hub with one event log and one queue, on machines whose clocks may be wrong. Knows the right time.
+#[derive(Default)]
+struct SimulatedHub {
+    history: ClockHistory,
+    /// The history on the disks, and the value of `ran` when it was stored.
+    stored: (ClockHistory, i64),
+    time: i64,
+    /// For how long the hub has run.
+    ran: i64,
+    /// The running time that was not stored before crashes.
+    lost: i64,
+    /// The hub's clock and the value of `ran` for each event.
+    events: Vec<(UnixMs, i64)>,
+    queue: Queue,
+    messages: Vec<Message>,
+}
+
+impl SimulatedHub {
     fn new(error: i64) -> Self {
-        let mut history = ClockHistory::default();
-        history.start(at(TODAY + error), StartFacts::default());
-        Self {
-            history,
-            time: TODAY,
-            error,
-            ran: 0,
-            events: Vec::new(),
-            queue: Queue::default(),
-            messages: Vec::new(),
-        }
+        let mut hub = Self { time: TODAY, ..Self::default() };
+        hub.restart(0, error, true);
+        hub
     }
 
     fn run(&mut self, time: i64) {
@@ -51,67 +55,75 @@ impl SimulatedNode {
         self.history.advance(time as u64);
     }
 
-    /// `has_battery` says whether the machine knows the time at its start.
-    fn restart(&mut self, stopped: i64, error: i64, has_battery: bool) {
+    fn save(&mut self) {
+        self.stored = (ClockHistory::from_json(self.history.to_json()).unwrap(), self.ran);
+    }
+
+    /// Also a new leader that has to continue from the stored history.
+    fn start_after_crash(&mut self, stopped: i64, error: i64, has_battery: bool) {
         self.time += stopped;
-        self.error = error;
-        let facts = StartFacts {
-            newest_event: self.events.last().map(|(time, _)| *time),
-            has_no_time: !has_battery,
-            machine_up: if has_battery { DAY as u64 } else { 20_000 },
-        };
-        self.history = ClockHistory::from_json(&self.history.to_json());
-        self.history.start(at(self.time + error), facts);
+        self.lost += self.ran - self.stored.1;
+        self.history = self.stored.0.clone();
+        self.history.start(MachineClock {
+            time: at(self.time + error),
+            is_synchronized: false,
+            uptime_without_battery: (!has_battery).then_some(20_000),
+        });
+        self.save();
+    }
+
+    fn restart(&mut self, stopped: i64, error: i64, has_battery: bool) {
+        self.save();
+        self.start_after_crash(stopped, error, has_battery);
     }
 
     fn set_clock(&mut self, error: i64) {
-        self.error = error;
-        self.history.correct(at(self.time + error));
+        self.history.correct(at(self.time + error), TimeSource::Clock);
     }
 
+    fn synchronize(&mut self) {
+        self.history.correct(at(self.time), TimeSource::TimeServer);
+    }
+
+    /// An event is stored after the last correction of the clock is.
     fn store_event(&mut self) {
+        self.save();
         let newest = self.events.last().map_or(UnixMs(0), |(time, _)| *time);
-        self.events.push((self.history.now().max(newest), self.ran));
+        self.events.push((self.history.now().clock.max(newest), self.ran));
     }
 
-    /// Deletes old events, and returns how long the hub had run with each of them.
+    /// Deletes the events of more than a day ago, and returns how long the hub had run with each of them.
     fn delete_events(&mut self) -> Vec<i64> {
-        let oldest = self.history.cautious_now(RETENTION).0.saturating_sub(RETENTION);
+        let oldest = self.history.cautious_now(DAY as u64).0.saturating_sub(DAY as u64);
         let deleted = self.events.extract_if(.., |(time, _)| time.0 < oldest);
         deleted.map(|(_, stored)| self.ran - stored).collect()
     }
 
-    fn queue_time(&self) -> QueueTime {
-        self.queue.time(self.history.now(), |entry| {
-            self.history.deadlines(entry.enqueued, entry.expires, || None)
-        })
-    }
-
-    fn send(&mut self) {
+    fn send(&mut self, ttl: i64) {
         let now = self.history.now();
-        let time = self.queue_time().now;
-        if now == time {
-            let expires = UnixMs(now.0 + TTL);
-            if self.queue.enqueue(&C2dMessage::default(), expires, now).is_ok() {
-                self.messages.push((self.time, self.ran));
-            }
+        let expires = UnixMs(now.clock.0 + ttl as u64);
+        self.delete_messages();
+        if self.queue.enqueue(&C2dMessage::default(), expires, now).is_ok() {
+            self.messages.push(Message { ttl, arrived: self.time, ran: self.ran, lost: self.lost });
         }
     }
 
-    /// The messages that are available, by the right time since they arrived. `None` if they must wait.
-    fn available(&self) -> Option<Vec<i64>> {
-        let QueueTime { now, doubtful } = self.queue_time();
-        let available = self.queue.entries.iter().filter(|entry| now < entry.expires);
-        let ages = available.map(|entry| self.time - self.messages[entry.sequence as usize - 1].0);
-        doubtful.is_empty().then(|| ages.collect())
+    /// The messages that a device would get now.
+    fn available(&self) -> Vec<&Message> {
+        let entries = self.queue.entries.iter().filter(|entry| {
+            !entry.has_expired(self.history.now()) && !self.history.may_have_expired(entry)
+        });
+        entries.map(|entry| &self.messages[entry.sequence as usize - 1]).collect()
     }
 
-    /// Deletes expired messages, and returns how long the hub had run with each of them.
-    fn delete_messages(&mut self) -> Vec<i64> {
-        let now = self.queue_time().now;
-        let (_, removed) = self.queue.sweep(&Default::default(), now);
-        let stored = removed.iter().map(|it| self.messages[it.sequence as usize - 1]);
-        stored.map(|(arrived, ran)| (self.time - arrived).max(self.ran - ran)).collect()
+    /// Deletes expired messages, checks that their time has passed, and returns their number.
+    fn delete_messages(&mut self) -> usize {
+        let (_, removed) = self.queue.sweep(&DeliveryPolicy::default(), self.history.now());
+        for message in removed.iter().map(|removed| &self.messages[removed.sequence as usize - 1]) {
+            let age = self.time - message.arrived;
+            assert!(age >= message.ttl, "deleted after {age} of {} ms", message.ttl);
+        }
+        removed.len()
     }
 }
 
@@ -122,51 +134,107 @@ fn at(time: i64) -> UnixMs {
 #[derive(Clone, Debug)]
 enum Step {
     Run(i64),
-    Restart { stopped: i64, error: i64, has_battery: bool },
+    Save,
+    Restart { stopped: i64, error: i64, has_battery: bool, is_crash: bool },
     SetClock(i64),
-    Store,
-    Delete,
+    Synchronize,
+    StoreEvent,
+    Send(i64),
+}
+
+fn error() -> impl Strategy<Value = i64> {
+    let minutes = 5 * MINUTE;
+    let errors = [EPOCH, -30 * DAY, -5 * HOUR, -minutes, minutes, 5 * HOUR, 2 * DAY, 400 * DAY];
+    prop_oneof![Just(0), prop::sample::select(errors.to_vec())]
+}
+
+fn duration() -> impl Strategy<Value = i64> {
+    prop_oneof![1..20 * SECOND, 1..10 * MINUTE, 1..20 * HOUR]
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let errors = vec![0, 0, 0, EPOCH, -30 * DAY, -2 * DAY, -HOUR, HOUR, 2 * DAY, 400 * DAY];
-    let error = prop::sample::select(errors);
+    let restart = (duration(), error(), any::<bool>(), any::<bool>());
     prop_oneof![
-        4 => (1..20 * HOUR).prop_map(Step::Run),
-        1 => (0..10 * DAY, error.clone(), any::<bool>()).prop_map(
-            |(stopped, error, has_battery)| Step::Restart { stopped, error, has_battery }
-        ),
-        1 => error.prop_map(Step::SetClock),
-        4 => Just(Step::Store),
-        4 => Just(Step::Delete),
+        4 => duration().prop_map(Step::Run),
+        2 => Just(Step::Save),
+        2 => restart.prop_map(|(stopped, error, has_battery, is_crash)| {
+            Step::Restart { stopped, error, has_battery, is_crash }
+        }),
+        2 => error().prop_map(Step::SetClock),
+        1 => Just(Step::Synchronize),
+        2 => Just(Step::StoreEvent),
+        3 => duration().prop_map(Step::Send),
     ]
 }
 
 proptest! {
     #[test]
-    fn no_clock_makes_events_expire_early(error in step(), steps in vec(step(), 1..60)) {
-        let mut hub = SimulatedNode::new(if let Step::SetClock(error) = error { error } else { 0 });
+    fn no_clock_deletes_data_early_or_delivers_it_late(error in error(), steps in vec(step(), 1..400)) {
+        let mut hub = SimulatedHub::new(error);
         for step in steps {
             match step {
                 Step::Run(time) => hub.run(time),
-                Step::Restart { stopped, error, has_battery } => {
+                Step::Save => hub.save(),
+                Step::Restart { stopped, error, has_battery, is_crash: true } => {
+                    hub.start_after_crash(stopped, error, has_battery);
+                }
+                Step::Restart { stopped, error, has_battery, is_crash: false } => {
                     hub.restart(stopped, error, has_battery);
                 }
                 Step::SetClock(error) => hub.set_clock(error),
-                Step::Store => hub.store_event(),
-                Step::Delete => {
-                    for age in hub.delete_events() {
-                        // Each start may count ten minutes of a stop.
-                        prop_assert!(age >= DAY - 60 * 10 * MINUTE, "deleted after {age} ms");
-                    }
-                }
+                Step::Synchronize => hub.synchronize(),
+                Step::StoreEvent => hub.store_event(),
+                Step::Send(ttl) => hub.send(ttl),
+            }
+            for message in hub.available() {
+                // Nothing can know the running time that a crash has lost. A hub stores it every ten seconds.
+                let ran = (hub.ran - message.ran) - (hub.lost - message.lost);
+                prop_assert!(ran < message.ttl, "available after {ran} of {} ms", message.ttl);
+            }
+            hub.delete_messages();
+            for age in hub.delete_events() {
+                prop_assert!(age >= DAY, "an event was deleted after {age} ms");
             }
         }
     }
 
     #[test]
-    fn old_events_are_deleted_when_the_clock_is_right(stops in vec(0..30 * DAY, 0..50)) {
-        let mut hub = SimulatedNode::new(0);
+    fn with_right_clocks_exactly_the_valid_messages_are_available(steps in vec(step(), 1..100)) {
+        let mut hub = SimulatedHub::new(0);
+        for step in steps {
+            match step {
+                Step::Run(time) => hub.run(time),
+                Step::Restart { stopped, .. } => hub.start_after_crash(stopped, 0, true),
+                Step::Send(ttl) => hub.send(ttl),
+                _ => hub.save(),
+            }
+            let is_valid = |message: &&Message| hub.time - message.arrived < message.ttl;
+            prop_assert!(hub.available().iter().all(is_valid));
+            prop_assert_eq!(hub.available().len(), hub.messages.iter().filter(is_valid).count());
+        }
+    }
+
+    #[test]
+    fn valid_messages_are_available_when_the_clock_is_right_again(steps in vec(step(), 1..80)) {
+        let mut hub = SimulatedHub::new(0);
+        // The hub's stops then explain no difference between its right readings.
+        for step in steps {
+            match step {
+                Step::Run(time) => hub.run(time),
+                Step::Restart { error, has_battery, .. } => hub.restart(0, error, has_battery),
+                Step::SetClock(error) => hub.set_clock(error),
+                Step::Send(ttl) => hub.send(ttl),
+                _ => {}
+            }
+        }
+        hub.set_clock(0);
+        let valid = hub.messages.iter().filter(|message| hub.time - message.arrived < message.ttl);
+        prop_assert_eq!(hub.available().len(), valid.count());
+    }
+
+    #[test]
+    fn old_events_are_deleted_when_the_clock_is_right(stops in vec(0..30 * DAY, 0..150)) {
+        let mut hub = SimulatedHub::new(0);
         for stopped in stops {
             hub.store_event();
             hub.run(HOUR);
@@ -179,68 +247,30 @@ proptest! {
 }
 
 #[test]
-fn messages_that_arrive_before_the_clock_is_set_live_for_their_whole_time() {
-    for error in [EPOCH, -20 * DAY, -HOUR] {
-        let mut hub = SimulatedNode::new(error);
-        hub.send();
-        hub.run(MINUTE);
-        hub.set_clock(0);
-        assert!(hub.delete_messages().is_empty(), "{error}");
-        assert_eq!(hub.available(), Some(vec![MINUTE]), "{error}");
-        hub.run(HOUR - 2 * MINUTE);
-        assert!(hub.delete_messages().is_empty(), "{error}");
-        hub.run(MINUTE);
-        assert_eq!(hub.delete_messages(), [HOUR], "{error}");
-    }
-}
-
-#[test]
-fn messages_that_get_the_time_of_a_corrected_clock_live_for_their_whole_time() {
-    for (error, after) in [(-2 * DAY, 6000), (-2 * DAY, 30 * MINUTE), (-30 * DAY, 20 * HOUR)] {
-        let mut hub = SimulatedNode::new(0);
-        hub.run(HOUR);
+fn jumps_while_the_hub_runs_change_no_message() {
+    let mut hub = SimulatedHub::new(0);
+    hub.send(4 * MINUTE);
+    hub.restart(SECOND, 0, true);
+    for error in [5 * MINUTE, 3 * DAY, EPOCH, -5 * MINUTE] {
+        hub.run(MINUTE - SECOND);
         hub.set_clock(error);
-        hub.run(3000);
-        hub.set_clock(0);
-        hub.run(after);
-        let enqueued = at(hub.time + error);
-        let deadlines = hub.history.deadlines(enqueued, UnixMs(enqueued.0 + TTL), || None);
-        assert_eq!(deadlines, (at(hub.time + HOUR), at(hub.time + HOUR)), "{error} {after}");
+        assert_eq!((hub.delete_messages(), hub.available().len()), (0, 1), "{error}");
     }
+    hub.run(4 * SECOND);
+    assert_eq!(hub.delete_messages(), 1);
 }
 
 #[test]
-fn messages_survive_a_start_with_a_wrong_clock() {
-    for (error, has_battery) in [(3 * DAY, true), (3 * DAY, false), (EPOCH, true), (EPOCH, false)] {
-        let mut hub = SimulatedNode::new(0);
-        hub.run(HOUR);
-        hub.send();
-        hub.restart(MINUTE, error, has_battery);
-        for _ in 0..5 {
-            hub.run(MINUTE);
-            assert!(hub.delete_messages().is_empty());
-        }
-        hub.set_clock(0);
-        hub.history.confirm();
-        assert!(hub.delete_messages().is_empty());
-        assert_eq!(hub.available(), Some(vec![6 * MINUTE]), "{error}");
-    }
-}
-
-#[test]
-fn messages_survive_until_the_next_start_with_the_right_clock() {
-    for (first, second) in [(EPOCH, 0), (0, 3 * DAY), (0, -3 * DAY), (0, EPOCH)] {
-        let mut hub = SimulatedNode::new(first);
-        hub.run(MINUTE);
-        hub.send();
-        for error in [second, 0] {
-            hub.restart(MINUTE, error, true);
-            hub.run(MINUTE);
-            assert!(hub.delete_messages().is_empty(), "{first} {second}");
-        }
-        hub.history.note_plausible_time();
-        assert_eq!(hub.available(), Some(vec![4 * MINUTE]), "{first} {second}");
-    }
+fn a_start_with_a_clock_that_is_behind_does_not_prolong_messages() {
+    let mut hub = SimulatedHub::new(0);
+    hub.send(MINUTE);
+    hub.restart(10 * SECOND, -5 * HOUR, true);
+    hub.run(5 * SECOND);
+    hub.set_clock(0);
+    hub.run(44 * SECOND);
+    assert_eq!(hub.available().len(), 1);
+    hub.run(SECOND);
+    assert!(hub.available().is_empty());
 }
 
 #[test]
@@ -249,51 +279,62 @@ fn expired_messages_are_not_delivered_after_a_long_stop() {
     for (error, has_battery) in
         [(0, true), (-20 * DAY, false), (-20 * DAY - HOUR, false), (EPOCH, false)]
     {
-        let mut hub = SimulatedNode::new(0);
+        let mut hub = SimulatedHub::new(0);
         hub.run(2 * HOUR);
-        hub.send();
+        hub.send(HOUR);
         hub.restart(20 * DAY, error, has_battery);
         hub.run(MINUTE);
-        assert!(hub.delete_messages().is_empty(), "{error}");
-        assert_eq!(hub.available(), None, "{error}");
-        hub.set_clock(0);
-        hub.history.confirm();
-        assert_eq!(hub.available(), Some(vec![]), "{error}");
-        assert_eq!(hub.delete_messages().len(), 1, "{error}");
+        assert!(hub.available().is_empty() && hub.history.is_doubtful(), "{error}");
+        hub.synchronize();
+        assert!(hub.available().is_empty() && !hub.history.is_doubtful(), "{error}");
+        hub.send(2 * HOUR);
+        hub.run(HOUR);
+        assert_eq!((hub.delete_messages(), hub.available().len()), (1, 1), "{error}");
     }
 }
 
 #[test]
-fn right_clock_is_confirmed_after_an_hour_without_a_time_server() {
-    let mut hub = SimulatedNode::new(0);
-    hub.send();
-    hub.restart(2 * HOUR, 0, true);
-    assert!(hub.history.unconfirmed_ms().is_some());
-    hub.run(HOUR);
-    assert!(hub.history.unconfirmed_ms().is_none());
+fn a_machine_that_never_gets_the_time_holds_messages_back_for_ten_minutes() {
+    let mut hub = SimulatedHub::new(0);
+    hub.send(HOUR);
+    hub.restart(MINUTE, EPOCH, false);
+    hub.run(10 * MINUTE - 1);
+    assert!(hub.available().is_empty());
+    hub.run(1);
+    assert_eq!(hub.available().len(), 1);
 }
 
 #[test]
-fn jump_while_the_hub_runs_changes_no_message() {
-    let mut hub = SimulatedNode::new(0);
-    hub.run(HOUR);
-    hub.send();
-    for error in [3 * DAY, EPOCH, 0] {
-        hub.run(MINUTE);
-        hub.set_clock(error);
-        assert!(hub.delete_messages().is_empty(), "{error}");
+fn a_time_server_enforces_the_expiry_that_the_sender_named() {
+    let mut hub = SimulatedHub::new(-5 * HOUR);
+    let expires = at(hub.time + MINUTE);
+    let mut message = C2dMessage::default();
+    message.system.absolute_expiry = Some(expires);
+    hub.queue.enqueue(&message, expires, hub.history.now()).unwrap();
+    hub.synchronize();
+    assert!(!hub.history.may_have_expired(&hub.queue.entries[0]));
+    hub.run(MINUTE);
+    assert!(hub.history.may_have_expired(&hub.queue.entries[0]));
+}
+
+#[test]
+fn a_node_that_has_missed_a_start_deletes_no_later_message() {
+    let mut hub = SimulatedHub::new(0);
+    let mut outdated = hub.history.clone();
+    outdated.advance(HOUR as u64);
+    hub.restart(HOUR, 0, true);
+    hub.send(MINUTE);
+    assert!(!hub.queue.entries[0].has_expired(outdated.now()));
+}
+
+#[test]
+fn only_long_jumps_delay_jobs() {
+    for (jump, delay) in [(MINUTE, 0), (-DAY, 0), (DAY, DAY)] {
+        let mut hub = SimulatedHub::new(0);
+        hub.run(HOUR);
+        hub.set_clock(jump);
+        assert_eq!(hub.history.steady_now(), at(hub.time + jump - delay), "{jump}");
+        hub.run(10 * MINUTE);
+        assert_eq!(hub.history.steady_now(), at(hub.time + jump), "{jump}");
     }
-    assert_eq!(hub.available(), Some(vec![3 * MINUTE]));
-}
-
-#[test]
-fn a_message_survives_if_its_node_learns_of_a_correction_late() {
-    let mut node = SimulatedNode::new(0);
-    node.set_clock(-5 * HOUR);
-    node.run(3000);
-    node.set_clock(0);
-    node.run(300);
-    let enqueued = at(node.time - 5 * HOUR);
-    let (earliest, _) = node.history.deadlines(enqueued, UnixMs(enqueued.0 + TTL), || None);
-    assert_eq!(earliest, at(node.time + HOUR));
 }

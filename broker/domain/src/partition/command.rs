@@ -18,7 +18,7 @@ use crate::partition::outcome::Outcome;
 use crate::partition::payloads::{EnqueueC2d, PatchReported, PutWithTwin, UpdateTwin};
 use crate::partition::records::Records;
 use crate::registry::{IfMatch, PutDevice, PutMode, PutModule};
-use crate::time::UnixMs;
+use crate::time::{HubTime, UnixMs};
 use crate::upload::{UploadResult, UploadTicket};
 
 /// A replicated change of the records. It contains all times and random values, because applying it must not depend on
@@ -125,9 +125,11 @@ pub enum Command {
         identity: IdentityId,
         /// New lock tokens. Their number is the maximum number of messages to lock.
         tokens: Vec<LockToken>,
+        /// Sequence numbers of messages that are held back.
+        skip: Vec<u64>,
         /// The owner of the locks.
         holder: Holder,
-        now: UnixMs,
+        now: HubTime,
     },
     /// Completes, rejects or abandons a locked message.
     SettleC2d {
@@ -137,7 +139,7 @@ pub enum Command {
         settlement: Settlement,
         /// An abandoned message is removed after this number of deliveries, 1 to 100.
         deliveries_max: u32,
-        now: UnixMs,
+        now: HubTime,
     },
     /// Releases the locks of sessions.
     ReleaseC2d {
@@ -147,7 +149,7 @@ pub enum Command {
         keep: Vec<u64>,
         /// Determines which deliveries are counted.
         delivery_policy: DeliveryPolicy,
-        now: UnixMs,
+        now: HubTime,
     },
     /// Removes expired locks and messages.
     SweepC2d {
@@ -155,7 +157,7 @@ pub enum Command {
         identity: IdentityId,
         /// Determines which deliveries are counted.
         delivery_policy: DeliveryPolicy,
-        now: UnixMs,
+        now: HubTime,
     },
     /// Removes all messages.
     PurgeC2d {
@@ -240,19 +242,21 @@ pub fn apply<R: Records + ?Sized>(command: Command, records: &mut R) -> Result<O
         Command::Job(command) => jobs::apply(command, records),
         Command::Blob(command) => Ok(Outcome::Blob(blob::apply(*command, records.blobs())?)),
         Command::EnqueueC2d(enqueue) => c2d::enqueue(&enqueue, records),
-        Command::LockC2d { identity, tokens, holder, now } => {
-            c2d::lock(&identity, &tokens, holder, now, records)
+        Command::LockC2d { identity, tokens, skip, holder, now } => {
+            c2d::lock(&identity, &tokens, &skip, holder, now, records)
         }
         Command::SettleC2d { identity, lock, settlement, deliveries_max, now } => {
             c2d::settle(&identity, lock, settlement, deliveries_max, now, records)
         }
         Command::ReleaseC2d { identity, keep, delivery_policy, now } => {
-            c2d::update_queue(&identity, now, records, |queue| {
+            c2d::update_queue(&identity, now.clock, records, |queue| {
                 queue.release(&keep, &delivery_policy, now)
             })
         }
         Command::SweepC2d { identity, delivery_policy, now } => {
-            c2d::update_queue(&identity, now, records, |queue| queue.sweep(&delivery_policy, now))
+            c2d::update_queue(&identity, now.clock, records, |queue| {
+                queue.sweep(&delivery_policy, now)
+            })
         }
         Command::PurgeC2d { identity, now } => {
             c2d::update_queue(&identity, now, records, |queue| (0, queue.purge()))

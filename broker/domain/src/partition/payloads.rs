@@ -5,7 +5,7 @@ use crate::configuration::Assignments;
 use crate::ids::IdentityId;
 use crate::limits::TwinLimits;
 use crate::registry::{IfMatch, PutDevice, PutModule, TwinImport};
-use crate::time::UnixMs;
+use crate::time::{HubTime, UnixMs};
 use crate::twin::PatchNumber;
 use crate::twin::{Object, TwinUpdate};
 
@@ -57,5 +57,5 @@ pub struct EnqueueC2d {
     pub message: C2dMessage,
     /// The time at which the message expires: set by the sender, or the default TTL.
     pub expires: UnixMs,
-    pub now: UnixMs,
+    pub now: HubTime,
 }

@@ -52,9 +52,9 @@ impl Leader {
         let identity = IdentityId::device(device);
         read_disk(move || {
             let queue = context.read(|store, group| records::c2d_queue(store, group, &identity))?;
-            let now = clock::now();
+            let now = clock::hub_time();
             let mut messages = Vec::new();
-            for entry in queue.entries.iter().filter(|entry| entry.expires > now) {
+            for entry in queue.entries.iter().filter(|entry| !entry.has_expired(now)) {
                 let message = context.read(|store, group| {
                     records::c2d_message(store, group, &identity, entry.sequence)
                 })?;

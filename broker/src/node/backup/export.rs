@@ -67,7 +67,7 @@ impl Export {
             events: totals.events,
             bytes: totals.event_bytes + totals.large_blob_bytes + totals.devices * DEVICE_BYTES,
             large_blobs: totals.large_blobs,
-            clock: membership.clock.to_string(),
+            clock: membership.clock.to_json().to_string(),
         }))?;
         for node in unreplicated {
             let reason = "the previous version stored them, and they are not replicated yet".into();

@@ -21,6 +21,7 @@ use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::{Area, Change, StateStore, StorageError};
 use ironhub_cluster::{GroupId, NodeId};
+use ironhub_domain::clock_history::ClockHistory;
 use ironhub_domain::limits::PARTITIONS_MAX;
 use ironhub_domain::partition::RestoreTime;
 use ironhub_domain::time::UnixMs;
@@ -176,7 +177,7 @@ impl Restore {
         // The node announces its address when it starts.
         let mut membership =
             Membership::of_founder(node_file.node_id, String::new(), String::new());
-        membership.clock = serde_json::from_str(clock)?;
+        membership.clock = ClockHistory::from_json(serde_json::from_str(clock)?)?;
         membership.latest_backup = *created;
         store_membership(&Partition::new(node.partition(GroupId(0))), &membership, None).await?;
         node.stop();

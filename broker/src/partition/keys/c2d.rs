@@ -8,7 +8,7 @@ use ironhub_domain::c2d::{C2dMessage, Queue};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::notice::{Notice, NoticeKind};
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::RunningMs;
 use ironhub_domain::upload::UploadTicket;
 
 use super::{Key, KeyRange, all_of, key, of_identity, split_identity};
@@ -48,14 +48,14 @@ pub(in crate::partition) fn message(
 }
 
 /// An entry for a queue that is due at this time: time, identity.
-pub(in crate::partition) fn due(group: GroupId, at: UnixMs, identity: &IdentityId) -> Vec<u8> {
+pub(in crate::partition) fn due(group: GroupId, at: RunningMs, identity: &IdentityId) -> Vec<u8> {
     let mut key = of(group, DUE, identity);
     key.splice(5..5, at.0.to_be_bytes());
     key
 }
 
 /// The key range of all queues that are due at this time or earlier.
-pub(in crate::partition) fn due_until(group: GroupId, at: UnixMs) -> KeyRange {
+pub(in crate::partition) fn due_until(group: GroupId, at: RunningMs) -> KeyRange {
     let to = match at.0.checked_add(1) {
         Some(after) => key(group, DUE, &after.to_be_bytes()),
         None => key(group, DUE + 1, &[]),
@@ -64,9 +64,9 @@ pub(in crate::partition) fn due_until(group: GroupId, at: UnixMs) -> KeyRange {
 }
 
 /// Returns the time and the identity from a key of [`due`].
-pub(in crate::partition) fn due_of(key: &[u8]) -> Option<(UnixMs, IdentityId)> {
+pub(in crate::partition) fn due_of(key: &[u8]) -> Option<(RunningMs, IdentityId)> {
     let (at, identity) = key.get(5..)?.split_first_chunk()?;
-    Some((UnixMs(u64::from_be_bytes(*at)), split_identity(identity)?))
+    Some((RunningMs(u64::from_be_bytes(*at)), split_identity(identity)?))
 }
 
 pub(in crate::partition) fn session(group: GroupId, identity: &IdentityId) -> Key<StoredSession> {
@@ -139,13 +139,13 @@ mod tests {
         let device = DeviceId::new("d").unwrap();
         let module = IdentityId::module(device.clone(), ModuleId::new("m").unwrap());
         let device = IdentityId::device(device);
-        let key = |at, identity| due(group, UnixMs(at), identity);
+        let key = |at, identity| due(group, RunningMs(at), identity);
         for (at, identity) in [(0, &device), (1 << 40, &module), (u64::MAX, &device)] {
-            assert_eq!(due_of(&key(at, identity)), Some((UnixMs(at), identity.clone())));
+            assert_eq!(due_of(&key(at, identity)), Some((RunningMs(at), identity.clone())));
         }
         assert!(key(255, &module) < key(256, &device));
         for (at, until, inside) in [(7, 7, true), (8, 7, false), (u64::MAX, u64::MAX, true)] {
-            let (from, to) = due_until(group, UnixMs(until));
+            let (from, to) = due_until(group, RunningMs(until));
             assert_eq!((from..to).contains(&key(at, &module)), inside, "{at} {until}");
         }
         assert_eq!(due_of(b"short"), None);

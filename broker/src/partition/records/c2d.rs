@@ -8,7 +8,7 @@ use ironhub_domain::c2d::{C2dMessage, Queue};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::notice::{Notice, NoticeKind};
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::RunningMs;
 use ironhub_domain::upload::UploadTicket;
 
 use crate::partition::keys::{KeyRange, c2d as keys};
@@ -38,8 +38,8 @@ pub fn c2d_message(
 pub fn c2d_due(
     store: &dyn StateStore,
     group: GroupId,
-    now: UnixMs,
-    last: &mut Option<(UnixMs, IdentityId)>,
+    now: RunningMs,
+    last: &mut Option<(RunningMs, IdentityId)>,
     max: usize,
 ) -> Result<Vec<IdentityId>, StorageError> {
     let (mut from, to) = keys::due_until(group, now);
@@ -56,8 +56,8 @@ pub fn c2d_due(
 pub fn next_c2d_due(
     store: &dyn StateStore,
     group: GroupId,
-) -> Result<Option<UnixMs>, StorageError> {
-    Ok(list_due(store, &keys::due_until(group, UnixMs(u64::MAX)), 1)?.first().map(|(at, _)| *at))
+) -> Result<Option<RunningMs>, StorageError> {
+    Ok(list_due(store, &keys::due_until(group, RunningMs(u64::MAX)), 1)?.first().map(|(at, _)| *at))
 }
 
 /// Returns the number of messages in all queues of the partition. Reads the index of each queue.
@@ -74,7 +74,7 @@ fn list_due(
     store: &dyn StateStore,
     range: &KeyRange,
     max: usize,
-) -> Result<Vec<(UnixMs, IdentityId)>, StorageError> {
+) -> Result<Vec<(RunningMs, IdentityId)>, StorageError> {
     store.list(range, max, |key, _| {
         let due = keys::due_of(key).map(Some);
         due.ok_or_else(|| damage_error("key of a queue that is due", "not an identity"))

@@ -9,6 +9,7 @@ use ironhub_domain::ids::{IdentityId, ModuleId};
 use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::partition::{Command, EnqueueC2d};
 use ironhub_domain::registry::{DeviceRequest, Fresh, IfMatch, PutDevice, PutMode};
+use ironhub_domain::time::{HubTime, RunningMs};
 use ironhub_domain::upload::{UploadResult, UploadTicket};
 
 use super::*;
@@ -45,15 +46,15 @@ pub(super) fn send(device: &str, name: &str, expires: u64) -> Command {
         identity: identity(device),
         message: message(name),
         expires: UnixMs(expires),
-        now: UnixMs(1),
+        now: HubTime::at(1),
     }))
 }
 
 fn lock(device: &str, tokens: &[u8], now: u64) -> Command {
     let tokens = tokens.iter().map(|number| LockToken([*number; 16])).collect();
     let identity = identity(device);
-    let now = UnixMs(now);
-    Command::LockC2d { identity, tokens, holder: Holder::Session, now }
+    let now = HubTime::at(now);
+    Command::LockC2d { identity, tokens, skip: Vec::new(), holder: Holder::Session, now }
 }
 
 fn settle(device: &str, token: u8, settlement: Settlement, now: u64) -> Command {
@@ -62,7 +63,7 @@ fn settle(device: &str, token: u8, settlement: Settlement, now: u64) -> Command 
         lock: LockToken([token; 16]),
         settlement,
         deliveries_max: 10,
-        now: UnixMs(now),
+        now: HubTime::at(now),
     }
 }
 
@@ -87,7 +88,7 @@ fn locked(outcome: &Outcome) -> Vec<C2dMessage> {
 }
 
 fn due(rig: &Rig, now: u64) -> Vec<String> {
-    let due = records::c2d_due(&*rig.store, GROUP, UnixMs(now), &mut None, 10).unwrap();
+    let due = records::c2d_due(&*rig.store, GROUP, RunningMs(now), &mut None, 10).unwrap();
     due.iter().map(ToString::to_string).collect()
 }
 
@@ -159,13 +160,13 @@ fn due_queues_are_found_by_time() {
     // Queues that stay due hold back no others.
     let mut last = None;
     for expected in [&["f", "e"][..], &["d"], &["f", "e"]] {
-        let found = records::c2d_due(&*rig.store, GROUP, UnixMs(400_000), &mut last, 2).unwrap();
+        let found = records::c2d_due(&*rig.store, GROUP, RunningMs(400_000), &mut last, 2).unwrap();
         assert_eq!(found.iter().map(ToString::to_string).collect::<Vec<_>>(), expected);
     }
     // The clock may go back.
-    assert_eq!(records::c2d_due(&*rig.store, GROUP, UnixMs(1), &mut last, 2).unwrap(), []);
+    assert_eq!(records::c2d_due(&*rig.store, GROUP, RunningMs(1), &mut last, 2).unwrap(), []);
     assert_eq!(last, None);
-    assert_eq!(records::next_c2d_due(&*rig.store, GROUP).unwrap(), Some(UnixMs(100_000)));
+    assert_eq!(records::next_c2d_due(&*rig.store, GROUP).unwrap(), Some(RunningMs(100_000)));
     // The lock expires before its message. A queue has only one index entry.
     run(&mut rig, &[lock("d", &[1], 1), lock("f", &[2], 90_000)]);
     assert_eq!(due(&rig, 60_001), ["d"]);
@@ -174,7 +175,7 @@ fn due_queues_are_found_by_time() {
     let sweep = |now| Command::SweepC2d {
         identity: identity("d"),
         delivery_policy: DeliveryPolicy::default(),
-        now: UnixMs(now),
+        now: HubTime::at(now),
     };
     run(&mut rig, &[sweep(60_001), purge("f"), settle("d", 1, Settlement::Complete, 2)]);
     assert_eq!(due(&rig, u64::MAX), ["e", "d"]);
@@ -234,7 +235,7 @@ fn commands_can_be_decoded() {
     };
     let enqueue = |identity: IdentityId, message, expires, now| {
         let expires = UnixMs(expires);
-        let now = UnixMs(now);
+        let now = HubTime::at(now);
         Command::EnqueueC2d(Box::new(EnqueueC2d { identity, message, expires, now }))
     };
     let stored = |device: &str| Command::CloseUpload {
@@ -257,24 +258,26 @@ fn commands_can_be_decoded() {
             identity: module.clone(),
             tokens: vec![LockToken([9; 16])],
             holder: Holder::Request,
-            now: UnixMs(4),
+            skip: vec![2],
+            now: HubTime::at(4),
         },
         Command::LockC2d {
             identity: identity("d"),
             tokens: vec![LockToken([8; 16])],
             holder: Holder::StoredSession,
-            now: UnixMs(4),
+            skip: vec![2],
+            now: HubTime::at(4),
         },
         Command::ReleaseC2d {
             identity: module.clone(),
             keep: Vec::new(),
             delivery_policy: DeliveryPolicy { sent: vec![LockToken([3; 16])], deliveries_max: 10 },
-            now: UnixMs(1),
+            now: HubTime::at(1),
         },
         Command::SweepC2d {
             identity: module.clone(),
             delivery_policy: DeliveryPolicy::default(),
-            now: UnixMs(2),
+            now: HubTime::at(2),
         },
         Command::PurgeC2d { identity: module.clone(), now: UnixMs(3) },
         Command::PutSession { identity: module.clone(), session: None },

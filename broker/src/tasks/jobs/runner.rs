@@ -19,8 +19,6 @@ use crate::router::Router;
 const IDLE: Duration = Duration::from_secs(60);
 /// Delay after a failed round.
 const RETRY: Duration = Duration::from_secs(1);
-/// A time counts as the start time of a job when the clock has run for this long without a jump, in milliseconds.
-const CLOCK_STEADY_MS: u64 = 10 * 60_000;
 
 /// Manages the jobs of the hub until dropped.
 pub(crate) async fn run(router: Router) {
@@ -64,7 +62,7 @@ impl Runner {
         if self.router.is_stopping() {
             return Err(HubError::ShuttingDown);
         }
-        let now = clock::cautious_now(CLOCK_STEADY_MS);
+        let now = clock::steady_now();
         let mut jobs = self.router.call(ReadJobs {}).await?;
         for id in expired_jobs(&jobs, clock::cautious_now(JOB_HISTORY_MS)) {
             self.router.call(DeleteJob { id: id.clone() }).await?;
@@ -93,7 +91,7 @@ impl Runner {
     async fn process(&mut self, job: &Job) -> Result<(), HubError> {
         match job.status {
             JobStatus::Enqueued | JobStatus::Queued => {}
-            JobStatus::Scheduled if job.is_due(clock::cautious_now(CLOCK_STEADY_MS)) => {
+            JobStatus::Scheduled if job.is_due(clock::steady_now()) => {
                 self.router.call(ChangeJob { id: job.id.clone(), event: JobEvent::Due }).await?;
             }
             JobStatus::Scheduled => {}

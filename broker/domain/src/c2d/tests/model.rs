@@ -7,7 +7,7 @@ use crate::c2d::{
     AckMode, C2dMessage, DeliveryPolicy, Holder, LockToken, Queue, RemovedMessage, Settlement,
 };
 use crate::notice::FeedbackStatus;
-use crate::time::UnixMs;
+use crate::time::{HubTime, UnixMs};
 
 const DELIVERIES_MAX: u32 = 3;
 const LOCK_MS: u64 = 60_000;
@@ -139,7 +139,7 @@ fn run(steps: Vec<(u64, Step)>) {
     let mut now = 0;
     for (pause, step) in steps {
         now += pause;
-        let at = UnixMs(now);
+        let at = HubTime::at(now);
         match step {
             Step::Send { ttl, ack, id } => {
                 let ack = [AckMode::None, AckMode::Positive, AckMode::Negative, AckMode::Full][ack];
@@ -171,7 +171,7 @@ fn run(steps: Vec<(u64, Step)>) {
                 let first = model.deliveries.len() as u128;
                 let tokens: Vec<_> =
                     (0..count as u128).map(|n| LockToken((first + n).to_be_bytes())).collect();
-                let (locked, removed) = queue.lock(&tokens, holder, at);
+                let (locked, removed) = queue.lock(&tokens, &[], holder, at);
                 for message in model.messages.values_mut() {
                     message.lock = message.lock.filter(|(_, until, _)| now < *until);
                 }

@@ -3,7 +3,7 @@ use crate::c2d::{
     AckMode, C2dMessage, DeliveryPolicy, Holder, LockToken, Queue, RemovedMessage, Settlement,
 };
 use crate::notice::FeedbackStatus;
-use crate::time::UnixMs;
+use crate::time::{HubTime, UnixMs};
 
 /// A message is removed after this number of deliveries.
 const DELIVERIES_MAX: u32 = 3;
@@ -32,7 +32,7 @@ fn check(script: &str) {
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (step, expected) = line.split_once(" = ").unwrap();
         let words: Vec<&str> = step.split(' ').collect();
-        let now = seconds(words[0]);
+        let now = HubTime::at(seconds(words[0]).0);
         let held = |text: &str| token(text.parse().unwrap());
         let mut settle =
             |settlement| match queue.settle(held(words[2]), settlement, DELIVERIES_MAX, now) {
@@ -68,7 +68,7 @@ fn check(script: &str) {
                 };
                 let wanted: u8 = words[2].parse().unwrap();
                 let tokens: Vec<_> = (1..=wanted).map(|n| token(last_token + n)).collect();
-                let (locked, ended) = queue.lock(&tokens, holder, now);
+                let (locked, ended) = queue.lock(&tokens, &[], holder, now);
                 last_token += wanted;
                 let locked: Vec<_> = locked
                     .iter()
@@ -173,7 +173,7 @@ fn feedback_depends_on_ack_mode() {
 fn feedback_for_message_without_id_has_an_empty_id() {
     let mut queue = Queue::default();
     let message = C2dMessage { ack: AckMode::Full, ..C2dMessage::default() };
-    queue.enqueue(&message, UnixMs(9), UnixMs(0)).unwrap();
+    queue.enqueue(&message, UnixMs(9), HubTime::at(0)).unwrap();
     let ended = RemovedMessage {
         sequence: 1,
         status: FeedbackStatus::Purged,
@@ -300,8 +300,9 @@ fn persistent_session_knows_which_messages_it_may_have_received() {
 #[test]
 fn short_numbers_are_unique_in_a_queue() {
     let mut queue = Queue::default();
-    let send =
-        |queue: &mut Queue| queue.enqueue(&C2dMessage::default(), UnixMs(9), UnixMs(0)).unwrap().0;
+    let send = |queue: &mut Queue| {
+        queue.enqueue(&C2dMessage::default(), UnixMs(9), HubTime::at(0)).unwrap().0
+    };
     assert_eq!((send(&mut queue), send(&mut queue)), (1, 2));
     queue.next_sequence = 0x7fff;
     let sequences: Vec<u64> = (0..3).map(|_| send(&mut queue)).collect();
@@ -360,4 +361,14 @@ fn limit_of_the_queue_includes_locked_messages() {
          61 send later 900 = 52
          61 due = 900"
     ));
+}
+
+#[test]
+fn messages_that_are_held_back_delay_no_others() {
+    let mut queue = Queue::default();
+    for _ in 0..4 {
+        queue.enqueue(&C2dMessage::default(), UnixMs(9), HubTime::at(0)).unwrap();
+    }
+    let (locked, _) = queue.lock(&[token(1), token(2)], &[1, 3], Holder::Session, HubTime::at(0));
+    assert_eq!(locked.iter().map(|entry| entry.sequence).collect::<Vec<_>>(), [2, 4]);
 }

@@ -4,12 +4,13 @@ use crate::HubError;
 use crate::c2d::{Delivery, Holder, LockToken, Queue, RemovedMessage, Settlement, check_expiry};
 use crate::device::DeviceIdentity;
 use crate::ids::IdentityId;
+use crate::limits::C2D_LOCK_MS;
 use crate::notice::Notice;
 use crate::partition::outcome::Outcome;
 use crate::partition::payloads::EnqueueC2d;
 use crate::partition::records::Records;
 use crate::registry::module_name;
-use crate::time::UnixMs;
+use crate::time::{HubTime, UnixMs};
 
 /// The device of an identity, or an error if the device or module does not exist.
 pub(super) fn owner<R: Records + ?Sized>(
@@ -51,22 +52,23 @@ pub(in crate::partition) fn enqueue<R: Records + ?Sized>(
     let mut queue = records.c2d_queue(identity)?.unwrap_or_default();
     let accepted = message
         .validate()
-        .and_then(|()| check_expiry(*expires, *now))
+        .and_then(|()| check_expiry(*expires, now.clock))
         .and_then(|()| queue.enqueue(message, *expires, *now));
     let (sequence, ended) = match accepted {
         Ok(accepted) => accepted,
         Err(refusal) => return Ok(Outcome::Refused(refusal)),
     };
     records.put_c2d_message(identity, sequence, message);
-    store(identity, &device, &queue, ended, *now, records)?;
+    store(identity, &device, &queue, ended, now.clock, records)?;
     Ok(Outcome::Enqueued(sequence))
 }
 
 pub(in crate::partition) fn lock<R: Records + ?Sized>(
     identity: &IdentityId,
     tokens: &[LockToken],
+    skip: &[u64],
     holder: Holder,
-    now: UnixMs,
+    now: HubTime,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
     let device = match enabled_owner(identity, records)? {
@@ -75,7 +77,7 @@ pub(in crate::partition) fn lock<R: Records + ?Sized>(
     };
     let before = records.c2d_queue(identity)?.unwrap_or_default();
     let mut queue = before.clone();
-    let (locked, ended) = queue.lock(tokens, holder, now);
+    let (locked, ended) = queue.lock(tokens, skip, holder, now);
     let mut deliveries = Vec::with_capacity(locked.len());
     for entry in locked {
         let (Some(lock), Some(message)) =
@@ -87,7 +89,7 @@ pub(in crate::partition) fn lock<R: Records + ?Sized>(
         deliveries.push(Delivery {
             sequence: entry.sequence,
             lock: lock.token,
-            locked_until: lock.until,
+            locked_until: UnixMs(now.clock.0.saturating_add(C2D_LOCK_MS)),
             delivery_count: entry.delivery_count,
             sent_before: entry.sent,
             enqueued: entry.enqueued,
@@ -96,7 +98,7 @@ pub(in crate::partition) fn lock<R: Records + ?Sized>(
         });
     }
     if queue != before {
-        store(identity, &device, &queue, ended, now, records)?;
+        store(identity, &device, &queue, ended, now.clock, records)?;
     }
     Ok(Outcome::Locked(deliveries))
 }
@@ -106,7 +108,7 @@ pub(in crate::partition) fn settle<R: Records + ?Sized>(
     token: LockToken,
     settlement: Settlement,
     deliveries_max: u32,
-    now: UnixMs,
+    now: HubTime,
     records: &mut R,
 ) -> Result<Outcome, R::Error> {
     let device = match enabled_owner(identity, records)? {
@@ -116,7 +118,7 @@ pub(in crate::partition) fn settle<R: Records + ?Sized>(
     let mut queue = records.c2d_queue(identity)?.unwrap_or_default();
     match queue.settle(token, settlement, deliveries_max, now) {
         Ok(ended) => {
-            store(identity, &device, &queue, ended.into_iter().collect(), now, records)?;
+            store(identity, &device, &queue, ended.into_iter().collect(), now.clock, records)?;
             Ok(Outcome::Affected(1))
         }
         Err(refusal) => Ok(Outcome::Refused(refusal)),

@@ -4,13 +4,14 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use ironhub_api::session::{HeldDelivery, SessionEvent};
 use ironhub_domain::HubError;
-use ironhub_domain::c2d::{Delivery, Entry, LockToken, QueueTime, Settlement};
+use ironhub_domain::c2d::{Delivery, Entry, LockToken, Settlement};
 use ironhub_domain::partition::Command;
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::HubTime;
 
 use super::attempts::{HeldMessage, renew};
-use super::queue::{count_locks, has_expired_lock, is_free, load_queue, time_of};
+use super::queue::{has_expired_lock, is_free, load_queue};
 use super::repeats::DeliveredMessages;
+use crate::clock;
 use crate::defects::Defect;
 use crate::leader::actor::identities::Identities;
 use crate::leader::actor::sessions::Session;
@@ -40,14 +41,13 @@ pub(crate) enum Step {
 
 pub(crate) struct PendingLock {
     pub(super) command: u64,
-    /// Messages that are locked but must not be sent, because they may have expired.
-    pub(super) doubtful: Vec<u64>,
 }
 
 /// The messages that the next command locks.
 pub(super) struct LockPlan {
     pub(super) count: usize,
-    pub(super) now: UnixMs,
+    pub(super) now: HubTime,
+    /// Messages that are held back, because they may have expired.
     pub(super) doubtful: Vec<u64>,
     pub(super) has_expired_lock: bool,
 }
@@ -174,7 +174,8 @@ impl Flow {
             return Break(Step::ReleaseStale);
         }
         self.stale_released = true;
-        let QueueTime { now, mut doubtful } = time_of(identities.context(), &identity, &queue);
+        let now = clock::hub_time();
+        let mut doubtful = clock::find_doubtful(&queue);
         let (held, free): (Vec<_>, Vec<_>) =
             queue.entries.iter().filter(|entry| is_free(entry, now)).partition(|entry| {
                 awaits_puback && self.held.iter().any(|held| is_held(held, entry, awaits_puback))
@@ -183,14 +184,15 @@ impl Flow {
         // messages are the oldest in the queue, so the command locks them first.
         doubtful.retain(|sequence| held.iter().all(|entry| entry.sequence != *sequence));
         let new_max = LOCKS_AT_ONCE.min(self.credit as usize);
-        let (new, locks) = count_locks(&free, &doubtful, new_max);
+        let new =
+            free.iter().filter(|entry| !doubtful.contains(&entry.sequence)).take(new_max).count();
         if held.len() + new == 0 {
             return Break(if doubtful.is_empty() { Step::Wait } else { Step::Retry });
         }
         self.reserved = new as u32;
         self.credit -= self.reserved;
         let has_expired_lock = has_expired_lock(&queue, now);
-        Continue(LockPlan { count: held.len() + locks, now, doubtful, has_expired_lock })
+        Continue(LockPlan { count: held.len() + new, now, doubtful, has_expired_lock })
     }
 
     /// Sends the messages that the pending command has locked. Also returns the outcomes that the client reported while

@@ -14,25 +14,23 @@ use ironhub_api::session::CloseReason;
 use ironhub_api::session::HeldDelivery;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{
-    self, C2dMessage, Delivery, DeliveryPolicy, Holder, LockToken, QueueTime, Settlement,
+    self, C2dMessage, Delivery, DeliveryPolicy, Holder, LockToken, Settlement,
 };
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::limits::C2D_LOCK_MS;
 use ironhub_domain::partition::{Command, EnqueueC2d, Outcome};
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::HubTime;
 
 use super::identities::Identities;
 use super::per_identity::PerIdentity;
 use super::sessions::Session;
-use crate::clock::now;
+use crate::clock;
 use crate::defects::Defect;
 use crate::leader::context::unexpected_outcome;
 use crate::metrics::device as meters;
 use attempts::CountedAttempts;
 use flow::{Flow, LockPlan};
-use queue::{
-    convert_expiry, count_locks, has_expired_lock, is_free, load_queue, queue_time, time_of,
-};
+use queue::{has_expired_lock, is_free, load_queue};
 use repeats::DeliveredMessages;
 
 pub(super) use attempts::HeldMessage;
@@ -73,18 +71,16 @@ impl C2d {
         message: C2dMessage,
     ) -> Result<Enqueue, HubError> {
         let context = identities.context();
-        let now = now();
+        let now = clock::hub_time();
         let ttl_ms = context.facts().settings.load().c2d_ttl_seconds.saturating_mul(1000);
         identities.check_registered(module)?;
         message.validate()?;
-        let expires = c2d::expiry(&message, now, ttl_ms)?;
+        let expires = c2d::expiry(&message, now.clock, ttl_ms)?;
         let identity = identities.id(module);
-        let time = queue_time(context, &identity);
-        if let Some(sequence) = self.delivered.find_repeated(context, &identity, &message, &time)? {
+        if let Some(sequence) = self.delivered.find_repeated(context, &identity, &message, now)? {
             return Ok(Enqueue::Repeated(sequence));
         }
-        let expires = convert_expiry(&time, expires, now)?;
-        let enqueue = EnqueueC2d { identity, message, expires, now: time.now };
+        let enqueue = EnqueueC2d { identity, message, expires, now };
         Ok(Enqueue::New(Command::EnqueueC2d(Box::new(enqueue))))
     }
 
@@ -121,9 +117,10 @@ impl C2d {
             identities.context().propose(&sweep, |_| {});
         }
         let identity = identities.id(module);
+        let tokens = new_tokens(count);
         let lock =
-            Command::LockC2d { identity, tokens: new_tokens(count), holder: session.holder(), now };
-        Step::Lock(lock, PendingLock { command, doubtful })
+            Command::LockC2d { identity, tokens, skip: doubtful, holder: session.holder(), now };
+        Step::Lock(lock, PendingLock { command })
     }
 
     /// Sends the locked messages to the live session, if they were locked for it. Also returns the outcomes that its client
@@ -138,11 +135,7 @@ impl C2d {
         let Some(flow) = flow.filter(|flow| flow.is_pending(pending.command)) else {
             return (Vec::new(), Step::Wait);
         };
-        let mut locked = into_deliveries(outcome);
-        if let Ok(deliveries) = &mut locked {
-            deliveries.retain(|delivery| !pending.doubtful.contains(&delivery.sequence));
-        }
-        flow.on_locked(session, locked, &mut self.delivered)
+        flow.on_locked(session, into_deliveries(outcome), &mut self.delivered)
     }
 
     /// Returns whether the actor must start a timer for the retry. Each flow has at most one.
@@ -177,7 +170,7 @@ impl C2d {
         }
         let identity = identities.id(module);
         let delivery_policy = self.delivery_policy(identities, module, sent);
-        let now = queue_time(identities.context(), &identity).now;
+        let now = clock::hub_time();
         (Command::ReleaseC2d { identity, keep: Vec::new(), delivery_policy, now }, command)
     }
 
@@ -192,7 +185,7 @@ impl C2d {
         let keep = self.flow_mut(module).map_or(Vec::new(), |flow| flow.keep_held(command));
         let identity = identities.id(module);
         let delivery_policy = self.delivery_policy(identities, module, Vec::new());
-        let now = queue_time(identities.context(), &identity).now;
+        let now = clock::hub_time();
         (Command::ReleaseC2d { identity, keep, delivery_policy, now }, command)
     }
 
@@ -238,7 +231,7 @@ impl C2d {
         let current = session.and_then(|_| self.flow(module)?.current_lock(known)).unwrap_or(known);
         let identity = identities.id(module);
         let settle = Command::SettleC2d {
-            now: queue_time(context, &identity).now,
+            now: clock::hub_time(),
             identity,
             lock: current,
             settlement,
@@ -282,15 +275,19 @@ impl C2d {
         let context = identities.context();
         let identity = identities.id(module);
         let queue = load_queue(context, &identity)?;
-        let QueueTime { now, doubtful } = time_of(context, &identity, &queue);
-        let free: Vec<_> = queue.entries.iter().filter(|entry| is_free(entry, now)).collect();
-        let (1, locks) = count_locks(&free, &doubtful, 1) else { return Ok(None) };
+        let now = clock::hub_time();
+        let skip = clock::find_doubtful(&queue);
+        if !queue.entries.iter().any(|entry| is_free(entry, now) && !skip.contains(&entry.sequence))
+        {
+            return Ok(None);
+        }
         if has_expired_lock(&queue, now) {
             context.propose(&self.sweep_command(identities, module, session, now), |_| {});
         }
         Ok(Some(Command::LockC2d {
             identity,
-            tokens: new_tokens(locks),
+            tokens: new_tokens(1),
+            skip,
             holder: Holder::Request,
             now,
         }))
@@ -317,10 +314,10 @@ impl C2d {
         session: Option<&Session>,
     ) -> Option<Command> {
         let identity = identities.id(module);
-        let now = queue_time(identities.context(), &identity).now;
+        let now = clock::hub_time();
         let queue = load_queue(identities.context(), &identity);
-        // The queue is due according to the clock, but perhaps not according to its own time.
-        if queue.is_ok_and(|queue| queue.next_due().is_none_or(|due| now < due)) {
+        // Another command may have done the work in the meantime.
+        if queue.is_ok_and(|queue| queue.next_due().is_none_or(|due| now.running < due)) {
             return None;
         }
         Some(self.sweep_command(identities, module, session, now))
@@ -359,12 +356,12 @@ impl C2d {
         identities: &Identities,
         module: Option<&ModuleId>,
         session: Option<&Session>,
-        now: UnixMs,
+        now: HubTime,
     ) -> Command {
         // An expired lock of an MQTT session is no failed attempt, because the client may still acknowledge the message.
         let session = session.filter(|session| !session.awaits_puback());
         let mut sent = session.and_then(|session| self.sent_messages(session)).unwrap_or_default();
-        sent.retain(|held| held.sent.0.saturating_add(C2D_LOCK_MS) <= now.0);
+        sent.retain(|held| held.sent.0.saturating_add(C2D_LOCK_MS) <= now.clock.0);
         let delivery_policy = self.delivery_policy(identities, module, sent);
         Command::SweepC2d { identity: identities.id(module), delivery_policy, now }
     }

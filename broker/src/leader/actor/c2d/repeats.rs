@@ -9,13 +9,13 @@ use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use ironhub_domain::HubError;
-use ironhub_domain::c2d::{C2dMessage, Delivery, Entry, LockToken, Queue, QueueTime, Settlement};
+use ironhub_domain::c2d::{C2dMessage, Delivery, Entry, LockToken, Queue, Settlement};
 use ironhub_domain::ids::parse_uuid;
 use ironhub_domain::ids::{IdentityId, ModuleId};
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::{HubTime, RunningMs};
 
 use super::queue::{load_message, load_queue};
-use crate::clock::now;
+use crate::clock;
 use crate::leader::context::PartitionContext;
 
 /// Time after the completion of a message in which an identical one is a repeated request. The SDK for Node retries for four
@@ -36,7 +36,7 @@ struct DeliveredMessage {
     /// The lock that the client knows.
     lock: LockToken,
     /// The time at which the client completed it.
-    completed: Option<UnixMs>,
+    completed: Option<RunningMs>,
 }
 
 impl DeliveredMessages {
@@ -58,7 +58,7 @@ impl DeliveredMessages {
             && let Some(messages) = &mut self.0
             && let Some(message) = messages.iter_mut().find(|message| message.lock == lock)
         {
-            message.completed = Some(now());
+            message.completed = Some(clock::hub_time().running);
         }
     }
 
@@ -68,14 +68,15 @@ impl DeliveredMessages {
         context: &PartitionContext,
         identity: &IdentityId,
         message: &C2dMessage,
-        time: &QueueTime,
+        now: HubTime,
     ) -> Result<Option<u64>, HubError> {
         let Some(wanted) = digest(message) else { return Ok(None) };
-        if let Some(sequence) = self.find_completed(identity.module.as_ref(), wanted) {
+        if let Some(sequence) = self.find_completed(identity.module.as_ref(), wanted, now) {
             return Ok(Some(sequence));
         }
         let queue = load_queue(context, identity)?;
-        for entry in possible_copies(&queue, time, message) {
+        let doubtful = clock::find_doubtful(&queue);
+        for entry in possible_copies(&queue, &doubtful, message, now) {
             if load_message(context, identity, entry)?.as_ref().and_then(digest) == Some(wanted) {
                 return Ok(Some(entry.sequence));
             }
@@ -83,11 +84,13 @@ impl DeliveredMessages {
         Ok(None)
     }
 
-    fn find_completed(&self, module: Option<&ModuleId>, digest: u64) -> Option<u64> {
+    fn find_completed(&self, module: Option<&ModuleId>, digest: u64, now: HubTime) -> Option<u64> {
         let message = self.0.as_ref()?.iter().find(|known| {
             known.digest == digest
                 && known.module.as_ref() == module
-                && known.completed.is_some_and(|at| now().0.saturating_sub(at.0) < REPEATED_MS)
+                && known
+                    .completed
+                    .is_some_and(|at| now.running.0.saturating_sub(at.0) < REPEATED_MS)
         })?;
         Some(message.sequence)
     }
@@ -108,18 +111,21 @@ fn digest(message: &C2dMessage) -> Option<u64> {
 /// device may never get it.
 fn possible_copies<'a>(
     queue: &'a Queue,
-    time: &'a QueueTime,
+    doubtful: &'a [u64],
     message: &'a C2dMessage,
+    now: HubTime,
 ) -> impl Iterator<Item = &'a Entry> {
-    queue.entries.iter().filter(|entry| {
+    queue.entries.iter().filter(move |entry| {
         entry.message_id == message.system.message_id
-            && time.now < entry.expires
-            && !time.doubtful.contains(&entry.sequence)
+            && !entry.has_expired(now)
+            && !doubtful.contains(&entry.sequence)
     })
 }
 
 #[cfg(test)]
 mod tests {
+    use ironhub_domain::time::UnixMs;
+
     use super::*;
 
     #[test]
@@ -127,18 +133,18 @@ mod tests {
         let mut message = C2dMessage::default();
         message.system.message_id = Some("2c1f9e1c-0d58-4c7e-9d2a-4f1f4fbb6d01".into());
         let mut queue = Queue::default();
-        queue.enqueue(&message, UnixMs(1000), UnixMs(0)).unwrap();
-        queue.enqueue(&message, UnixMs(2000), UnixMs(0)).unwrap();
-        queue.enqueue(&C2dMessage::default(), UnixMs(2000), UnixMs(0)).unwrap();
+        queue.enqueue(&message, UnixMs(1000), HubTime::at(0)).unwrap();
+        queue.enqueue(&message, UnixMs(2000), HubTime::at(0)).unwrap();
+        queue.enqueue(&C2dMessage::default(), UnixMs(2000), HubTime::at(0)).unwrap();
         for (now, doubtful, expected) in [
             (999, vec![], &[1, 2][..]),
             (1000, vec![], &[2]),
             (999, vec![1], &[2]),
             (999, vec![1, 2], &[]),
         ] {
-            let time = QueueTime { now: UnixMs(now), doubtful };
-            let copies = possible_copies(&queue, &time, &message).map(|entry| entry.sequence);
-            assert_eq!(copies.collect::<Vec<_>>(), expected, "{time:?}");
+            let copies = possible_copies(&queue, &doubtful, &message, HubTime::at(now))
+                .map(|entry| entry.sequence);
+            assert_eq!(copies.collect::<Vec<_>>(), expected, "{now} {doubtful:?}");
         }
     }
 }

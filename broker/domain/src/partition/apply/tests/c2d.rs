@@ -9,6 +9,7 @@ use crate::partition::EnqueueC2d;
 use crate::registry::{
     AuthenticationRequest, DeviceRequest, Fresh, ModuleRequest, PutMode, PutModule,
 };
+use crate::time::HubTime;
 
 pub(super) fn id(text: &str) -> DeviceId {
     DeviceId::new(text).unwrap()
@@ -52,7 +53,7 @@ fn message(name: &str) -> C2dMessage {
 pub(super) fn send(identity: IdentityId, name: &str, expires: u64, now: u64) -> Command {
     let message = message(name);
     let expires = UnixMs(expires);
-    let now = UnixMs(now);
+    let now = HubTime::at(now);
     Command::EnqueueC2d(Box::new(EnqueueC2d { identity, message, expires, now }))
 }
 
@@ -62,7 +63,13 @@ fn token(number: u8) -> LockToken {
 
 fn lock(identity: IdentityId, tokens: &[u8], now: u64) -> Command {
     let tokens = tokens.iter().map(|number| token(*number)).collect();
-    Command::LockC2d { identity, tokens, holder: Holder::Session, now: UnixMs(now) }
+    Command::LockC2d {
+        identity,
+        tokens,
+        skip: Vec::new(),
+        holder: Holder::Session,
+        now: HubTime::at(now),
+    }
 }
 
 fn complete(identity: IdentityId, number: u8, now: u64) -> Command {
@@ -71,7 +78,7 @@ fn complete(identity: IdentityId, number: u8, now: u64) -> Command {
         lock: token(number),
         settlement: Settlement::Complete,
         deliveries_max: 10,
-        now: UnixMs(now),
+        now: HubTime::at(now),
     }
 }
 
@@ -103,7 +110,7 @@ fn message_is_stored_delivered_and_settled_with_feedback() {
         at: UnixMs(4),
     };
     assert_eq!(records.notices, [Some(feedback)]);
-    let now = UnixMs(5);
+    let now = HubTime::at(5);
     let delivery_policy = DeliveryPolicy::default;
     let release = Command::ReleaseC2d {
         identity: d.clone(),
@@ -115,7 +122,7 @@ fn message_is_stored_delivered_and_settled_with_feedback() {
     let sweep = |now| Command::SweepC2d {
         identity: d.clone(),
         delivery_policy: delivery_policy(),
-        now: UnixMs(now),
+        now: HubTime::at(now),
     };
     assert_eq!(run(sweep(8999), &mut records), Outcome::Affected(0));
     assert_eq!(run(sweep(9000), &mut records), Outcome::Affected(1));
@@ -173,7 +180,7 @@ fn queue_needs_a_registered_identity() {
         let sweep = Command::SweepC2d {
             identity,
             delivery_policy: DeliveryPolicy::default(),
-            now: UnixMs(1),
+            now: HubTime::at(1),
         };
         assert_eq!(run(sweep, &mut records), Outcome::Affected(0));
     }

@@ -50,9 +50,14 @@ fn messages_sent_to_a_session_are_known_until_it_is_deleted() {
         }
         run(put.clone(), &mut records);
         let tokens = vec![LockToken([number; 16])];
-        let now = UnixMs(2);
-        let lock =
-            Command::LockC2d { identity: d.clone(), tokens, holder: Holder::StoredSession, now };
+        let now = crate::time::HubTime::at(2);
+        let lock = Command::LockC2d {
+            identity: d.clone(),
+            tokens,
+            skip: Vec::new(),
+            holder: Holder::StoredSession,
+            now,
+        };
         let outcome = run(lock, &mut records);
         let delivery_policy = DeliveryPolicy::default();
         run(

@@ -1,0 +1,40 @@
+//! Stores the history of the hub's clock with the list of nodes, so that its running time continues after a stop.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ironhub_domain::HubError;
+use ironhub_domain::clock_history::ClockHistory;
+
+use super::cluster::Cluster;
+use crate::clock;
+
+/// Interval between checks whether the clock has jumped.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The running time that a crash can lose, in milliseconds. Messages and events then stay that much longer.
+const UNSAVED_MS_MAX: u64 = 10_000;
+
+/// Stores the history at intervals and after each jump, while this node leads the system partition.
+pub(super) async fn run(cluster: Arc<Cluster>) {
+    let mut saved = ClockHistory::default();
+    loop {
+        clock::sleep_aligned(CHECK_EVERY).await;
+        let leads = cluster.leader() == Some(cluster.node);
+        let Some(history) = clock::history().filter(|_| leads) else { continue };
+        let unsaved = history.now().running.0.abs_diff(saved.now().running.0);
+        if (unsaved >= UNSAVED_MS_MAX || !history.has_same_spans(&saved)) && save(&cluster).await {
+            saved = history;
+        }
+    }
+}
+
+/// Stores the current history. Returns false if that is not possible now, for example on a full disk.
+pub(super) async fn save(cluster: &Cluster) -> bool {
+    let change = cluster.change::<HubError>(|hub| {
+        // This node may have missed a start of the hub while it was paused.
+        let current = clock::history().filter(|own| own.now().run >= hub.clock.now().run);
+        Ok(current.map(|history| hub.clock = history).is_some())
+    });
+    let stored = change.await;
+    stored.inspect_err(|error| tracing::debug!(%error, "failed to store how the clock ran")).is_ok()
+}
