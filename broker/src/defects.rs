@@ -5,6 +5,7 @@ pub(crate) enum Defect {
     PatchAppliedTwice,
     OlderEpochAccepted,
     EpochReused,
+    OutdatedLoginAccepted,
     HeldLockReleased,
     UnlistedLockKept,
     CreditDoubled,

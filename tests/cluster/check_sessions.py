@@ -15,8 +15,6 @@ from load_fleet import METHOD_SECONDS
 ISOLATION_SECONDS = 9
 # A method call waits this long for a session that has not reached the new leader yet, and then finds no device.
 RESUME_SECONDS = 2
-# A node may log a device in this long after the device has stopped waiting for the CONNACK: it looks for a leader for 6 s.
-LOGIN_SECONDS = 6
 
 
 @dataclass
@@ -51,7 +49,6 @@ class Sessions:
             device: [Connection(first["value"], first["t"], second["t"], second["value"]) for first, second in pairwise(notes)
                      if (first["op"], second["op"]) == ("connected", "disconnected")]
             for device, notes in select(requests, "connected", "disconnected").items()}
-        self.abandoned = select(requests, "abandoned")
         self.outages = defaultdict(list)
         for fault in faults:
             is_long = fault["whole"] - fault["start"] >= ISOLATION_SECONDS * SECOND
@@ -62,10 +59,6 @@ class Sessions:
         outages = self.outages[node]
         last = bisect_right(outages, (end, math.inf)) - 1
         return last >= 0 and outages[last][1] >= start
-
-    def is_taken_over(self, device, connection):
-        """Returns whether a CONNECT that the device gave up before this connection may have ended it."""
-        return any(connection.end - LOGIN_SECONDS * SECOND < note["t"] < connection.start for note in self.abandoned[device])
 
     def find(self, device, start, end):
         """Returns the connection that a device had during all this time, or None."""
@@ -88,9 +81,8 @@ class Sessions:
 
 
 def check_connections(sessions):
-    """A node that runs and has contact with the majority disconnects no device, except for another login of this device."""
-    closed = [(device, one) for device, connections in sessions.connections.items() for one in connections
-              if one.closer == "hub" and not sessions.is_taken_over(device, one)]
+    """A node that runs and has contact with the majority disconnects no device."""
+    closed = [(device, one) for device, connections in sessions.connections.items() for one in connections if one.closer == "hub"]
     problems = [f"{device} was disconnected by node {one.node}, {sessions.describe(one.end)}"
                 for device, one in closed if not sessions.is_out(one.node, one.end, one.end)]
     return shorten(problems), {"devices": len(sessions.connections), "closed_by_lost_nodes": len(closed) - len(problems),

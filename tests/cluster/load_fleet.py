@@ -67,7 +67,6 @@ class Connection(Mqtt):
 
 class Node:
     def __init__(self, load, number, address):
-        self.history = load.history
         self.number = number
         self.address = address
         self.context = ssl.create_default_context(cafile=load.ca)
@@ -84,9 +83,6 @@ class Node:
                 client.send_connect(device.id, device.user, device.token(expiry=EXPIRY), clean=False, keep_alive=1200)
                 if await client.return_code() == 0:
                     return client
-        except TimeoutError:
-            if client:
-                self.history.note("abandoned", device.id, self.number)
         except FAILURES:
             pass
         if client:

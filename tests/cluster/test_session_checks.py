@@ -55,8 +55,6 @@ CASES = {
     "disconnect when another node stops": ("disconnected by node 1", CLOSED, [fault(19, 22, stopped=[2])]),
     "disconnect after the fault": ("disconnected by node 1", CLOSED, [fault(10, 15, stopped=[1])]),
     "rebuilding node disconnects": (None, CLOSED, [{**fault(19, 22), "rebuilt": [1]}]),
-    "abandoned login takes over": (None, [note(17, "abandoned", 3), *connection(18, 20, "hub")]),
-    "disconnect long after an abandoned login": ("disconnected by node 1", [note(7, "abandoned", 3), *connection(8, 20, "hub")]),
     "event of a real disconnect": (None, [*RECONNECTED, *TELEMETRY], [], ["1", DISCONNECT, "2"]),
     "event during an isolation": (None, [*LIVE, *TELEMETRY], [fault(12, 25, isolated=[1])], ["1", DISCONNECT, "2"]),
     "event before a late second copy": (None, [*connection(0, 40), *TELEMETRY], [], ["1", "2", DISCONNECT, "2"]),

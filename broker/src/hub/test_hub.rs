@@ -232,6 +232,14 @@ impl TestHub {
     }
 
     pub async fn connect_as(&self, identity: &IdentityId, start: SessionStart) -> Client {
+        self.try_connect(identity, start).await.unwrap()
+    }
+
+    pub async fn try_connect(
+        &self,
+        identity: &IdentityId,
+        start: SessionStart,
+    ) -> Result<Client, ironhub_domain::HubError> {
         let sink = Arc::new(Sink::default());
         let request = ConnectRequest {
             identity: identity.clone(),
@@ -241,8 +249,8 @@ impl TestHub {
             protocol: "test",
             sink: sink.clone(),
         };
-        let session = self.frontend.connect(request).await.unwrap();
-        Client { session, sink }
+        let session = self.frontend.connect(request).await?;
+        Ok(Client { session, sink })
     }
 
     pub async fn send_c2d(&self, identity: &IdentityId, body: &str) -> u64 {

@@ -26,6 +26,7 @@ use super::request::{
 };
 use super::requests::Recipient;
 use super::route::Route;
+use crate::clock;
 use crate::metrics::device as meters;
 
 /// A live session of an identity. Dropping it ends the session.
@@ -61,7 +62,8 @@ impl DeviceSession {
         adapter: Option<EdgeDeviceLogin>,
     ) -> Result<Self, HubError> {
         let ConnectRequest { identity, credentials, start, model_id, protocol, sink } = request;
-        let request = OpenSession { identity, credentials, start, model_id, adapter };
+        let received = clock::hub_time();
+        let request = OpenSession { identity, credentials, start, model_id, adapter, received };
         let live = Ending(LiveSession::new(route.clone(), sink, protocol == "amqp"));
         let opened = async {
             if let Err(error) = route.leader.check_admits_sessions() {

@@ -54,6 +54,22 @@ async def test_drained_node_leads_nothing_and_keeps_its_clients(hub, devices, ro
         hub.at(others[1]).until_succeeds("node", "undrain", number)
 
 
+async def test_login_that_its_device_has_given_up_does_not_close_the_next_connection(hub, devices, roles):
+    number, others = roles
+    device = devices[1]
+    first = await Mqtt.open(hub.at(others[0]))
+    with hub.pause(others[0]):
+        first.send_connect(device.id, device.user, device.token())
+        first.writer.transport.abort()
+        second = await Mqtt.connect(on_node(device, number))
+    # The node handles this login after the one that it has found in its sockets.
+    later = await Mqtt.connect(on_node(devices[2], others[0]))
+    await later.send_acked(devices[2].topic, "later")
+    await second.send_acked(device.topic, "still connected")
+    for client in (later, second):
+        await client.disconnect()
+
+
 async def test_paused_leader_returns_no_stale_data_and_its_session_is_fenced(hub, devices, roles):
     number, others = roles
     device, token = devices[1], hub.registry.token()

@@ -12,7 +12,7 @@ use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::MethodAnswer;
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::{HubTime, UnixMs};
 use ironhub_domain::twin::{DesiredNotice, PatchNumber};
 
 use super::{CloseReason, DeviceTwin, Features, MethodRequest, SessionStart};
@@ -31,8 +31,10 @@ pub struct OpenSession {
     pub model_id: Option<String>,
     /// The login of an adapter that connects the identity without its credentials.
     pub adapter: Option<EdgeDeviceLogin>,
+    /// The time at which the node of the client received the login.
+    pub received: HubTime,
 }
-message!(OpenSession { 1 identity, 2 credentials, 3 start, 4 model_id, 6 adapter });
+message!(OpenSession { 1 identity, 2 credentials, 3 start, 4 model_id, 6 adapter, 7 received });
 
 /// Attaches a live session to another leader, or to the same one after a broken link. The reply is [`SessionReply::Done`], or
 /// [`SessionReply::Closed`] if the session has ended in the meantime. Features and credit follow as a [`Control`].

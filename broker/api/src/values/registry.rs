@@ -28,7 +28,7 @@ message!(DeviceIdentity {
 message!(ModuleIdentity {
     1 device, 2 id, 3 generation, 4 etag, 5 authentication, 6 managed_by, 7 created
 });
-message!(Presence { 1 connected, 2 connection_updated, 3 last_activity, 4 sequence, 5 model_id });
+message!(Presence { 1 connected, 2 connection_updated, 3 last_activity, 4 sequence, 5 model_id, 6 login_received });
 
 // In the commands, `Fresh` takes the four numbers after those of a request. The next field of `DeviceRequest` is
 // therefore 12, and that of `ModuleRequest` 9.

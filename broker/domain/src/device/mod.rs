@@ -9,5 +9,5 @@ pub mod session;
 pub use fence::SessionTable;
 pub use identity::{Authentication, DeviceIdentity, DeviceStatus, Thumbprints};
 pub use module::ModuleIdentity;
-pub use presence::Presence;
+pub use presence::{Presence, is_outdated_login};
 pub use session::{FilterKind, StoredSession, Subscription};

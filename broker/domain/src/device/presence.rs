@@ -1,6 +1,6 @@
 //! The connection state of devices and modules (service-protocols.md 2.4, 4.10).
 
-use crate::time::UnixMs;
+use crate::time::{HubTime, UnixMs};
 
 /// The connection state of a device or module. It is stored when a session starts or ends, and occasionally while the
 /// session sends messages.
@@ -17,6 +17,15 @@ pub struct Presence {
     pub sequence: u64,
     /// The model id that the device sent when it last connected.
     pub model_id: Option<String>,
+    /// The time at which the node of the live session received its login.
+    pub login_received: Option<HubTime>,
+}
+
+/// Whether a login was received before that of the live session. Its client has then given it up, and has connected again.
+pub fn is_outdated_login(received: HubTime, live: HubTime) -> bool {
+    /// The running times of two nodes differ by the delay of a call between them.
+    const TOLERANCE_MS: u64 = 1000;
+    (received.run, received.running.0.saturating_add(TOLERANCE_MS)) < (live.run, live.running.0)
 }
 
 impl Presence {

@@ -57,7 +57,7 @@ pub(super) enum Refusal {
     NotMqtt(String),
     #[error("no complete CONNECT within the time limit")]
     Slow,
-    #[error("the client closed the connection before CONNECT")]
+    #[error("the client closed the connection before CONNACK")]
     EndOfStream,
     #[error("the node is stopping")]
     Draining,
@@ -135,7 +135,10 @@ where
         return Ok(None);
     }
     let (frame, opened) = match first {
-        Ok(frame) => (Some(frame.clone()), handshake(&frame, &peer, &context).await),
+        Ok(frame) => {
+            let client_end = wait_for_end(&mut stream, &mut read_buffer);
+            (Some(frame.clone()), handshake(&frame, &peer, &context, client_end).await)
+        }
         Err(refusal) => (None, Err(refusal)),
     };
     match opened {
@@ -182,13 +185,29 @@ where
     }
 }
 
+/// Returns when the client closes the connection without a packet after its CONNECT. If it has sent one, the session must
+/// process it, even if the client has not waited for the CONNACK (MQTT 3.1.1 §3.1.4).
+async fn wait_for_end<S>(stream: &mut S, read_buffer: &mut ReadBuffer)
+where
+    S: AsyncRead + Unpin,
+{
+    if read_buffer.len() == 0 {
+        match poll_fn(|cx| read_buffer.poll_read(stream, cx)).await {
+            Ok(input) if !input.is_empty() => read_buffer.keep(&input, PACKET_BYTES_MAX),
+            Ok(_) | Err(_) => return,
+        }
+    }
+    std::future::pending().await
+}
+
 async fn handshake(
     frame: &Frame,
     peer: &Peer,
     context: &MqttContext,
+    client_end: impl Future<Output = ()>,
 ) -> Result<SessionParts, Refusal> {
     match decode(frame) {
-        Ok(Packet::Connect(connect)) => log_in(&connect, peer, context).await,
+        Ok(Packet::Connect(connect)) => log_in(&connect, peer, context, client_end).await,
         Ok(Packet::ConnectV31(connect)) => Err(refuse_version_31(&connect, peer, context).await),
         Ok(Packet::UnsupportedVersion(UnsupportedVersion::Five)) => Err(Refusal::Version5),
         Ok(Packet::UnsupportedVersion(UnsupportedVersion::Level(level))) => {
@@ -267,6 +286,7 @@ async fn log_in(
     connect: &Connect<'_>,
     peer: &Peer,
     context: &MqttContext,
+    client_end: impl Future<Output = ()>,
 ) -> Result<SessionParts, Refusal> {
     let (name, identity, credentials) = read(connect, peer, context)?;
     let will =
@@ -291,7 +311,12 @@ async fn log_in(
         protocol: "mqtt",
         sink: inbox.clone(),
     };
-    let device = context.router.connect(request).await.map_err(|error| Refusal::hub(&error))?;
+    // A login that its client has given up must not close the next connection of this client.
+    let device = tokio::select! {
+        biased;
+        () = client_end => return Err(Refusal::EndOfStream),
+        opened = context.router.connect(request) => opened.map_err(|error| Refusal::hub(&error))?,
+    };
     peer.login.complete((&id).into()).map_err(|error| Refusal::too_many_connections(&error))?;
     tracing::debug!(
         device = %identity.device,

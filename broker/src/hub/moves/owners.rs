@@ -10,7 +10,7 @@ use ironhub_api::requests::registry::{CountRegistry, GetDevice};
 use ironhub_api::requests::twins::SendC2d;
 use ironhub_domain::HubError;
 
-use super::check;
+use super::{check, expect_end};
 use crate::defects::Defect;
 use crate::hub::test_hub::cluster::until;
 use crate::hub::test_hub::{device, message};
@@ -18,7 +18,7 @@ use crate::leader::scopes;
 
 #[test]
 fn a_receiver_that_registers_late_does_not_evict_a_newer_one() {
-    check(&[Defect::NewerReceiverEvicted], async |cluster| {
+    check(&[(Defect::NewerReceiverEvicted, "newer receiver has lost")], async |cluster| {
         let key = || ReceiverKey::new(0, "$Default", 0);
         let claim = || Claim { name: None, epoch: Some(1) };
         let router = &cluster.node(3).router;
@@ -39,7 +39,7 @@ fn a_receiver_that_registers_late_does_not_evict_a_newer_one() {
 
 #[test]
 fn a_node_that_is_cut_off_does_not_use_a_deleted_policy() {
-    check(&[Defect::FactsNotSpread], async |cluster| {
+    check(&[(Defect::FactsNotSpread, "policy is in use")], async |cluster| {
         let cut_off = &cluster.node(3).router;
         until(|| cut_off.has_facts()).await;
         cluster.change(|faults| {
@@ -47,14 +47,14 @@ fn a_node_that_is_cut_off_does_not_use_a_deleted_policy() {
             faults.without_links.insert(3);
         });
         cluster.node(2).router.call(DeletePolicy { name: "device".into() }).await.unwrap();
-        assert!(cluster.node(2).router.policies().get("device").is_none());
-        assert!(!cut_off.has_facts());
+        assert!(cluster.node(2).router.policies().get("device").is_none(), "the policy is in use");
+        assert!(!cut_off.has_facts(), "the policy is in use on the node that is cut off");
     });
 }
 
 #[test]
 fn a_leader_without_a_quorum_answers_no_read() {
-    check(&[Defect::ReadBarrierSkipped], async |cluster| {
+    check(&[(Defect::ReadBarrierSkipped, "former leader has answered")], async |cluster| {
         let former = cluster.node(2);
         cluster.change(|faults| faults.without_raft.extend([2]));
         former.router.call(GetDevice { device: device().device.clone() }).await.unwrap();
@@ -67,7 +67,7 @@ fn a_leader_without_a_quorum_answers_no_read() {
 
 #[test]
 fn a_count_on_a_node_that_lags_includes_every_acknowledged_device() {
-    check(&[Defect::ReplicaNotCaughtUp], async |cluster| {
+    check(&[(Defect::ReplicaNotCaughtUp, "device is missing")], async |cluster| {
         cluster.change(|faults| faults.without_raft.extend([1]));
         cluster.node(2).create("new").await;
         let heal = async {
@@ -75,25 +75,26 @@ fn a_count_on_a_node_that_lags_includes_every_acknowledged_device() {
             cluster.change(|faults| faults.without_raft.clear());
         };
         let count = crate::leader::Answer::answer(&cluster.node(1).router, CountRegistry {});
-        assert_eq!(tokio::join!(count, heal).0.map(|counts| counts.devices), Ok(2));
+        assert_eq!(tokio::join!(count, heal).0.unwrap().devices, 2, "a device is missing");
     });
 }
 
 #[test]
 fn a_former_leader_of_the_system_partition_changes_nothing() {
-    check(&[Defect::FormerLeaderCalls], async |cluster| {
+    check(&[(Defect::FormerLeaderCalls, "was accepted")], async |cluster| {
         let task = cluster.node(1).router.as_system_leader().unwrap();
         let send = || task.call(SendC2d { identity: device().clone(), message: message("1") });
         send().await.unwrap();
         cluster.move_leader(0, 3).await;
         cluster.node(3).router.as_system_leader().unwrap().spread_facts().await.unwrap();
-        assert!(matches!(send().await, Err(HubError::NoLeader { .. })));
+        let refusal = send().await.expect_err("the request was accepted");
+        assert!(matches!(refusal, HubError::NoLeader { .. }), "{refusal}");
     });
 }
 
 #[test]
 fn the_tasks_of_a_leader_end_with_its_term() {
-    check(&[Defect::TaskOutlivesTerm], async |cluster| {
+    check(&[(Defect::TaskOutlivesTerm, "still runs")], async |cluster| {
         let is_running = Rc::new(Cell::new(false));
         let state = cluster.node(2).state.clone();
         let flag = is_running.clone();
@@ -107,6 +108,6 @@ fn the_tasks_of_a_leader_end_with_its_term() {
         });
         until(|| is_running.get()).await;
         cluster.move_leader(1, 3).await;
-        until(|| !is_running.get()).await;
+        expect_end("the task still runs", until(|| !is_running.get())).await;
     });
 }

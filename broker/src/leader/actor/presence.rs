@@ -11,7 +11,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::device::Presence as PresenceRecord;
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::partition::Command;
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::{HubTime, UnixMs};
 use tokio::sync::oneshot;
 
 use super::events::connection_event;
@@ -103,6 +103,14 @@ impl Presence {
         self.get_or_restore(identities, module).sequence == epoch
     }
 
+    /// The time at which the login of the connected session was received, according to the record.
+    pub(super) fn stored_login(
+        identities: &Identities,
+        module: Option<&ModuleId>,
+    ) -> Option<HubTime> {
+        load_record(identities, module).ok()?.login_received
+    }
+
     pub(super) fn on_resumed(&mut self, module: Option<&ModuleId>) {
         self.0.get_or_default(module).is_awaited = false;
     }
@@ -127,9 +135,11 @@ impl Presence {
         identities: &Identities,
         module: Option<&ModuleId>,
         model_id: Option<String>,
+        received: HubTime,
         reply: Reply<()>,
     ) -> (StoredSignal, u64) {
-        let stored = self.store_connection(identities, module, "connected", model_id, Some(reply));
+        let login = Some((received, reply));
+        let stored = self.store_connection(identities, module, "connected", model_id, login);
         (stored, self.get_or_restore(identities, module).sequence)
     }
 
@@ -217,16 +227,17 @@ impl Presence {
         self.0.get_or_insert_with(module, || IdentityPresence::restore(identities, module).0)
     }
 
-    /// Only a connect has a `reply`.
+    /// Only a connect has a `login`: the time at which it was received, and the reply to it.
     fn store_connection(
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
         reason: &str,
         model_id: Option<String>,
-        reply: Option<Reply<()>>,
+        login: Option<(HubTime, Reply<()>)>,
     ) -> StoredSignal {
         let now = now();
+        let (login_received, reply) = login.unzip();
         let connected = reply.is_some();
         let presence = self.get_or_restore(identities, module);
         presence.is_awaited = false;
@@ -240,6 +251,7 @@ impl Presence {
             last_activity: presence.last_activity,
             sequence: presence.next_sequence(now),
             model_id,
+            login_received,
         };
         // This update contains the last activity, too.
         let unsaved = presence.unsaved.take();
@@ -275,6 +287,7 @@ impl IdentityPresence {
                 connected: false,
                 connection_updated: at,
                 sequence: presence.sequence,
+                login_received: None,
                 ..record
             };
             let event =

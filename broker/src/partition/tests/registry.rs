@@ -55,6 +55,7 @@ fn note(device: &str, connected: bool, sequence: u64) -> Bytes {
         last_activity: UnixMs(4),
         sequence,
         model_id: Some("dtmi:m;1".into()),
+        login_received: Some(ironhub_domain::time::HubTime::at(2)),
     };
     commands::encode(&Command::UpdatePresence { identity: identity(device), presence })
 }

@@ -9,13 +9,16 @@ use ironhub_api::session::{
 };
 use ironhub_api::views::{Connected, Credentials};
 use ironhub_domain::HubError;
-use ironhub_domain::device::StoredSession;
+use ironhub_domain::device::{StoredSession, is_outdated_login};
 use ironhub_domain::ids::ModuleId;
+use ironhub_domain::time::HubTime;
 
 use super::{Ctx, DeviceActor};
 use crate::clock::now;
+use crate::defects::Defect;
 use crate::device_log::{self, Cause, Event, Report};
 use crate::leader::actor::login::{GatewayKey, GatewayLogin, Proof};
+use crate::leader::actor::presence::Presence;
 use crate::leader::actor::reply::Reply;
 use crate::leader::actor::sessions::{
     Admitted, ConnectAttempt, Finish, Session, SessionKey, SlowSession, stored,
@@ -49,6 +52,11 @@ impl DeviceActor {
                 Ok(verified) => verified,
                 Err(error) => return attempt.reply.send(Err(error)),
             };
+        let received = attempt.request.received;
+        // It may have waited for a leader, or in a link, while its client gave up and connected again.
+        if self.has_later_login(module, received) && !Defect::OutdatedLoginAccepted.is_seeded() {
+            return attempt.reply.send(Err(HubError::Busy));
+        }
         if self.finish_session(module, CloseReason::TakenOver, ctx) {
             return self.sessions.add_successor(module, attempt);
         }
@@ -65,17 +73,32 @@ impl DeviceActor {
             Ok(Some(_)) if start == SessionStart::Clean => {
                 let delete = stored::encode_put(&self.identities, module, None);
                 self.change(delete, ctx, move |actor, outcome, ctx| {
-                    reply.send(outcome.map(|_| actor.open(session, login.to_connected(None), ctx)));
+                    reply.send(
+                        outcome
+                            .map(|_| actor.open(session, login.to_connected(None), received, ctx)),
+                    );
                 });
             }
-            Ok(stored) => reply.send(Ok(self.open(session, login.to_connected(stored), ctx))),
+            Ok(stored) => {
+                reply.send(Ok(self.open(session, login.to_connected(stored), received, ctx)))
+            }
         }
+    }
+
+    /// Whether the live or awaited session has a later login than one that was received at this time.
+    fn has_later_login(&self, module: Option<&ModuleId>, received: HubTime) -> bool {
+        let live = self.sessions.current(module).and_then(Session::login_received);
+        self.is_connected(module)
+            && live
+                .or_else(|| Presence::stored_login(&self.identities, module))
+                .is_some_and(|live| is_outdated_login(received, live))
     }
 
     fn open(
         &mut self,
         session: Session,
         connected: Connected,
+        received: HubTime,
         ctx: &mut Ctx,
     ) -> (SessionKey, Admitted) {
         let model_id = session.origin().model_id.clone();
@@ -84,14 +107,14 @@ impl DeviceActor {
         device_log::record(report.with_identity(identity).with_client(client));
         self.stop_waiting(session.module(), CloseReason::NodeLost, ctx);
         let absence = self.measure_absence(session.module());
-        let (key, older) = self.sessions.open(&self.identities, session);
+        let (key, older) = self.sessions.open(&self.identities, session.with_login(received));
         if let Some(older) = older {
             self.on_session_end(*older, Some(CloseReason::TakenOver), ctx);
         }
         let module = key.module.as_ref();
         let (reply, stored) = Reply::channel();
         let (signal, epoch) =
-            self.presence.store_connect(&self.identities, module, model_id, reply);
+            self.presence.store_connect(&self.identities, module, model_id, received, reply);
         self.configure_after_presence(module, signal, ctx);
         (key, Admitted { connected, epoch, absence, stored })
     }

@@ -16,7 +16,7 @@ use ironhub_domain::c2d::{Holder, LockToken};
 use ironhub_domain::device::SessionTable;
 use ironhub_domain::event::Origin;
 use ironhub_domain::ids::{IdentityId, ModuleId};
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::{HubTime, UnixMs};
 
 use super::identities::Identities;
 use super::login::{Proof, VerifiedLogin};
@@ -131,6 +131,8 @@ pub(super) struct Session {
     proof: Proof,
     client: Option<Client>,
     since: UnixMs,
+    /// The time at which its node received the login. `None` if it has logged in at a former leader.
+    login_received: Option<HubTime>,
     start: SessionStart,
     features: Features,
     /// It is new on this leader, and its subscriptions may be on their way.
@@ -165,11 +167,20 @@ impl Session {
             proof,
             client,
             since,
+            login_received: None,
             start,
             features,
             awaits_features,
             pending_close: None,
         }
+    }
+
+    pub(super) fn with_login(self, received: HubTime) -> Self {
+        Self { login_received: Some(received), ..self }
+    }
+
+    pub(super) fn login_received(&self) -> Option<HubTime> {
+        self.login_received
     }
 
     /// Only the desired properties are subscribed at once.
