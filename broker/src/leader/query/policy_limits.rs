@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Maximum number of running and waiting queries of a policy. The next one fails with [`HubError::Busy`].
 pub(super) const QUERIES_MAX: usize = 32;
 /// Maximum number of concurrent scans of a policy.
-const SCANS_MAX: usize = 2;
+pub(super) const SCANS_MAX: usize = 2;
 
 /// The limits of all policies that have running queries.
 #[derive(Default)]

@@ -1,6 +1,6 @@
 //! Scans are executed in turns, and do not delay other queries.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::time::UnixMs;
@@ -8,6 +8,7 @@ use ironhub_domain::time::UnixMs;
 use super::*;
 use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::hub::test_hub::{HOST, POLICY_KEY};
+use crate::leader::query::policy_limits::SCANS_MAX;
 
 #[test]
 fn queries_by_id_or_index_do_not_wait_for_scans() {
@@ -52,26 +53,20 @@ fn the_scans_of_one_policy_do_not_delay_other_policies() {
             tokio::spawn(async move { router.queries().page(policy, text, 10, None).await })
         };
         let queries = hub.router.queries();
-        let turns = queries.steps.scan_slots.available_permits() as u32;
-        let held = queries.steps.scan_slots.clone().acquire_many_owned(turns).await.unwrap();
-        let mut busy: Vec<_> = (0..QUERIES_MAX).map(|_| scan("busy")).collect();
-        while queries.policy_limits.queries() < QUERIES_MAX {
-            tokio::task::yield_now().await;
-        }
+        let mut running: Vec<_> =
+            (0..QUERIES_MAX).map(|_| queries.policy_limits.acquire("busy").unwrap()).collect();
         assert_eq!(scan("busy").await.unwrap().err(), Some(HubError::Busy));
-        let other = scan("other");
-        while queries.policy_limits.queries() < QUERIES_MAX + 1 {
-            tokio::task::yield_now().await;
+        // These scans of the policy last until the test ends them.
+        running.truncate(SCANS_MAX);
+        let mut turns = Vec::new();
+        for query in &running {
+            turns.push(query.scan(Instant::now() + Duration::from_secs(300)).await.unwrap());
         }
-        drop(held);
-        assert_eq!(other.await.unwrap().unwrap().rows.len(), 1);
-        assert!(
-            busy.iter().any(|scan| !scan.is_finished()),
-            "the other query did not wait for all scans"
-        );
-        for scan in busy.drain(..) {
-            assert_eq!(scan.await.unwrap().unwrap().rows.len(), 1);
-        }
+        let waiting = scan("busy");
+        assert_eq!(scan("other").await.unwrap().unwrap().rows.len(), 1);
+        assert!(!waiting.is_finished(), "the policy runs more scans than it may");
+        drop((turns, running));
+        assert_eq!(waiting.await.unwrap().unwrap().rows.len(), 1);
         assert_eq!(queries.policy_limits.queries(), 0);
     });
 }
