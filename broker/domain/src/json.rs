@@ -231,4 +231,22 @@ mod tests {
         }
         assert!(is_json(&answer(&Bytes::from_static(b"\xff\xfe"))));
     }
+
+    #[test]
+    fn fuzz_handwritten_json() {
+        let samples = [
+            r#"{"a": [1, -2.5e3, true, null], "b": {"c": "\u00e9\n\"é"}}"#,
+            r#"{a: 'it\'s "on"', $b_1: [True, None, 1,], }"#,
+            "\u{feff} plain text\0",
+        ];
+        fuzzer::fuzz(&samples, 100_000, |text| {
+            let bytes = Bytes::copy_from_slice(text);
+            let converted = answer(&bytes);
+            assert!(converted.is_empty() || is_json(&converted));
+            if let Ok(strict) = serde_json::from_slice::<Value>(text) {
+                assert_eq!(serde_json::from_slice::<Value>(&converted).unwrap(), strict);
+            }
+            let _ = read(text, |text| serde_json::from_slice::<Value>(text));
+        });
+    }
 }

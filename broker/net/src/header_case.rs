@@ -253,4 +253,25 @@ mod tests {
             assert_eq!(known.name(&HeaderName::from_static("iothub-app")), "iothub-app");
         }
     }
+
+    #[test]
+    fn fuzz_heads() {
+        let samples = [
+            "HTTP/1.1 200 OK\r\netag: 1\r\niothub-app-ab: \u{e9}\r\n\r\netag: x\r\n",
+            "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 204 \r\nETAG:\r\n\r\n",
+            "POST / HTTP/1.1\r\nIoTHub-App-aB: 1\r\niothub-app-ab\r\n\r\n",
+        ];
+        let name = HeaderName::from_static("iothub-app-ab");
+        fuzzer::fuzz(&samples, 20_000, |head| {
+            assert!(RequestHead(head.into()).name(&name).eq_ignore_ascii_case(name.as_str()));
+            let mut response = Response::new(());
+            response
+                .extensions_mut()
+                .insert(AnswerNames(vec!["ETag".into(), "iothub-app-aB".into()]));
+            let mut stream = HeaderCaseStream::new((), HeaderCase::default());
+            stream.header_case.on_answer(&mut response);
+            stream.on_write(head);
+            assert!(stream.head.eq_ignore_ascii_case(&head[..stream.head.len()]));
+        });
+    }
 }

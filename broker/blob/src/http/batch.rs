@@ -130,3 +130,26 @@ fn parse_part(text: &str) -> Option<Part> {
     }
     Some(Part { id, head: request.body(()).ok()?.into_parts().0 })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzz_batches() {
+        let part = "--b\r\nContent-Type: application/http\r\nContent-ID: 0\r\n\r\n\
+            DELETE /c/a%20b?comp=tier HTTP/1.1\r\nx-ms-date: 1\r\nContent-Length: 0\r\n\r\n";
+        let sample = format!("multipart/mixed; boundary=\"b\"\n{part}{part}--b--\r\n");
+        let parse = |input: &[u8]| {
+            let (content_type, body) =
+                input.split_at(input.iter().position(|byte| *byte == b'\n')?);
+            parse_parts(&body[1..], parse_boundary(std::str::from_utf8(content_type).ok()?)?)
+        };
+        assert_eq!(parse(sample.as_bytes()).map(|parts| parts.len()), Some(2));
+        fuzzer::fuzz(&[sample], 20_000, |input| {
+            // The reply repeats the id in a header.
+            let ids = parse(input).into_iter().flatten().filter_map(|part| part.id);
+            ids.for_each(|id| assert!(!id.contains(['\r', '\n'])));
+        });
+    }
+}

@@ -1,7 +1,7 @@
 //! The format of a backup before compression and encryption.
 //!
 //! ```text
-//! backup = "ironhub backup 1\n" frame*
+//! backup = "ironhub backup 2\n" frame*
 //! frame  = length (4, big-endian) entry (length) checksum (32)
 //! ```
 //!
@@ -16,7 +16,7 @@ use ironhub_api::{choice, message, wire};
 use ironhub_domain::blob::FileId;
 use ring::digest::{self, SHA256, SHA256_OUTPUT_LEN};
 
-const MAGIC: &[u8; 17] = b"ironhub backup 1\n";
+const MAGIC: &[u8; 17] = b"ironhub backup 2\n";
 /// Size at which a writer ends an entry with rows or files.
 pub(super) const ENTRY_BYTES: usize = 1 << 20;
 /// Maximum size of an entry. It is much larger than [`ENTRY_BYTES`] and the largest event row together.
@@ -129,7 +129,7 @@ impl<R: Read> Decoder<R> {
     pub fn new(mut source: R) -> anyhow::Result<Self> {
         let mut magic = [0; MAGIC.len()];
         source.read_exact(&mut magic).map_err(explain)?;
-        ensure!(magic == *MAGIC, "this is not a backup of Ironhub, or that of a newer version");
+        ensure!(magic == *MAGIC, "this is not a backup of Ironhub, or another version made it");
         Ok(Self { source, chain: Chain::default() })
     }
 
@@ -224,5 +224,27 @@ mod tests {
             let changed: Vec<Bytes> = order.iter().map(|frame| frames[*frame].clone()).collect();
             assert!(decode(&changed.concat()).is_err(), "frames {order:?}");
         }
+    }
+
+    /// Anybody can compute the checksums, so the entries behind them are input, too.
+    #[test]
+    fn fuzz_entries() {
+        let rows = || vec![("key".into(), "value".into()), ("other".into(), Bytes::new())];
+        let samples = [
+            BackupEntry::Header(Header { partitions: 4, version: "1".into(), ..Header::default() }),
+            BackupEntry::Records { rows: rows() },
+            BackupEntry::Events { rows: rows() },
+            BackupEntry::End,
+        ];
+        fuzzer::fuzz(&samples.map(|entry| wire::encode(&entry)), 5000, |entry| {
+            let length = (entry.len() as u32).to_be_bytes();
+            let mut chain = Chain::default();
+            let backup = [MAGIC.as_slice(), &length, entry, chain.advance(entry)].concat();
+            assert!(
+                decode(&backup).is_err() || decode(&backup).unwrap().is_empty(),
+                "it has no end"
+            );
+            let _ = decode(&[MAGIC.as_slice(), entry].concat());
+        });
     }
 }

@@ -89,6 +89,28 @@ fn arrays_columns_and_groups_are_limited() {
     assert!(groups(QUERY_GROUP_PATHS_MAX + 1).is_err());
 }
 
+#[test]
+fn fuzz_queries() {
+    let samples = [
+        "SELECT TOP 5 deviceId AS id, tags.a FROM devices WHERE tags.a IN [1, 'x'] AND NOT status != \"é\"",
+        "SELECT tags.[[a b]], COUNT() AS n FROM devices.modules GROUP BY tags.[[a b]]",
+        "SUBSTRING(deviceId, 1, 9223372036854775807) = 'x' OR ABS(-tags.a % 0) >= 0xff / 2.5e3",
+        "IS_DEFINED($body.list[0].a) AND STARTS_WITH(LOWER(CONCAT(deviceId, '\\n')), 'é')",
+        "POWER(tags.a * 2, 99) < CEILING(1e308) OR INDEX_OF(deviceId, 'é') <> LENGTH('')",
+    ];
+    let row = document(r#"{"tags": {"a": 1}, "deviceId": "xé"}"#);
+    fuzzer::fuzz(&samples, 50_000, |text| {
+        let text = String::from_utf8_lossy(text);
+        if let Ok(query) = Query::parse(&text) {
+            let _ = (query.is_met(&row), query.plan(&[vec!["a".into()]]), query.project(&row));
+        }
+        for dialect in [DEVICES, Dialect::Routing] {
+            let _ = Condition::parse(&text, dialect).map(|condition| condition.is_met(&row));
+        }
+        let _ = Target::of_job(&text);
+    });
+}
+
 proptest! {
     #[test]
     fn parser_does_not_panic(text in any::<String>()) {
