@@ -32,12 +32,15 @@ def pytest_pyfunc_call(pyfuncitem):
     return True
 
 
-def pytest_runtest_logreport(report):
-    """Lists failed tests for tests/sdk/run, which repeats a few of them."""
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    """Lists the failed tests that tests/sdk/run may repeat."""
+    report = yield
     path = os.environ.get("IRONHUB_SDK_FAILED")
-    if report.failed and path:
+    if path and report.failed and report.when == "call" and item.get_closest_marker("client_fault"):
         with open(path, "a", encoding="utf-8") as failed:
             failed.write(f"{report.nodeid}\n")
+    return report
 
 
 def pytest_report_header():
@@ -47,9 +50,13 @@ def pytest_report_header():
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "one_node(reason): the test does not run against three nodes")
+    config.addinivalue_line("markers", "client_fault(reason): this fault of the client can fail the test, so it is repeated once")
 
 
 def pytest_collection_modifyitems(items):
+    for item in items:
+        if any(not mark.args for mark in item.iter_markers("client_fault")):
+            raise pytest.UsageError(f"{item.nodeid}: client_fault must name the fault of the client")
     if os.environ.get("IRONHUB_SDK_NODES") == "3":
         for item in items:
             for mark in item.iter_markers("one_node"):

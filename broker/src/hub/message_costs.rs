@@ -205,7 +205,8 @@ async fn method(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
             let topic = format!("$iothub/methods/res/200/?$rid={id}");
             client.send(&packets::publish(&topic, 0, 0, false, false, b"{}")).await;
         };
-        let (answer, ()) = tokio::join!(hub.router.invoke_method(device(), call), respond);
-        assert_eq!(answer.unwrap().status, 200);
+        // A failed call must end the test, because the device would wait for it for ever.
+        let invoke = async { hub.router.invoke_method(device(), call).await.unwrap() };
+        assert_eq!(tokio::join!(invoke, respond).0.status, 200);
     }
 }

@@ -12,7 +12,7 @@ import urllib.request
 
 import pytest
 from hub import admin
-from java_client import NEEDS_JAVA
+from java_client import java_directory
 from pages import PREPARE, ROOT, SDK, Terminals, block, blocks, copy_examples
 from waiting import until
 
@@ -77,10 +77,9 @@ def test_variables_make_python_programs_trust_the_hub(hub, terminals):
     terminals.run(f"{SHELL}{block(page, 'all.pem')}python -c {shlex.quote(PYTHON_WITHOUT_OPTIONS)}")
 
 
-@NEEDS_JAVA
 @NEEDS_TOOLS
 def test_trust_store_of_java(hub, terminals):
-    jars = os.environ["IRONHUB_SDK_JAVA"]
+    jars = java_directory()
     terminals.run(f"{SHELL}{block('docs/guides/trust.md', 'keytool')}java -cp '{jars}/jars/*' examples/java/QuickStart.java service")
 
 

@@ -13,7 +13,7 @@ import tomllib
 
 import pytest
 from compiled_client import directory
-from java_client import NEEDS_JAVA
+from java_client import java_directory
 from pages import PREPARE, ROOT, SDK, Terminals, block, blocks, copy_examples
 
 QUICKSTART = "docs/QUICKSTART.md"
@@ -85,9 +85,8 @@ def test_node(terminals):
     exchange_messages(terminals, "node", "hello from Node")
 
 
-@NEEDS_JAVA
 def test_java(terminals):
-    install(terminals, "java", "target/dependency", f"{os.environ['IRONHUB_SDK_JAVA']}/jars")
+    install(terminals, "java", "target/dependency", f"{java_directory()}/jars")
     _maven, keytool = blocks("examples/java/README.md")[0].splitlines()
     terminals.run(f"{PREPARE}cd examples/java\n{keytool}")
     exchange_messages(terminals, "java", "hello from Java")

@@ -4,7 +4,6 @@ import base64
 import json
 import os
 import secrets
-import shutil
 import subprocess
 import threading
 
@@ -131,10 +130,6 @@ def client(device, method, resource, *options, query="", program="coap-client-no
     return process.stdout.strip() + process.stderr.strip()
 
 
-needs_libcoap = pytest.mark.skipif(not shutil.which("coap-client-notls"), reason="libcoap3-bin is not installed")
-
-
-@needs_libcoap
 def test_libcoap_is_a_device(hub, device, service, coap):
     large = "x" * 5000
     assert client(device, "post", "telemetry", "-e", "21.5", "-t", "text/plain", query="room=kitchen") == ""
@@ -164,7 +159,6 @@ def test_libcoap_is_a_device(hub, device, service, coap):
     assert answered == [(201, {"done": True})]
 
 
-@needs_libcoap
 def test_libcoap_observes_messages(hub, device, service, coap):
     observer = subprocess.Popen(
         ["coap-client-notls", "-s", "20", "-w", f"{COAP}/{device.id}/message?key={device.primary.replace('+', '%2B')}"],
@@ -181,10 +175,8 @@ def test_libcoap_observes_messages(hub, device, service, coap):
     observer.wait(60)
 
 
-@needs_libcoap
 def test_libcoap_with_dtls(hub, device, coap):
-    if not coap.dtls:
-        pytest.skip("DTLSSocket is not installed")
+    assert coap.dtls, "DTLSSocket was not compiled; tests/sdk/gateway/setup says why"
     options = {"program": "coap-client-openssl", "server": "coaps://127.0.0.1", "key": False}
     known = ["-u", coap.dtls.id, "-k", coap.psk]
     assert client(coap.dtls, "post", "telemetry", "-e", "secret", *known, **options) == ""

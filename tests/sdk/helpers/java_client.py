@@ -14,8 +14,12 @@ from hub import Hub
 from java_objects import Class, Object, from_java
 from waiting import LIMIT, until
 
-NEEDS_JAVA = pytest.mark.skipif(
-    not os.environ.get("IRONHUB_SDK_JAVA"), reason="no Java SDKs: a JDK, Maven and Maven Central are needed")
+
+def java_directory():
+    """The directory with the jars of the SDKs and the compiled driver."""
+    path = os.environ.get("IRONHUB_SDK_JAVA")
+    assert path, "the Java driver was not compiled; tests/sdk/run says why at its start"
+    return path
 
 
 # The Java SDKs refuse host names without a dot.
@@ -56,7 +60,7 @@ class Java:
     def __init__(self, hub, directory):
         self.hub = hub
         self.log = directory / "java.log"
-        root = os.environ["IRONHUB_SDK_JAVA"]
+        root = java_directory()
         with open(self.log, "wb") as errors:
             self.process = subprocess.Popen(
                 # A small heap, because the hub and the tests need memory too.

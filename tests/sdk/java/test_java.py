@@ -8,10 +8,9 @@ import urllib.request
 import pytest
 
 import eventhub
-from java_client import HOSTNAME, NEEDS_JAVA, JavaError, JavaHub, connection_string
+from java_client import HOSTNAME, JavaError, JavaHub, connection_string
 from waiting import until
 
-pytestmark = NEEDS_JAVA
 HUB = JavaHub
 
 STREAMING = ["MQTT", "MQTT_WS", "AMQPS", "AMQPS_WS"]
@@ -138,6 +137,9 @@ def test_feedback_reports_every_outcome(java):
         assert record["generationId"] == device.record["generationId"]
 
 
+LOSES_TWIN_RESPONSES = pytest.mark.client_fault("the Java SDK can lose a twin response (Azure/azure-iot-sdk-java issue 1803)")
+
+
 def ask_with_retry(java, op, **fields):
     """Sends a twin request, and repeats it if the SDK times out. Returns the response and the number of timeouts.
 
@@ -166,6 +168,7 @@ def report(java, name, patch, version):
 
 
 @with_transports(STREAMING)
+@LOSES_TWIN_RESPONSES
 def test_twin_is_read_patched_and_observed(java, device_client):
     # The SDK requires a subscription to desired properties before `getTwin`.
     java.ask("desired", name=device_client.id)
@@ -189,6 +192,7 @@ def test_twin_is_read_patched_and_observed(java, device_client):
 
 
 @with_transports(STREAMING)
+@LOSES_TWIN_RESPONSES
 def test_invalid_twin_patch_is_refused(java, device_client):
     deep = {"a": {"b": {"c": {"d": {"e": {"f": {"g": {"h": {"i": {"j": {"k": {"l": 1}}}}}}}}}}}}
     java.ask("desired", name=device_client.id)

@@ -8,13 +8,12 @@ import pytest
 
 import eventhub
 import sas
-from java_client import NEEDS_JAVA, JavaError
+from java_client import JavaError
 from java_objects import Callback, Class
 from mqtt import Mqtt
 from transfers import cli
 from waiting import until
 
-pytestmark = NEEDS_JAVA
 TRANSPORTS = ["AMQP", "AMQP_WEB_SOCKETS"]
 EVENTS = 8
 names = itertools.count(1)

@@ -7,12 +7,11 @@ import time
 import pytest
 
 import sas
-from java_client import HOSTNAME, NEEDS_JAVA, JavaError, JavaHub, connection_string
+from java_client import HOSTNAME, JavaError, JavaHub, connection_string
 from java_objects import Callback, Class, Constant
 from test_java import put
 from waiting import until
 
-pytestmark = NEEDS_JAVA
 HUB = JavaHub
 QUEUE = 50
 PROTOCOLS = ["AMQPS", "AMQPS_WS"]

@@ -7,14 +7,12 @@ import pytest
 from azure.storage.blob import ContainerClient
 
 import eventhub
-from java_client import NEEDS_JAVA
 from java_objects import Callback
 from processor import caught_up, new_container, state
 from test_checkpoints import PARTITIONS, balanced, send
 from test_checkpoints import processors as python_processors
 from waiting import until
 
-pytestmark = NEEDS_JAVA
 DEVICES = 8
 TRANSPORTS = ["AMQP", "AMQP_WEB_SOCKETS"]
 names = itertools.count(1)

@@ -7,10 +7,9 @@ import time
 import pytest
 
 import sas
-from java_client import HOSTNAME, NEEDS_JAVA, JavaHub, expect_error
+from java_client import HOSTNAME, JavaHub, expect_error
 from java_objects import Constant
 
-pytestmark = NEEDS_JAVA
 HUB = JavaHub
 THUMBPRINT = "A1" * 20
 

@@ -7,11 +7,10 @@ import pytest
 
 import sas
 import transfers
-from java_client import HOSTNAME, NEEDS_JAVA, JavaError, JavaHub, connection_string, expect_error
+from java_client import HOSTNAME, JavaError, JavaHub, connection_string, expect_error
 from java_objects import Class
 from waiting import until
 
-pytestmark = NEEDS_JAVA
 HUB = JavaHub
 
 

@@ -11,7 +11,7 @@ from azure.iot.device.exceptions import ClientError
 from cryptography.hazmat.primitives import serialization
 
 from enrollments import KINDS, SCOPE, Applicant, Enrollment, enroll, ironhub, new_id, new_key
-from java_client import NEEDS_JAVA, JavaError, JavaHub
+from java_client import JavaError, JavaHub
 from java_objects import Class
 from node_client import node
 
@@ -109,7 +109,6 @@ def register_with_java(java, device, transport):
     sender.close()
 
 
-@NEEDS_JAVA
 @pytest.mark.parametrize("kind", KINDS)
 def test_java(hub, java, events, tmp_path, kind):
     devices = [enroll(hub, kind, tmp_path) for _ in JAVA_TRANSPORTS]
@@ -119,7 +118,6 @@ def test_java(hub, java, events, tmp_path, kind):
         events.wait_for(device.id, 1)
 
 
-@NEEDS_JAVA
 def test_java_reports_a_refusal(hub, java):
     def fail(transport):
         device = Applicant(hub, new_id(), base64.b64encode(bytes(32)).decode())

@@ -8,7 +8,7 @@ from azure.iot.deviceprovisioning import DeviceProvisioningClient
 
 from certificates import Certificate
 from enrollments import SCOPE, Applicant, Enrollment, by_certificate, by_key, derive_key, ironhub, new_id, new_key
-from java_client import NEEDS_JAVA, JavaError, JavaHub
+from java_client import JavaError, JavaHub
 from java_objects import Class
 from node_client import node
 
@@ -91,7 +91,6 @@ def test_node(hub, tmp_path):
     Applicant(hub, name, certificate=Certificate(tmp_path, name, issuer=root)).register()
 
 
-@NEEDS_JAVA
 def test_java(hub, java, tmp_path):
     sdk = Class(java, "com.microsoft.azure.sdk.iot.provisioning.service")
     client = sdk.ProvisioningServiceClient(hub.service)

@@ -6,7 +6,7 @@ import itertools
 import pytest
 
 from compiled_client import ask
-from java_client import NEEDS_JAVA, JavaError
+from java_client import JavaError
 from node_client import node
 from uploads import CONTENT, client, storage_info, url
 
@@ -52,7 +52,6 @@ def java_error_code(call, *arguments):
     return refused.value.exception.getErrorCode().toString()
 
 
-@NEEDS_JAVA
 def test_java_sdk_uses_blobs(java, job, tmp_path):
     sdk = java.azure.storage.blob
     blobs = sdk.BlobServiceClientBuilder().connectionString(job["storage"]).buildClient().createBlobContainer(job["container"])
@@ -88,7 +87,6 @@ def test_java_sdk_uses_blobs(java, job, tmp_path):
     assert results == EXPECTED
 
 
-@NEEDS_JAVA
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 def test_java_sdk_uploads_blocks_to_the_url_of_a_device(java, device, host, tmp_path):
     sdk = java.azure.storage.blob
