@@ -59,6 +59,27 @@ fn last_frame_is_dropped_if_it_is_torn_and_reported_if_it_is_damaged() {
 }
 
 #[test]
+fn zeros_in_the_data_do_not_make_a_damaged_frame_look_torn() {
+    let mut one_bit = vec![0; 1100];
+    one_bit[550] = 1;
+    let single_bits = (0..1100).map(|at| u8::from(at % 128 == 0)).collect();
+    for data in [vec![0; 1100], one_bit, single_bits] {
+        let (disk, name, _, from) = disk_with_writes(5);
+        let entry = LogEntry { index: 6, term: 1, kind: EntryKind::Normal, data: data.into() };
+        let group = GroupWrite { entries: vec![entry.clone()], ..GroupWrite::default() };
+        open(&disk).unwrap().write(&LogWrite { groups: vec![(GROUP, group)] }).unwrap();
+        assert_eq!(open(&disk).unwrap().entries(GROUP, 6, 7, u64::MAX).unwrap(), [entry]);
+        let to = frames_end(&disk.contents(&name).unwrap());
+        for at in from + 28..to - 13 {
+            let copy = damage_copy(&disk, &name, |bytes| bytes[at] ^= 1);
+            assert!(open(&copy).unwrap().group(GROUP).unwrap().is_damaged, "byte {at}");
+        }
+        // Several bits of the header, which cannot be corrected.
+        check_lost(&damage_copy(&disk, &name, |bytes| bytes[from + 9] ^= 0x5a), "the header");
+    }
+}
+
+#[test]
 fn missing_end_of_the_log_is_detected() {
     let (disk, name, from, to) = disk_with_writes(130);
     for length in from..to {

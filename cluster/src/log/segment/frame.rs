@@ -201,8 +201,8 @@ pub(super) fn parse(bytes: &[u8], segment: u32, offset: usize) -> Result<Frame<'
     Ok(Frame { sequence, kind, bytes: HEADER_BYTES + length, parts })
 }
 
-/// Whether a sector that overlaps `part` has only zeros within `frame`. Segments are zero-filled, so such a sector was
-/// never written.
+/// Whether a sector that overlaps `part` has only zeros within `frame`. Segments are zero-filled, and no
+/// [`record`](super::record) has so many zeros, so such a sector was never written.
 fn has_empty_sector(bytes: &[u8], frame: &Range<usize>, part: Range<usize>) -> bool {
     (part.start / SECTOR_BYTES..part.end.div_ceil(SECTOR_BYTES)).any(|sector| {
         let from = frame.start.max(sector * SECTOR_BYTES);

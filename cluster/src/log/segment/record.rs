@@ -5,6 +5,11 @@
 //! ```
 //!
 //! An entry has a checksum of its own, because it is read alone and may be copied to another segment.
+//!
+//! Recovery regards a sector of zeros as unwritten, and clients choose most of the data. So data with long runs of zeros is
+//! stored with a [`MARKER`] before each chunk, and the kind of its entry has the bit [`MARKED`].
+
+use std::borrow::Cow;
 
 use crate::log::{EntryKind, HardState, LogEntry, LogStart};
 use crate::machine::{GroupId, ReplicaId};
@@ -17,6 +22,11 @@ pub(super) const HEAD_BYTES: usize = 61;
 pub(super) const RESET_BYTES: usize = 21;
 /// Bytes of a [`Record::Checkpoint`].
 pub(super) const CHECKPOINT_BYTES: usize = 78;
+
+/// Bytes of data between two markers. A sector has 512 bytes, so it contains a whole chunk or a part of a header.
+const CHUNK_BYTES: usize = 128;
+const MARKER: u8 = 0xff;
+const MARKED: u8 = 0x80;
 
 const ENTRY: u8 = 1;
 const MOVED: u8 = 2;
@@ -73,17 +83,44 @@ pub(super) struct Checkpoint {
     pub is_removed: bool,
 }
 
+/// Whether a chunk of the data has only zeros, or would have after the change of one byte.
+fn needs_markers(data: &[u8]) -> bool {
+    let mut chunks = data.chunks_exact(CHUNK_BYTES);
+    chunks.any(|chunk| chunk.iter().filter(|byte| **byte != 0).nth(1).is_none())
+}
+
+fn add_markers(data: &[u8]) -> Vec<u8> {
+    let chunks = data.chunks(CHUNK_BYTES).flat_map(|chunk| [&[MARKER][..], chunk]);
+    chunks.collect::<Vec<_>>().concat()
+}
+
+fn remove_markers(stored: &[u8]) -> Vec<u8> {
+    stored.chunks(1 + CHUNK_BYTES).map(|chunk| &chunk[1..]).collect::<Vec<_>>().concat()
+}
+
+/// Length of the record of an entry.
+pub(super) fn entry_bytes(entry: &LogEntry) -> usize {
+    let length = entry.data.len();
+    let markers = if needs_markers(&entry.data) { length.div_ceil(CHUNK_BYTES) } else { 0 };
+    ENTRY_HEADER_BYTES + length + markers
+}
+
 pub(super) fn put_entry(buffer: &mut Vec<u8>, group: GroupId, entry: &LogEntry, moved: bool) {
+    let (kind, data) = if needs_markers(&entry.data) {
+        (entry.kind as u8 | MARKED, Cow::Owned(add_markers(&entry.data)))
+    } else {
+        (entry.kind as u8, Cow::Borrowed(&entry.data[..]))
+    };
     let at = buffer.len();
     buffer.push(if moved { MOVED } else { ENTRY });
-    buffer.push(entry.kind as u8);
+    buffer.push(kind);
     put_u32(buffer, group.0);
     put_u64s(buffer, &[entry.index, entry.term]);
-    put_u32(buffer, entry.data.len() as u32);
+    put_u32(buffer, data.len() as u32);
     // The tag is left out, so that a moved entry keeps its checksum.
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&buffer[at + 1..]), &entry.data);
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&buffer[at + 1..]), &data);
     put_u32(buffer, crc);
-    buffer.extend_from_slice(&entry.data);
+    buffer.extend_from_slice(&data);
 }
 
 pub(super) fn put_head(buffer: &mut Vec<u8>, group: GroupId, head: &Head) {
@@ -210,7 +247,8 @@ pub(super) fn entry(
     }
     let (header, data) = record.split_at(ENTRY_HEADER_BYTES);
     let mut fields = Fields(&header[1..]);
-    let kind = match fields.u8()? {
+    let stored_kind = fields.u8()?;
+    let kind = match stored_kind & !MARKED {
         0 => EntryKind::Normal,
         1 => EntryKind::ConfChange,
         2 => EntryKind::ConfChangeV2,
@@ -224,7 +262,12 @@ pub(super) fn entry(
     if crc32c::crc32c_append(crc32c::crc32c(covered), data) != fields.u32()? {
         return Err("entry checksum does not match");
     }
-    Ok(LogEntry { index, term, kind, data: record.slice(ENTRY_HEADER_BYTES..) })
+    let data = if stored_kind & MARKED == 0 {
+        record.slice(ENTRY_HEADER_BYTES..)
+    } else {
+        remove_markers(data).into()
+    };
+    Ok(LogEntry { index, term, kind, data })
 }
 
 /// Reads fixed-size fields from the front of a slice.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::frame::{DIRECTORY_BYTES, END_BYTES, FrameBuffer, FrameKind, HEADER_BYTES};
 use super::index::Segment;
-use super::record::{self, CHECKPOINT_BYTES, ENTRY_HEADER_BYTES};
+use super::record::{self, CHECKPOINT_BYTES};
 use super::recovery::fatal;
 use super::writer::Writer;
 use super::{FOOTER, LogOptions, SegmentLog, segment_name};
@@ -141,7 +141,7 @@ impl SegmentLog {
                 Err(error) => return Err(error),
             };
             for entry in &entry {
-                let size = DIRECTORY_BYTES + ENTRY_HEADER_BYTES + entry.data.len();
+                let size = DIRECTORY_BYTES + record::entry_bytes(entry);
                 if !writer.fits(frame.sealed_bytes() + size) {
                     break;
                 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::frame::{DIRECTORY_BYTES, END_BYTES, FrameBuffer, FrameKind, HEADER_BYTES};
 use super::index::{FramePosition, GroupIndex, Index};
-use super::record::{self, CHECKPOINT_BYTES, ENTRY_HEADER_BYTES, HEAD_BYTES, Head, RESET_BYTES};
+use super::record::{self, CHECKPOINT_BYTES, HEAD_BYTES, Head, RESET_BYTES};
 use super::{SegmentLog, WRITE_BYTES_MAX};
 use crate::log::disk::{DiskFile, is_full};
 use crate::log::{GroupWrite, LogError, LogStart, LogWrite};
@@ -206,7 +206,7 @@ fn head(group: GroupId, write: &GroupWrite, log: &GroupIndex) -> Result<Option<H
 fn frame_bytes(write: &LogWrite) -> usize {
     let mut bytes = HEADER_BYTES + END_BYTES;
     for (_, group) in &write.groups {
-        let entries = group.entries.iter().map(|entry| ENTRY_HEADER_BYTES + entry.data.len());
+        let entries = group.entries.iter().map(record::entry_bytes);
         bytes += DIRECTORY_BYTES + HEAD_BYTES + RESET_BYTES + entries.sum::<usize>();
     }
     bytes
