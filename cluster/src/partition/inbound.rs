@@ -137,6 +137,10 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 let metadata = message.get_snapshot().get_metadata();
                 if metadata.index == 0 || metadata.term == 0 {
                     Err("an empty snapshot")
+                } else if metadata.index == log.committed
+                    && !log.match_term(metadata.index, metadata.term)
+                {
+                    Err("a snapshot that contradicts a committed entry")
                 } else {
                     Ok(())
                 }

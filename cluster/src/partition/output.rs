@@ -90,7 +90,7 @@ pub struct FetchRequest {
 pub enum FetchResult {
     /// The state is complete.
     Complete,
-    /// The source did not answer or has no state. Nothing was changed.
+    /// The source did not answer, or has no state or an older one. Nothing was changed.
     Unchanged,
     /// The fetch was interrupted after it had changed rows. The replica needs another one.
     Partial,

@@ -297,8 +297,8 @@ fn proposal_of_a_former_leadership_is_noticed() {
 
 #[test]
 fn trusted_new_disk_is_noticed() {
-    // The node bootstraps the group a second time. `identity.rs` shows that it can also lose acknowledged commands.
-    assert_noticed(Defect::TrustNewDisk, 60, random_faults, "but the log starts behind");
+    // The node bootstraps the group a second time, and votes for a leader that lacks acknowledged commands.
+    assert_noticed(Defect::TrustNewDisk, 60, random_faults, "was acknowledged");
 }
 
 #[test]

@@ -120,6 +120,29 @@ fn late_answer_of_a_former_replica_is_ignored() {
     await_catch_up(&mut sim, &[moved]);
 }
 
+#[test]
+fn snapshot_that_is_older_than_the_state_is_refused() {
+    let mut sim = cluster(4, SimOptions::default());
+    acknowledge(&mut sim, 5);
+    let lead = leader(&sim);
+    let [stale, current] = followers(&sim)[..] else { unreachable!("three nodes") };
+    await_catch_up(&mut sim, &[stale, current]);
+    sim.network.separate(lead, stale);
+    acknowledge(&mut sim, 5);
+    await_catch_up(&mut sim, &[current]);
+    let before = sim.status(current, GROUP).unwrap();
+    let term = before.leadership.term;
+    let mut offer =
+        message(MessageType::MsgSnapshot, ReplicaId::first(stale), ReplicaId::first(current), term);
+    let metadata = offer.mut_snapshot().mut_metadata();
+    metadata.index = before.last_index + 10;
+    metadata.term = term;
+    inject(&mut sim, stale, current, &offer);
+    until(&mut sim, "the fetch begins", |sim| sim.status(current, GROUP).unwrap().fetching);
+    until(&mut sim, "the fetch ends", |sim| !sim.status(current, GROUP).unwrap().fetching);
+    assert_eq!((sim.snapshots, sim.status(current, GROUP).unwrap().applied), (0, before.applied));
+}
+
 /// A message of any type, with fields that are often just beyond a limit.
 fn random_message(sim: &mut Cluster, from: NodeId, to: NodeId) -> Message {
     let status = sim.status(to, GROUP).unwrap();
@@ -185,8 +208,6 @@ fn messages_with_invalid_fields_stop_no_replica() {
                 MessageType::MsgAppendResponse,
                 MessageType::MsgRequestVoteResponse,
                 MessageType::MsgHeartbeatResponse,
-                // Makes the receiver fetch the state of the sender, which is older if that is a follower.
-                MessageType::MsgSnapshot,
             ];
             if !plausible.contains(&kind) {
                 inject(&mut sim, from, to, &forged);
@@ -201,7 +222,7 @@ fn messages_with_invalid_fields_stop_no_replica() {
     }
 }
 
-/// Like the previous test, but also with appends, responses and offers. They may violate invariants, but must not cause a
+/// Like the previous test, but also with appends and responses. They may violate invariants, but must not cause a
 /// panic.
 #[test]
 fn forged_appends_and_responses_cause_no_panic() {

@@ -213,6 +213,15 @@ impl Fetcher {
             tracing::warn!(from = fetch.request.source.0, "a part of a snapshot is not valid");
             return Some(abandon(fetch));
         }
+        // A deposed leader may lag, and a new one may not have applied its log yet. Its rows would undo applied entries.
+        if reply.index < fetch.before.index {
+            tracing::info!(
+                group = fetch.request.group.0,
+                source = fetch.request.source.0,
+                "refused a snapshot that is older than the state of this replica"
+            );
+            return Some(abandon(fetch));
+        }
         match self.write(fetch, &reply) {
             Ok(Step::Complete) => return Some(FetchResult::Complete),
             Ok(Step::Continue(phase)) => {

@@ -65,7 +65,8 @@ impl Source {
         if !consistent {
             let view = state.view()?;
             match load_complete_state(group, &*view)? {
-                Some(_) => {
+                Some(applied) => {
+                    reply.index = applied.index;
                     let (kept, missing) = compare(group, &*view, &streams)?;
                     let ranges: Vec<_> =
                         missing.into_iter().map(|range| (Area::Events, range)).collect();
