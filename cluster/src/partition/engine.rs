@@ -19,7 +19,7 @@ use super::compaction::Compaction;
 use super::disk_speed::DiskSpeed;
 use super::error::{NodeError, ProposeError};
 use super::group::Shared;
-use super::limits::{HEARTBEAT_TICKS, LEASE_TICKS};
+use super::limits::{HEARTBEAT_TICKS, LEASE_TICKS, STAGNATION_PAUSE_TICKS};
 use super::membership::MemberChange;
 use super::output::{FetchResult, Output, WriteRequest, WriteToken};
 use super::peers::Peers;
@@ -69,6 +69,8 @@ pub struct Engine<M: StateMachine, P, D> {
     is_storage_full: bool,
     pub(super) is_draining: bool,
     pub(super) is_bridge: bool,
+    /// Remaining ticks in which this node avoids leading; see [`stagnation`](super::stagnation).
+    pub(super) stagnation_pause: u32,
     pub(super) disk_speed: DiskSpeed,
     pub(super) peers: Peers,
     pub(super) report: NodeReport,
@@ -109,6 +111,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             is_storage_full: false,
             is_draining: false,
             is_bridge: false,
+            stagnation_pause: 0,
             disk_speed: DiskSpeed::default(),
             peers: Peers::default(),
             report: NodeReport::default(),
@@ -130,6 +133,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.peers.tick();
         let reason = self.transfer_reason();
         let mut leaders = 0;
+        let mut is_stagnant = false;
         self.heartbeat_ticks = (self.heartbeat_ticks + 1) % HEARTBEAT_TICKS;
         let heartbeat_ticks = self.heartbeat_ticks;
         for slot in 0..self.slots.len() {
@@ -139,6 +143,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 if passed as usize >= LEASE_TICKS {
                     group.step_down();
                 }
+                is_stagnant |= group.step_down_if_stagnant(&peers);
                 group.tick(reason.any(), out);
                 group.align_heartbeat(heartbeat_ticks);
                 group.transfer_if_needed(reason, preferred, &peers);
@@ -149,6 +154,11 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             self.mark_dirty(slot);
         }
         self.report = reason.report(leaders);
+        self.stagnation_pause = if is_stagnant {
+            STAGNATION_PAUSE_TICKS
+        } else {
+            self.stagnation_pause.saturating_sub(1)
+        };
         if let Some(in_flight) = &mut self.in_flight
             && in_flight.refused
         {

@@ -31,6 +31,7 @@ use super::persist::Persistence;
 use super::proposals::{Proposals, QueuedBytes};
 use super::record::Applied;
 use super::recovery::Plan;
+use super::stagnation::Stagnation;
 use super::tail::{ReadBudget, TailStorage};
 use super::views::ViewRequests;
 use crate::log::LogStore;
@@ -100,6 +101,7 @@ pub(crate) struct Group<M: StateMachine, P, D> {
     pub(super) timeout: ElectionTimeout,
     pub(super) leader_transfer: LeaderTransfer,
     pub(super) activity: Activity,
+    pub(super) stagnation: Stagnation,
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
@@ -151,6 +153,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             timeout: ElectionTimeout::default(),
             leader_transfer: LeaderTransfer::default(),
             activity: Activity::default(),
+            stagnation: Stagnation::default(),
         };
         group.pin_election_timeout();
         if group.members.is_alone(replica) && group.fetching.is_none() {

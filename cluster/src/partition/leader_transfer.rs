@@ -21,8 +21,9 @@ pub(super) struct LeaderTransfer {
 /// Why a node transfers its leaderships.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TransferReason {
-    /// The disk is full or does not respond. Only a node that is not reluctant may take over.
-    pub(crate) has_unusable_disk: bool,
+    /// The disk is full or does not respond, or entries do not reach the followers. Only a node that is not reluctant may
+    /// take over.
+    pub(crate) cannot_commit: bool,
     /// The disk is slow. Only a node that has not been reluctant for a while may take over.
     pub(crate) has_slow_disk: bool,
     /// The node is about to stop. Only a node that is not reluctant may take over.
@@ -34,7 +35,7 @@ pub(crate) struct TransferReason {
 
 impl TransferReason {
     pub(crate) fn any(self) -> bool {
-        self.has_unusable_disk || self.has_slow_disk || self.is_draining || self.is_incomplete
+        self.cannot_commit || self.has_slow_disk || self.is_draining || self.is_incomplete
     }
 
     /// The report that this node sends to its peers.
@@ -47,7 +48,7 @@ impl TransferReason {
     fn permits(self, successor: NodeReport, is_stable: bool) -> bool {
         !successor.incomplete
             && (self.is_incomplete
-                || if self.has_unusable_disk || self.is_draining {
+                || if self.cannot_commit || self.is_draining {
                     !successor.reluctant
                 } else {
                     is_stable
@@ -72,8 +73,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
 
     pub(super) fn transfer_reason(&self) -> TransferReason {
         TransferReason {
-            has_unusable_disk: self.is_storage_full()
+            cannot_commit: self.is_storage_full()
                 || self.disk_speed.is_hanging()
+                || self.stagnation_pause > 0
                 || self.groups().any(|group| group.stalled.is_some()),
             has_slow_disk: self.disk_speed.is_slow() && !self.is_bridge,
             is_draining: self.is_draining,

@@ -86,7 +86,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
-    /// Steps down after a pause that was longer than a lease, because another leader may have been elected meanwhile.
+    /// Steps down without a successor, for example after a pause in which another leader may have been elected.
     pub(crate) fn step_down(&mut self) {
         // Nobody else can lead while this replica is the only voter.
         if self.leads()

@@ -21,6 +21,11 @@ pub const ELECTION_TICKS_MIN: usize = 18;
 pub const ELECTION_TICKS_SPREAD: usize = 12;
 /// Additional election timeout of a node that should not lead, so that another node is elected first.
 pub const RELUCTANT_TICKS: usize = 16;
+/// Ticks after which a leader steps down if its followers answer, but acknowledge no entries. Longer than
+/// [`HANGING_WRITE_TICKS`], so that followers report a bad disk first.
+pub const STAGNATION_TICKS_MAX: u32 = 100;
+/// Ticks for which its node then avoids leading, so that other nodes take over all its groups.
+pub const STAGNATION_PAUSE_TICKS: u32 = 200;
 /// Ticks after a loss of leadership until the proposers of entries that are still not applied get `OutcomeUnknown`.
 pub const UNRESOLVED_TICKS_MAX: u64 = 80;
 /// Ticks after which the commit index is synced even if there are no new entries to write it with.

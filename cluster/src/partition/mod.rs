@@ -50,6 +50,7 @@ mod recovery;
 mod replicas;
 mod rollback;
 mod snapshot;
+mod stagnation;
 mod tail;
 mod transport;
 mod views;

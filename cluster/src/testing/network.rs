@@ -28,6 +28,8 @@ pub struct Network {
     /// Bytes that may be in flight from one node to another; `None` is no limit. Further messages are dropped, and the
     /// sender is notified.
     pub capacity: Option<usize>,
+    /// A node whose messages with log entries are lost, while its heartbeats arrive.
+    pub loses_appends: Option<NodeId>,
     in_flight: BTreeMap<(NodeId, NodeId), usize>,
 }
 

@@ -11,7 +11,9 @@ use super::workload::Workload;
 use crate::log::LogWrite;
 use crate::machine::{GroupId, NodeId, StateMachine};
 use crate::partition::limits::{LEASE_TICKS, MESSAGE_BYTES_MAX};
-use crate::partition::{Envelope, FetchResult, Output, PeerMessage, ProposeError, Sender};
+use crate::partition::{
+    Envelope, FetchResult, MessageKind, Output, PeerMessage, ProposeError, Sender,
+};
 use crate::storage::StateStore;
 
 type OutputOf<W> = Output<<<W as Workload>::Machine as StateMachine>::Outcome, u64, u64>;
@@ -126,6 +128,9 @@ impl<W: Workload> Sim<W> {
             self.message_bytes_max = self.message_bytes_max.max(bytes);
             if bytes > MESSAGE_BYTES_MAX {
                 return Err(format!("node {} sends a message of {bytes} bytes", id.0));
+            }
+            if self.network.loses_appends == Some(id) && message.kind == MessageKind::Append {
+                continue;
             }
             if !self.network.has_room(id, to, bytes) {
                 self.schedule(1, node, SimEvent::Unreachable { node, peer: to });

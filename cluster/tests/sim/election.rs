@@ -91,3 +91,31 @@ fn leadership_is_transferred_to_the_requested_node() {
     assert!(sim.now - start < SECOND, "the transfer must not wait for an election timeout");
     acknowledge(&mut sim, 2);
 }
+
+#[test]
+fn leader_whose_entries_do_not_arrive_steps_down() {
+    let mut sim = cluster(1, SimOptions::default());
+    acknowledge(&mut sim, 3);
+    let former = leader(&sim);
+    sim.network.loses_appends = Some(former);
+    sim.propose(former, GROUP).unwrap();
+    until(&mut sim, "the other nodes lead all groups", |sim| {
+        sim.groups().all(|group| sim.leader(group).is_some_and(|node| node != former))
+    });
+    acknowledge(&mut sim, 3);
+}
+
+#[test]
+fn leader_stays_if_no_other_one_could_commit() {
+    let mut sim = cluster(1, SimOptions::default());
+    let lead = leader(&sim);
+    let term = sim.status(lead, GROUP).unwrap().leadership.term;
+    for node in followers(&sim) {
+        sim.set_write_delay(node, 1_000 * SECOND);
+    }
+    sim.propose(lead, GROUP).unwrap();
+    sim.run_for(20 * SECOND).unwrap();
+    let status = sim.status(lead, GROUP).unwrap();
+    assert!(status.committed < status.last_index, "the disks of the followers hang");
+    assert!(status.leadership.leading && status.leadership.term == term);
+}
