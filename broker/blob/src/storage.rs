@@ -124,6 +124,10 @@ impl Storage {
                 Ok(dropped) => {
                     tracing::debug!(dropped, "deleted expired blocks and files")
                 }
+                // Normal while a node gets its replicas, or a leader moves.
+                Err(error @ (BlobError::Busy | BlobError::Unavailable(_))) => {
+                    tracing::debug!(%error, "expired blocks and files are deleted later")
+                }
                 // The next round tries again.
                 Err(error) => tracing::warn!(%error, "failed to delete expired blocks and files"),
             }

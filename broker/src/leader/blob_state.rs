@@ -236,13 +236,13 @@ pub(crate) fn of_storage(error: StorageError) -> BlobError {
     of_proposal(hub_error(error))
 }
 
-/// Clients retry after `Busy`. The change may have been applied, as after a lost connection.
+/// Clients retry after `Busy` and `Unavailable`. The change may have been applied, as after a lost connection.
 fn of_proposal(error: HubError) -> BlobError {
     match error {
-        HubError::Busy
-        | HubError::NoLeader { .. }
-        | HubError::OutcomeUnknown
-        | HubError::ShuttingDown => BlobError::Busy,
+        HubError::Busy => BlobError::Busy,
+        HubError::NoLeader { .. } | HubError::OutcomeUnknown | HubError::ShuttingDown => {
+            BlobError::Unavailable("the partition of the container is not available")
+        }
         HubError::StorageFull => BlobError::Full,
         other => internal(other),
     }

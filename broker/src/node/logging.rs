@@ -10,8 +10,11 @@ use tracing::field::Field;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 use super::log_level;
+use super::log_repeats::RepeatFilter;
 
 /// Maximum length of a field. Longer fields are truncated.
 const VALUE_BYTES_MAX: usize = 4096;
@@ -33,12 +36,12 @@ pub fn install() -> anyhow::Result<()> {
         // JSON has its own escapes.
         let builder = builder.json().with_filter_reloading();
         log_level::install(text, builder.reload_handle());
-        builder.init();
+        builder.finish().with(RepeatFilter::default()).init();
     } else {
         let builder = builder.with_ansi(std::io::stderr().is_terminal()).fmt_fields(fields());
         let builder = builder.with_filter_reloading();
         log_level::install(text, builder.reload_handle());
-        builder.init();
+        builder.finish().with(RepeatFilter::default()).init();
     }
     Ok(())
 }
@@ -124,7 +127,8 @@ mod tests {
             .with_ansi(false)
             .without_time()
             .fmt_fields(fields())
-            .finish();
+            .finish()
+            .with(RepeatFilter::default());
         tracing::subscriber::with_default(subscriber, log);
         let bytes = lines.0.lock().unwrap().clone();
         String::from_utf8(bytes).unwrap()
@@ -144,6 +148,17 @@ mod tests {
             assert!(line.contains(r"x\n2026") && line.contains('ä'), "{line}");
             assert!(!line.trim_end().contains(|c| !is_harmless(c)), "{line}");
         }
+    }
+
+    #[test]
+    fn only_warnings_and_errors_that_repeat_a_line_are_dropped() {
+        let lines = logged(|| {
+            for group in [1, 2, 1, 2] {
+                tracing::error!(group, "no room");
+                tracing::info!(group, "retrying");
+            }
+        });
+        assert_eq!((lines.matches("no room").count(), lines.matches("retrying").count()), (2, 4));
     }
 
     #[test]

@@ -19,6 +19,7 @@ mod keys;
 mod leader_log;
 mod links;
 mod log_level;
+mod log_repeats;
 pub mod logging;
 mod membership;
 mod monitor;

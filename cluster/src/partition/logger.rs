@@ -16,7 +16,8 @@ impl Drain for ToTracing {
     fn log(&self, record: &Record<'_>, _values: &OwnedKVList) -> Result<(), Never> {
         match record.level() {
             Level::Critical | Level::Error => tracing::error!(target: "raft", "{}", record.msg()),
-            Level::Warning => tracing::warn!(target: "raft", "{}", record.msg()),
+            // These describe normal events, such as an election that waits for a change of the members.
+            Level::Warning => tracing::info!(target: "raft", "{}", record.msg()),
             Level::Info => tracing::debug!(target: "raft", "{}", record.msg()),
             Level::Debug | Level::Trace => tracing::trace!(target: "raft", "{}", record.msg()),
         }

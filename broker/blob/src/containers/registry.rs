@@ -50,8 +50,9 @@ impl Containers {
             found => found.map(drop),
         };
         match found {
-            // `Busy` means that its partition has no leader. The others work without it.
-            Ok(()) | Err(BlobError::ContainerExists | BlobError::Busy) => {}
+            // Its partition may have no leader. The others work without it.
+            Ok(())
+            | Err(BlobError::ContainerExists | BlobError::Busy | BlobError::Unavailable(_)) => {}
             Err(error) => return Err(error),
         }
         Ok(Self {
