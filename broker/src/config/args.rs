@@ -64,6 +64,11 @@ pub struct ServeArgs {
     #[arg(long, env = "IRONHUB_LIMITS_DISK_RESERVE_BYTES", value_name = "BYTES")]
     pub limits_disk_reserve_bytes: Option<u64>,
 
+    /// Bytes of the write-ahead log that are kept for nodes that were away, at least 1 MiB [default: 25% of the file system,
+    /// 32 MiB to 1 GiB]
+    #[arg(long, env = "IRONHUB_LIMITS_LOG_BYTES", value_name = "BYTES")]
+    pub limits_log_bytes: Option<u64>,
+
     /// File uploads.
     #[command(flatten)]
     pub upload: UploadArgs,

@@ -124,6 +124,7 @@ pub(super) struct Limits {
     pub disconnects_per_second: Option<u32>,
     pub memory_bytes: Option<u64>,
     pub disk_reserve_bytes: Option<u64>,
+    pub log_bytes: Option<u64>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -73,6 +73,8 @@ pub struct Config {
     pub memory_max: u64,
     /// Free disk space below which telemetry is refused, in bytes; `None` is a twentieth of the file system.
     pub disk_reserve: Option<u64>,
+    /// Bytes of the log that are kept for other nodes; `None` depends on the size of the file system.
+    pub log_bytes: Option<u64>,
     /// Number of threads for sessions and device actors.
     pub workers: usize,
     /// Shortest time between two syncs of the log on a busy node.
@@ -148,6 +150,7 @@ impl Config {
             proxies,
             memory_max,
             disk_reserve: args.limits_disk_reserve_bytes.or(limits.disk_reserve_bytes),
+            log_bytes: log_bytes(args.limits_log_bytes.or(limits.log_bytes))?,
             workers: args.workers.or(file.workers).unwrap_or_else(cores).clamp(1, 256),
             sync_interval: sync_interval(args.sync_interval_ms.or(file.sync_interval_ms))?,
             upload_storage: upload::storage(args.upload, file.upload.unwrap_or_default())?,
@@ -178,6 +181,16 @@ fn sync_interval(milliseconds: Option<u64>) -> Result<Duration, ConfigError> {
         Some(other) => {
             Err(ConfigError(format!("sync_interval_ms: must be 0 to 50, found {other}")))
         }
+    }
+}
+
+fn log_bytes(bytes: Option<u64>) -> Result<Option<u64>, ConfigError> {
+    const MIN: u64 = 1 << 20;
+    match bytes {
+        Some(small @ ..MIN) => {
+            Err(ConfigError(format!("limits.log_bytes: must be at least {MIN}, found {small}")))
+        }
+        valid => Ok(valid),
     }
 }
 

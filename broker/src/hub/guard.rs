@@ -1,12 +1,16 @@
 //! Monitors free disk space and memory. They are sampled, so the limits include a reserve.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use ironhub_cluster::partition::Node;
 
 use crate::config::Config;
 use crate::hub::disk_levels::{DiskLevels, Refusal};
 use crate::leader::context::NodeCondition;
 use crate::metrics;
+use crate::partition::PartitionMachine;
 
 pub use crate::blob::disk_space::{Space, space};
 
@@ -27,16 +31,17 @@ pub fn disk_levels(config: &Config) -> DiskLevels {
     DiskLevels::new(space.size, config.disk_reserve.unwrap_or_else(|| disk_reserve(space)))
 }
 
-/// Monitors disk and memory until the future is dropped. Updates `condition`, which limits telemetry and logins. Calls
-/// `storage_full` when all other writes are refused, and when they are accepted again.
+/// Monitors disk and memory until the future is dropped. Updates `condition`, which limits telemetry and logins. Tells
+/// `node` when it must shorten its log, and when it must refuse all other writes.
 pub async fn watch(
     data_dir: PathBuf,
     levels: DiskLevels,
     memory_max: u64,
     condition: NodeCondition,
-    storage_full: impl Fn(bool),
+    node: Arc<Node<PartitionMachine>>,
     mut sampled: impl FnMut(),
 ) {
+    let mut long_log = Refusal::default();
     let mut telemetry = Refusal::default();
     let mut registry = Refusal::default();
     let mut sampled_at = Instant::now();
@@ -44,12 +49,15 @@ pub async fn watch(
     loop {
         let disk = space(&data_dir).unwrap_or(Space { size: 0, free: u64::MAX });
         let free = disk.free;
+        if long_log.update(free, levels.slowdown) {
+            node.set_space_low(long_log.is_active());
+        }
         if telemetry.update(free, levels.telemetry) {
             log_refusal("telemetry", telemetry, free, levels.telemetry);
         }
         if registry.update(free, levels.registry) {
             log_refusal("registry changes", registry, free, levels.registry);
-            storage_full(registry.is_active());
+            node.set_storage_full(registry.is_active());
         }
         metrics::process::disk_refusals(telemetry.is_active(), registry.is_active());
         let elapsed = std::mem::replace(&mut sampled_at, Instant::now()).elapsed();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use arc_swap::ArcSwap;
 use ironhub_cluster::log::LogStore;
-use ironhub_cluster::partition::limits::LOG_BYTES_KEPT;
+use ironhub_cluster::partition::limits::FLUSH_BYTES;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::{GroupId, NodeId};
@@ -136,7 +136,7 @@ pub(super) async fn start(
     admin: &Admin,
 ) -> anyhow::Result<Started> {
     let socket = bind(&config.cluster)?;
-    let (log, store) = storage::open(&config.data_dir)?;
+    let (log, store) = storage::open_for_node(&config)?;
     // The authority proves to the other nodes who this one is, so it cannot come from them.
     let has_authority = SharedFiles::load(&*store)?.restore_authority(&config.data_dir)?;
     let has_log = !log.groups().is_empty();
@@ -255,10 +255,9 @@ fn start_replicas(
     node_config.engine.hub = cluster.hub;
     node_config.engine.incarnation = node_file.incarnation.into();
     node_config.engine.leaders_together = config.cluster.leaders == Leaders::Together;
-    let flush_bytes = storage::flush_bytes(config)?;
-    node_config.engine.flush_bytes = flush_bytes;
-    // At most a quarter of the disk.
-    node_config.engine.log_bytes_kept = LOG_BYTES_KEPT.min(4 * flush_bytes);
+    let log_bytes = storage::log_bytes(config)?;
+    node_config.engine.log_bytes_kept = log_bytes;
+    node_config.engine.flush_bytes = FLUSH_BYTES.min(log_bytes / 4);
     let machines = (0..=*partitions)
         .map(|group| (GroupId(group), PartitionMachine::new(GroupId(group), watermarks.clone())))
         .collect();
@@ -297,7 +296,7 @@ fn start_guard(
         guard::disk_levels(config),
         config.memory_max,
         cluster.condition.clone(),
-        move |is_full| node.set_storage_full(is_full),
+        node,
         move || {
             metrics::partitions::sample(&cluster.statuses(), &cluster.status.load());
             prometheus.run_upkeep();

@@ -6,6 +6,8 @@
 pub mod disk;
 pub mod segment;
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
 
 pub use self::disk::{Disk, DiskFile, FileDisk};
@@ -183,6 +185,12 @@ pub trait LogStore: Send + Sync + 'static {
     /// Deletes the entries up to and including `index`, whose effects must be flushed to the state store. Files are
     /// removed once no group needs them. This is not synced, so the entries may reappear after a crash.
     fn compact(&self, group: GroupId, index: u64) -> Result<(), LogError>;
+
+    /// For each group that has entries before the newest `bytes_kept` bytes on disk, the index of the last such entry.
+    fn find_surplus(&self, bytes_kept: u64) -> HashMap<GroupId, u64>;
+
+    /// Whether the next write, even an empty one, deletes a file whose entries were compacted.
+    fn has_surplus_segment(&self) -> bool;
 
     /// Deletes the log of a group whose replica was removed from this node.
     fn remove_group(&self, group: GroupId) -> Result<(), LogError> {

@@ -1,33 +1,35 @@
 //! Log compaction: flushes the applied state regularly, and deletes all but the newest bytes of the log.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 
 use super::config::EngineConfig;
 use super::defect::Defect;
-use super::error::Fault;
+use super::engine::Engine;
+use super::error::{Fault, NodeError};
 use super::group::Group;
+use super::limits::{LONG_LOG_FLUSH_TICKS, LOW_SPACE_DIVISOR};
+use crate::log::LogStore;
 use crate::machine::{GroupId, StateMachine};
-
-/// The log is compacted in steps of this fraction of the kept bytes, which limits the number of flush points.
-const FLUSH_POINTS_MAX: u64 = 32;
+use crate::storage::StorageError;
 
 /// Applied index of each group at one moment.
 type Positions = HashMap<GroupId, u64>;
 
-/// Decides when to flush and how much log to keep.
+/// Decides when to flush and how much log to keep. The log itself measures its size, because a count in memory would
+/// begin again at each start.
 pub(super) struct Compaction {
     flush_bytes: u64,
     flush_ticks: u64,
     bytes_kept: u64,
-    /// Log bytes written since the start.
-    written: u64,
+    is_space_low: bool,
+    /// The next flush does not wait for writes or ticks.
+    is_urgent: bool,
     bytes_since_flush: u64,
     ticks_since_flush: u64,
     /// Applied indexes at the start of the flush that is in progress.
     flushing: Option<Positions>,
-    /// Candidates for compaction, oldest first: the value of `written` and the applied indexes at earlier flushes.
-    /// Entries up to such a point can be deleted when `bytes_kept` further bytes have been written.
-    flush_points: VecDeque<(u64, Positions)>,
+    /// A log write would delete a segment, so it is due even if no group has changes.
+    pub(super) wants_write: bool,
 }
 
 impl Compaction {
@@ -36,21 +38,28 @@ impl Compaction {
             flush_bytes: config.flush_bytes,
             flush_ticks: config.flush_ticks,
             bytes_kept: config.log_bytes_kept,
-            written: 0,
+            is_space_low: false,
+            // Otherwise a node that always restarts before its first flush would never compact its log.
+            is_urgent: true,
             bytes_since_flush: 0,
             ticks_since_flush: 0,
             flushing: None,
-            flush_points: VecDeque::new(),
+            wants_write: false,
         }
     }
 
-    pub(super) fn tick(&mut self) {
+    pub(super) fn tick(&mut self, log: &dyn LogStore) {
         self.ticks_since_flush += 1;
+        self.wants_write = log.has_surplus_segment();
+        // `bytes_since_flush` omits the headers of the log, and the entries that were applied again after a crash.
+        self.is_urgent |= self.ticks_since_flush >= LONG_LOG_FLUSH_TICKS
+            && self.bytes_since_flush > 0
+            && log.bytes() > self.bytes_kept().saturating_add(self.flush_bytes);
     }
 
     pub(super) fn on_write(&mut self, bytes: u64) {
-        self.written += bytes;
         self.bytes_since_flush += bytes;
+        self.wants_write = false;
     }
 
     /// Starts a flush if one is due, and returns whether it did. `has_other_changes` says that the state has changed
@@ -60,37 +69,61 @@ impl Compaction {
         has_other_changes: bool,
         positions: impl FnOnce() -> Positions,
     ) -> bool {
-        let due = self.bytes_since_flush >= self.flush_bytes
+        let due = self.is_urgent
+            || self.bytes_since_flush >= self.flush_bytes
             || (self.ticks_since_flush >= self.flush_ticks
                 && (self.bytes_since_flush > 0 || has_other_changes));
         if !due || self.flushing.is_some() {
             return false;
         }
         self.flushing = Some(positions());
+        self.is_urgent = false;
         self.bytes_since_flush = 0;
         self.ticks_since_flush = 0;
         true
     }
 
-    /// Ends a flush. If it succeeded, returns the flushed indexes, and the indexes up to which lagging followers no
-    /// longer need the log.
-    pub(super) fn end_flush(&mut self, is_flushed: bool) -> Option<(Positions, Positions)> {
-        let flushed = self.flushing.take().filter(|_| is_flushed)?;
-        let step = self.bytes_kept / FLUSH_POINTS_MAX;
-        if self.flush_points.back().is_none_or(|(written, _)| self.written - written >= step) {
-            self.flush_points.push_back((self.written, flushed.clone()));
-        }
-        // Keeps the newest old point, because the next compaction may need it again.
-        while self.flush_points.get(1).is_some_and(|(written, _)| self.is_old(*written)) {
-            self.flush_points.pop_front();
-        }
-        let old = self.flush_points.front().filter(|(written, _)| self.is_old(*written));
-        let old = old.map(|(_, positions)| positions.clone()).unwrap_or_default();
-        Some((flushed, old))
+    fn bytes_kept(&self) -> u64 {
+        self.bytes_kept / if self.is_space_low { LOW_SPACE_DIVISOR } else { 1 }
+    }
+}
+
+impl<M: StateMachine, P, D> Engine<M, P, D> {
+    /// Sets whether disk space is low. The log then gives up most of the entries that it keeps for absent followers.
+    pub fn set_space_low(&mut self, is_low: bool) {
+        self.compaction.is_urgent |= is_low && !self.compaction.is_space_low;
+        self.compaction.is_space_low = is_low;
     }
 
-    fn is_old(&self, written: u64) -> bool {
-        self.written - written >= self.bytes_kept
+    /// Reports the result of the flush that [`Output::flush`](super::Output::flush) requested.
+    pub fn on_flushed(&mut self, result: Result<(), StorageError>) {
+        let is_flushed = match result {
+            Ok(()) => true,
+            // Entries of earlier flushes can still be deleted, which may make room for the next one.
+            Err(StorageError::Engine { full: true, message }) => {
+                tracing::error!(%message, "no room to flush applied state, will try again");
+                false
+            }
+            Err(source) => {
+                self.fatal.get_or_insert(NodeError::Storage(source));
+                return;
+            }
+        };
+        let Some(positions) = self.compaction.flushing.take() else { return };
+        let surplus = self.shared.log.find_surplus(self.compaction.bytes_kept());
+        for (id, applied) in positions {
+            let Some(&slot) = self.slot_of_group.get(&id) else { continue };
+            let old = surplus.get(&id).copied().unwrap_or(0);
+            let compacted = self.with(slot, |group, _| {
+                if is_flushed {
+                    group.flushed = applied;
+                }
+                group.compact(old)
+            });
+            if let Some(Some(index)) = compacted {
+                self.out.compact.push((id, index));
+            }
+        }
     }
 }
 
@@ -107,10 +140,10 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.proposals.queue_len() == 0 && !self.proposals.has_waiters() && !self.wants_apply()
     }
 
-    /// Compacts Raft's log up to the `flushed` index, or only up to `old` if there are followers. Returns the index up
+    /// Compacts Raft's log up to the flushed index, or only up to `old` if there are followers. Returns the index up
     /// to which the log store may delete entries.
-    pub(super) fn compact(&mut self, flushed: u64, old: u64) -> Result<Option<u64>, Fault> {
-        let mut index = flushed.min(self.raft.raft.raft_log.applied);
+    fn compact(&mut self, old: u64) -> Result<Option<u64>, Fault> {
+        let mut index = self.flushed.min(self.raft.raft.raft_log.applied);
         if self.members.has_peers(self.replica) {
             index = index.min(old);
         }

@@ -35,7 +35,7 @@ pub struct EngineConfig {
     pub flush_bytes: u64,
     /// Ticks after which applied state is flushed, even if fewer than `flush_bytes` were written.
     pub flush_ticks: u64,
-    /// Bytes of the newest log entries that are kept for lagging followers. Groups with only one replica keep none.
+    /// Newest bytes of the log on disk that are kept for lagging followers. Groups with only one replica keep none.
     pub log_bytes_kept: u64,
     /// Deliberate defects; none outside tests.
     pub defects: Defects,

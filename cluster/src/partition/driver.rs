@@ -76,6 +76,7 @@ pub(super) enum Event<M> {
     Flushed(Result<(), StorageError>),
     Snapshots(SnapshotOutput),
     StorageFull(bool),
+    SpaceLow(bool),
     Draining(bool),
     Bridge(bool),
     Stop,
@@ -241,6 +242,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             Event::Flushed(result) => self.engine.on_flushed(result),
             Event::Snapshots(out) => self.take_snapshots(out),
             Event::StorageFull(full) => self.engine.set_storage_full(full),
+            Event::SpaceLow(is_low) => self.engine.set_space_low(is_low),
             Event::Draining(draining) => self.engine.set_draining(draining),
             Event::Bridge(is_bridge) => self.engine.set_bridge(is_bridge),
             Event::Stop => {

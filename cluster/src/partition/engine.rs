@@ -28,7 +28,6 @@ use super::rollback::LogPosition;
 use super::transport::NodeReport;
 use super::views::ViewReply;
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
-use crate::storage::StorageError;
 
 /// The log write that is in flight.
 pub(super) struct InFlight {
@@ -165,7 +164,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             in_flight.refused = false;
             self.out.write = Some(in_flight.request.clone());
         }
-        self.compaction.tick();
+        self.compaction.tick(&*self.shared.log);
         self.update_position();
         self.retry_stalled = true;
     }
@@ -343,29 +342,6 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 group.refuse_queued_as_full(out);
                 Ok(())
             });
-        }
-    }
-
-    /// Reports the result of the flush that [`Output::flush`] requested.
-    pub fn on_flushed(&mut self, result: Result<(), StorageError>) {
-        let is_flushed = match result {
-            Ok(()) => true,
-            Err(StorageError::Engine { full: true, message }) => {
-                tracing::error!(%message, "no room to flush applied state, will try again");
-                false
-            }
-            Err(source) => {
-                self.fatal.get_or_insert(NodeError::Storage(source));
-                false
-            }
-        };
-        let Some((flushed, old)) = self.compaction.end_flush(is_flushed) else { return };
-        for (id, flushed) in flushed {
-            let Some(&slot) = self.slot_of_group.get(&id) else { continue };
-            let old = old.get(&id).copied().unwrap_or(0);
-            if let Some(Some(index)) = self.with(slot, |group, _| group.compact(flushed, old)) {
-                self.out.compact.push((id, index));
-            }
         }
     }
 

@@ -68,6 +68,8 @@ pub(crate) struct Group<M: StateMachine, P, D> {
     pub(super) persistence: Persistence,
     /// Index, term and members of the state in the state store.
     pub(super) applied: Applied,
+    /// Applied index at the last successful flush since this replica was opened, or 0.
+    pub(super) flushed: u64,
     pub(super) members: Arc<Membership>,
     /// Log index of the membership change that produced `members`, or a later index.
     pub(super) members_index: u64,
@@ -139,6 +141,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             members_index: plan.applied.index,
             fetching: is_partial.then(Fetching::partial),
             applied: plan.applied,
+            flushed: 0,
             stalled: None,
             is_damaged: false,
             skipped_to: 0,

@@ -78,9 +78,13 @@ pub const PROMOTION_LAG_MAX: u64 = 256;
 pub const FLUSH_BYTES: u64 = 256 << 20;
 /// Ticks after which applied state is flushed, even if fewer than [`FLUSH_BYTES`] were written.
 pub const FLUSH_TICKS: u64 = 1_200;
-/// Bytes of the newest log entries of a node that are kept for lagging followers: about 10 minutes at 4,000 messages of
+/// The same while the log on disk is too long. Not each tick, because a replica may still need the old entries.
+pub const LONG_LOG_FLUSH_TICKS: u64 = 100;
+/// Newest bytes of a node's log on disk that are kept for lagging followers: about 10 minutes at 4,000 messages of
 /// 400 bytes per second. A follower that lags more needs a snapshot.
 pub const LOG_BYTES_KEPT: u64 = 1 << 30;
+/// While disk space is low, the kept bytes are divided by this. The rest is enough for followers that are present.
+pub const LOW_SPACE_DIVISOR: u64 = 16;
 
 /// Bytes of rows in one message of a snapshot. A message has at least one row.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;

@@ -216,6 +216,12 @@ impl<M: StateMachine> Node<M> {
         drop(self.inbox.events.send(Event::StorageFull(full)));
     }
 
+    /// Sets whether disk space is low; see [`Engine::set_space_low`].
+    pub fn set_space_low(&self, is_low: bool) {
+        // If the engine thread has ended, the log does not grow any more.
+        drop(self.inbox.events.send(Event::SpaceLow(is_low)));
+    }
+
     /// Sets whether the node is draining; see [`Engine::set_draining`].
     ///
     /// # Errors

@@ -165,7 +165,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 replicas.push((slot, replica));
             }
         }
-        if write.groups.is_empty() && !stores_rollback {
+        if write.groups.is_empty() && !stores_rollback && !self.compaction.wants_write {
             return;
         }
         self.compaction.on_write(bytes);

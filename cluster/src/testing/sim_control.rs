@@ -247,6 +247,18 @@ impl<W: Workload> Sim<W> {
         node.store.set_full(state);
     }
 
+    /// Tells a running node whether its disk space is low.
+    pub fn set_space_low(&mut self, node: NodeId, is_low: bool) {
+        if let Some(engine) = self.nodes[node_index(node)].engine.as_mut() {
+            engine.set_space_low(is_low);
+        }
+    }
+
+    /// Bytes of a node's log on its disk.
+    pub fn log_bytes(&self, node: NodeId) -> u64 {
+        self.nodes[node_index(node)].disk.used()
+    }
+
     /// Switches the backpressure of a node's state store on or off.
     pub fn set_backpressure(&mut self, node: NodeId, is_on: bool) {
         self.nodes[node_index(node)].store.set_backpressure(is_on);

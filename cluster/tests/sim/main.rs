@@ -13,6 +13,7 @@
 
 mod chaos;
 mod commands;
+mod compaction;
 mod damage;
 mod defects;
 mod election;

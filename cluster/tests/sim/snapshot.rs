@@ -23,7 +23,8 @@ fn follower_behind_the_log_gets_a_snapshot() {
 
 #[test]
 fn follower_that_was_away_for_a_short_time_needs_no_snapshot() {
-    let options = SimOptions { flush_bytes: 1 << 10, ..SimOptions::default() };
+    let options =
+        SimOptions { flush_bytes: 1 << 10, log_bytes_kept: 256 << 10, ..SimOptions::default() };
     let mut sim = cluster(1, options);
     let away = followers(&sim)[0];
     sim.crash(away, CrashKind::PowerCut);

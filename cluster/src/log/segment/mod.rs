@@ -24,6 +24,7 @@ mod roll;
 mod tests;
 mod writer;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
@@ -172,6 +173,22 @@ impl LogStore for SegmentLog {
         Ok(())
     }
 
+    fn find_surplus(&self, bytes_kept: u64) -> HashMap<GroupId, u64> {
+        let index = self.index.read();
+        let Some(first_kept) = find_position(&index, bytes_kept) else { return HashMap::new() };
+        let surplus = index.groups.iter().filter_map(|(group, log)| {
+            // Not a binary search, because copies of old entries can be in newer segments.
+            let mut entries = log.entries.iter();
+            let place = entries.rposition(|it| (it.segment, u64::from(it.offset)) < first_kept)?;
+            Some((*group, log.start.index + 1 + place as u64))
+        });
+        surplus.collect()
+    }
+
+    fn has_surplus_segment(&self) -> bool {
+        self.index.read().compactions_would_free()
+    }
+
     fn bytes(&self) -> u64 {
         self.index.read().segments.values().map(|segment| segment.bytes).sum()
     }
@@ -179,6 +196,20 @@ impl LogStore for SegmentLog {
     fn writes(&self) -> u64 {
         self.writer.lock().sequence
     }
+}
+
+/// Segment and offset of the position that is `bytes` before the end of the newest entry. `None` if the log is shorter.
+fn find_position(index: &Index, mut bytes: u64) -> Option<(u32, u64)> {
+    let newest = index.groups.values().filter_map(|log| log.entries.back());
+    let (last, end) = newest.map(|it| (it.segment, u64::from(it.offset + it.bytes))).max()?;
+    for (&id, segment) in index.segments.range(..=last).rev() {
+        let used = if id == last { end } else { segment.bytes };
+        if bytes <= used {
+            return Some((id, used - bytes));
+        }
+        bytes -= used;
+    }
+    None
 }
 
 /// File name of a segment.

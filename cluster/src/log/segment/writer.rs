@@ -225,7 +225,8 @@ impl SegmentLog {
             });
             (heads(write, &index)?, removes.collect::<Vec<_>>())
         };
-        if heads.iter().all(Option::is_none) && !removes.contains(&true) {
+        let has_changes = heads.iter().any(Option::is_some) || removes.contains(&true);
+        if !has_changes && !self.index.read().compactions_would_free() {
             return Ok(());
         }
         let bytes = frame_bytes(write);

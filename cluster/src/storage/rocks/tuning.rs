@@ -22,6 +22,8 @@ pub(super) fn database_options(options: &RocksOptions) -> Options {
         .get_options_from_string("bytes_per_sync=262144;strict_bytes_per_sync=true")
         .expect("RocksDB knows these options");
     database.create_if_missing(true);
+    // Each start writes a new manifest. The default of 4 MiB would take the last space of a nearly full disk.
+    database.set_manifest_preallocation_size(64 << 10);
     database.create_missing_column_families(true);
     database.set_atomic_flush(true);
     // A single writer continues its search at the previous key, which is fast for the sorted rows of the buffer.
