@@ -245,6 +245,15 @@ fn problems(status: &Value) -> Vec<String> {
         .collect();
     for node in list(&status["nodes"]) {
         let id = &node["id"];
+        let lossy = ids(&node["loses_large_packets"]);
+        for other in &lossy {
+            problems.push(format!("the link from node {id} to node {other} loses large packets; check the MTU of the network"));
+        }
+        for other in ids(&node["unreachable"]).difference(&lossy) {
+            if list(&status["nodes"]).any(|it| it["id"] == *other && it["state"] != "down") {
+                problems.push(format!("node {id} cannot reach node {other}"));
+            }
+        }
         if let Some(count @ 1..) = node["missing_files"].as_u64() {
             problems.push(format!("node {id} has yet to fetch {count} files; if this persists, check its free disk space"));
         }
@@ -336,6 +345,23 @@ mod tests {
                 "id": 4, "leader": 1, "replicas": replicas, "learners": learners, "behind": behind,
             }],
         })
+    }
+
+    #[test]
+    fn broken_links_are_named_unless_a_node_is_only_down() {
+        let mtu =
+            "the link from node 1 to node 3 loses large packets; check the MTU of the network";
+        for (state, lossy, expected) in [
+            ("down", json!([]), &["node 3 is down"][..]),
+            ("down", json!([3]), &["node 3 is down", mtu]),
+            ("up", json!([3]), &[mtu]),
+            ("up", json!([]), &["node 1 cannot reach node 3"]),
+        ] {
+            let mut status = status(&["up", "up", state], &[1, 2, 3], &[], &[]);
+            status["nodes"][0]["unreachable"] = json!([3]);
+            status["nodes"][0]["loses_large_packets"] = lossy;
+            assert_eq!(problems(&status), expected);
+        }
     }
 
     #[test]

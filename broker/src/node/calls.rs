@@ -100,6 +100,8 @@ messages! {
         23 lease_clock: Option<u64>,
         /// False from a node that cannot apply the documents of provisioning.
         43 has_provisioning: bool,
+        /// The nodes that it cannot reach because the network loses large packets.
+        50 loses_large_packets: Vec<u64>,
     }
 
     /// The condition of a partition, from its leader.

@@ -210,6 +210,7 @@ impl Cluster {
         let clock = clock::of_this_node();
         let files = self.files.get().map(|files| files.report()).unwrap_or_default();
         let statuses = self.statuses();
+        let lossy = self.peers.get().map(Peers::list_lossy).unwrap_or_default();
         Report {
             version: env!("CARGO_PKG_VERSION").into(),
             host: self.host.clone(),
@@ -238,6 +239,7 @@ impl Cluster {
                 || self.condition.disk.check_telemetry().is_err(),
             reachable: self.list_steady(true),
             unreachable: self.list_steady(false),
+            loses_large_packets: lossy.into_iter().map(|node| node.0).collect(),
             leads: statuses
                 .iter()
                 .filter_map(|(group, it)| status::report_lead(*group, it))

@@ -1,5 +1,6 @@
 //! Implements `ironhub serve`: opens the storage of this node, and runs its replicas and the [hub](crate::hub).
 
+mod admin;
 pub mod backup;
 mod balancer;
 mod calls;
@@ -55,10 +56,10 @@ use crate::frontends::Listeners;
 use crate::frontends::http::AdminContext;
 use crate::hub::shutdown;
 use crate::metrics;
+use admin::Admin;
 #[cfg(test)]
 pub(crate) use calls::describe_calls;
 pub use recover::recover;
-use start::Admin;
 
 /// Maximum time for sessions to close when the node stops.
 const DRAIN_MAX: Duration = Duration::from_secs(5);

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
@@ -17,9 +16,10 @@ use ironhub_peer::forward::Forwarder;
 use ironhub_peer::{ClusterPort, Identity, Member, Members, PortConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::{Semaphore, watch};
 
+use super::admin::Admin;
 use super::cluster::Cluster;
 use super::control::Control;
 use super::duties::Duties;
@@ -41,78 +41,12 @@ use crate::net::{ClientMemory, GradualClose, accept};
 use crate::partition::{GuardedStore, Partition};
 use crate::partition::{PartitionMachine, Watermarks};
 
-/// Time after the end of its lease for which a node stays ready, so that an election does not take all nodes out of service.
-const ELECTION_TIME: Duration = Duration::from_secs(1);
-/// The same while the node hears other leaders. If its link to the system leader is cut, that leader moves within this time.
-const REPAIR_TIME: Duration = Duration::from_secs(4);
-
 /// A node after its start.
 pub(super) struct Started {
     pub(super) node: Arc<Node<PartitionMachine>>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) port: Option<ClusterPort>,
     pub(super) runner: Runner,
-}
-
-/// The answers of the admin listener, which works before the node belongs to a hub.
-#[derive(Default)]
-pub(super) struct Admin {
-    cluster: OnceLock<Arc<Cluster>>,
-    has_caught_up: AtomicBool,
-    was_served: AtomicBool,
-    /// Set by [`tasks::announce`].
-    may_be_ready: Arc<AtomicBool>,
-}
-
-impl Admin {
-    /// The reasons for which the node is not ready.
-    pub(super) fn not_ready(&self) -> Vec<String> {
-        let Some(cluster) = self.cluster.get() else {
-            return vec!["the node has not joined its hub yet".into()];
-        };
-        let mut partitions = cluster.statuses();
-        let known = cluster.status.load();
-        // Nobody can wait for a partition that has lost its majority.
-        partitions.retain(|(group, _)| !status::is_lost(&known, *group));
-        // Once is enough: a single replica that lags or moves must not take the node out of service.
-        if !self.has_caught_up.load(Ordering::Relaxed)
-            && partitions.iter().all(|(_, status)| status::has_caught_up(status))
-        {
-            self.has_caught_up.store(true, Ordering::Relaxed);
-        }
-        let is_here = cluster.is_spread() || cluster.leader() == Some(cluster.node);
-        let is_served = if is_here {
-            cluster.figures.ready.load(Ordering::Relaxed)
-        } else {
-            status::has_hub(&known)
-        };
-        if is_served {
-            self.was_served.store(true, Ordering::Relaxed);
-        }
-        let knows_leader = partitions.iter().any(|(_, it)| it.leadership.leader.is_some());
-        let patience = if knows_leader { REPAIR_TIME } else { ELECTION_TIME };
-        status::not_ready(
-            &partitions,
-            self.has_caught_up.load(Ordering::Relaxed),
-            self.may_be_ready.load(Ordering::Relaxed)
-                && (is_served || !is_here && self.was_served.load(Ordering::Relaxed)),
-            cluster.is_stopping.load(Ordering::Relaxed),
-            cluster.is_spread() && is_served && cluster.condition.lease.overdue() < patience,
-        )
-    }
-
-    /// Whether the node knows other nodes of its hub.
-    pub(super) fn has_peers(&self) -> bool {
-        self.cluster.get().is_some_and(|cluster| cluster.node_file.lock().has_others())
-    }
-
-    /// The state of the cluster.
-    pub(super) fn status(&self) -> Value {
-        match self.cluster.get() {
-            Some(cluster) => cluster.current_status(),
-            None => json!({ "nodes": [], "partitions": [] }),
-        }
-    }
 }
 
 /// Opens the cluster port. A node that is alone works without it, for example beside another hub on the same machine.
@@ -154,7 +88,8 @@ pub(super) async fn start(
         watch::channel(Arc::new(known_members(&cluster, &node_file, &address)?));
     let ids = members.borrow().nodes.keys().map(|node| node.0).collect();
     let files = files::open(&cluster, &config, ids).context("opening the files of blobs")?;
-    let port = socket.map(|socket| start_port(socket, &cluster, &node_file, members.clone()));
+    let port = socket
+        .map(|socket| start_port(socket, &config.cluster, &cluster, &node_file, members.clone()));
     let port = port.transpose()?;
     let node = start_replicas(&config, &cluster, &node_file, log, port.as_ref())?;
     let place = (address, config.cluster.zone.clone());
@@ -224,6 +159,7 @@ fn create_cluster(
 
 fn start_port(
     socket: TcpListener,
+    config: &ClusterConfig,
     cluster: &Arc<Cluster>,
     node_file: &NodeFile,
     members: watch::Receiver<Arc<Members>>,
@@ -236,6 +172,8 @@ fn start_port(
         },
         secrets: cluster.secrets.subscribe(),
         members,
+        address: identity::address(config, &socket)?,
+        join: config.join.clone(),
         program: env!("CARGO_PKG_VERSION").into(),
     };
     Ok(ClusterPort::start(socket, port, cluster.clone())?)

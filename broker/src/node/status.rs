@@ -51,6 +51,7 @@ pub(super) fn cluster(
             "connections": report.map_or(0, |report| report.connections.saturating_sub(passed)),
             "leaders": partitions.iter().filter(|(_, it)| it.leadership.leader == Some(NodeId(*id))).count(),
             "unreachable": report.map_or(&[][..], |report| &report.unreachable),
+            "loses_large_packets": report.map_or(&[][..], |report| &report.loses_large_packets),
             "missing_files": report.map_or(0, |report| report.missing_files),
             "lost_files": report.map_or(0, |report| report.lost_files),
         })
@@ -142,11 +143,17 @@ fn partition((group, status): &(u32, GroupStatus), reports: &BTreeMap<u64, Repor
         "replicas": node_ids(voters),
         "learners": node_ids(learners),
         "behind": lead.map_or(&[][..], |lead| &lead.behind),
-        "changing": lead.map_or(!outgoing.is_empty(), |lead| lead.is_changing),
+        "changing": !outgoing.is_empty() || lead.is_some_and(|lead| is_changing(lead, reports)),
         "failed": failed.map(|(node, _)| node).collect::<Vec<_>>(),
         "term": lead.map_or(status.leadership.term, |lead| lead.term),
         "applied_index": status.applied,
     })
+}
+
+/// Whether a running node has yet to confirm the last change of the replicas. A new leader has no confirmation from a node that
+/// is down, however old the change is.
+fn is_changing(lead: &LeadReport, reports: &BTreeMap<u64, Report>) -> bool {
+    lead.is_changing && lead.behind.iter().any(|node| reports.contains_key(node))
 }
 
 /// Enters the present leaders. With leaders together, the hub on a new one has to start first.
@@ -300,6 +307,17 @@ mod tests {
             status.leadership.leading = true;
             status.members = Replicas { voters: vec![second, third], ..Replicas::default() }.into();
             assert_eq!(report_lead(1, &status).unwrap().successors, successors, "{lag:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_down_does_not_make_replicas_look_changing() {
+        let mut status = led_by(Some(1));
+        status.leadership.leading = true;
+        status.unsettled = vec![ReplicaId::first(NodeId(3))];
+        for (running, is_changing) in [(&[1, 2][..], false), (&[1, 2, 3], true)] {
+            let reports = running.iter().map(|node| (*node, Report::default())).collect();
+            assert_eq!(partition(&(1, status.clone()), &reports)["changing"], is_changing);
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use sd_notify::NotifyState;
 
-use super::start::Admin;
+use super::admin::Admin;
 
 /// Time between two checks during the start. It delays `systemctl start`.
 const START_INTERVAL: Duration = Duration::from_millis(50);

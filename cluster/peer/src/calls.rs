@@ -1,6 +1,7 @@
 //! Calls to other members.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -109,6 +110,21 @@ impl Peers {
     /// Whether Raft messages can be sent to the node. False for this node.
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.0.peers.read().get(&node).is_some_and(|peer| peer.control.is_connected())
+    }
+
+    /// The nodes that are not connected because the network loses large packets.
+    pub fn list_lossy(&self) -> Vec<NodeId> {
+        let peers = self.0.peers.read();
+        let lossy =
+            peers.iter().filter(|(_, it)| it.route.loses_large_packets.load(Ordering::Relaxed));
+        let mut nodes: Vec<NodeId> = lossy.map(|(node, _)| *node).collect();
+        nodes.sort_unstable();
+        nodes
+    }
+
+    /// Why this node must not serve clients: its join list may lead to another hub. `None` if it may serve them.
+    pub fn find_hub_conflict(&self) -> Option<String> {
+        self.0.join_list.find_conflict()
     }
 
     /// Version of the program of a connected node.

@@ -1,21 +1,24 @@
 //! The connections to another member, and the tasks that maintain them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::MessageKind;
+use parking_lot::RwLock;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::identity::NodeName;
 use crate::limits::{
     APPEND_QUEUE_BYTES, CALLS_MAX, CONTROL_QUEUE_BYTES, RECONNECT_MAX, RECONNECT_MIN,
     SNAPSHOT_QUEUE_BYTES,
 };
-use crate::link::{Client, Link, cause, connect};
+use crate::link::{Client, Link, LinkError, cause, connect};
 use crate::members::Member;
 use crate::metrics::LaneMetrics;
 use crate::outbox::Outbox;
@@ -53,15 +56,26 @@ impl Lane {
 
 /// Another member. Its connections end when this is dropped.
 pub(crate) struct Peer {
-    pub(crate) member: Member,
+    member: Member,
     pub(crate) control: Arc<Outbox>,
     pub(crate) append: Arc<Outbox>,
     pub(crate) snapshot: Arc<Outbox>,
     pub(crate) calls: Calls,
     pub(crate) bulk: Calls,
-    /// Notified when the peer connects to this node, which ends the pauses between attempts to connect to it.
-    pub(crate) returned: Arc<Notify>,
+    pub(crate) route: Arc<Route>,
     _tasks: JoinSet<()>,
+}
+
+/// The facts that all connections to a peer share.
+#[derive(Default)]
+pub(crate) struct Route {
+    /// The address that the peer has told this node, or else the one in the list of members. That list can change only
+    /// while a majority is connected.
+    pub(crate) address: RwLock<String>,
+    /// Notified when the peer connects to this node, which ends the pauses between attempts to connect to it.
+    pub(crate) returned: Notify,
+    /// The last attempt to connect for heartbeats failed with [`LinkError::LargePackets`].
+    pub(crate) loses_large_packets: AtomicBool,
 }
 
 /// A connection for calls.
@@ -90,14 +104,15 @@ impl Peer {
         node: NodeId,
         member: Member,
     ) -> Self {
-        let returned = Arc::new(Notify::new());
+        let address = RwLock::new(member.address.clone());
+        let route = Arc::new(Route { address, ..Route::default() });
         let mut tasks = JoinSet::new();
         let connector = Connector {
             shared: Arc::clone(shared),
             node,
-            member: member.clone(),
+            incarnation: member.incarnation,
             lane: Lane::Call,
-            returned: Arc::clone(&returned),
+            route: Arc::clone(&route),
             lost_at: Instant::now(),
         };
         let lanes = [
@@ -118,7 +133,25 @@ impl Peer {
             tasks.spawn_on(Connector { lane, ..connector.clone() }.serve_calls(sender), runtime);
             Calls { state, permits: Arc::new(Semaphore::new(CALLS_MAX)) }
         });
-        Self { member, control, append, snapshot, calls, bulk, returned, _tasks: tasks }
+        Self { member, control, append, snapshot, calls, bulk, route, _tasks: tasks }
+    }
+
+    /// Called when the peer connects to this node, and regularly afterwards. `address` may be empty.
+    pub(crate) fn on_hello(&self, node: NodeId, address: &str) {
+        let mut known = self.route.address.write();
+        if !address.is_empty() && *known != address {
+            tracing::info!(node = node.0, former = *known, address, "a node has a new address");
+            address.clone_into(&mut known);
+        }
+        self.route.returned.notify_waiters();
+    }
+
+    /// Takes over an entry of the list of members. Returns `false` if it needs new connections.
+    pub(crate) fn follow(&mut self, member: &Member) -> bool {
+        if member.address == *self.route.address.read() {
+            self.member.address.clone_from(&member.address);
+        }
+        self.member == *member
     }
 
     pub(crate) fn outbox(&self, kind: MessageKind) -> &Outbox {
@@ -147,9 +180,9 @@ fn reset_backoff(pauses: &mut ExponentialBackoff, connected_since: Instant) {
 struct Connector {
     shared: Arc<Shared>,
     node: NodeId,
-    member: Member,
+    incarnation: u64,
     lane: Lane,
-    returned: Arc<Notify>,
+    route: Arc<Route>,
     /// The end of the last connection, or the start of this task.
     lost_at: Instant,
 }
@@ -165,16 +198,21 @@ impl Connector {
         }
         let mut pauses = BACKOFF.build();
         loop {
-            if let Ok(mut link) = self.connect().await {
+            if let Ok(link) = self.connect().await {
                 let since = Instant::now();
                 let connected = Disconnect(Arc::clone(&outbox));
                 let envelopes = Arc::clone(&outbox).connect();
-                let ended = link.client.deliver(envelopes).await;
+                let mut client = link.client.clone();
+                let failure = tokio::select! {
+                    ended = client.deliver(envelopes) => ended.err(),
+                    // This connection decides whether the peer counts as connected.
+                    status = link.keep_testing(), if self.lane == Lane::Control => Some(status),
+                };
                 drop(connected);
                 self.lost_at = Instant::now();
                 if self.lane == Lane::Control {
                     self.shared.with_engine(|engine| engine.on_disconnected(self.node));
-                    let reason = ended.err().map(|status| cause(&status)).unwrap_or_default();
+                    let reason = failure.map(|status| cause(&status)).unwrap_or_default();
                     tracing::info!(node = self.node.0, reason, "lost the connection to a node");
                 }
                 reset_backoff(&mut pauses, since);
@@ -209,11 +247,16 @@ impl Connector {
     }
 
     async fn connect(&self) -> Result<Link, String> {
-        let tls = self.shared.tls();
-        let link = connect(&tls, self.node, &self.member, &self.shared.program).await;
+        let address = self.route.address.read().clone();
+        let name = NodeName { node: self.node, incarnation: self.incarnation, ..self.shared.name };
+        let link = connect(&self.shared, &address, name).await;
+        if self.lane == Lane::Control {
+            let is_lossy = matches!(link, Err(LinkError::LargePackets));
+            self.route.loses_large_packets.store(is_lossy, Ordering::Relaxed);
+        }
         link.map_err(|error| {
             let reason = error.to_string();
-            self.log(&reason);
+            self.log(&address, &reason);
             reason
         })
     }
@@ -223,16 +266,15 @@ impl Connector {
         let pause = pauses.next().unwrap_or(RECONNECT_MAX);
         let jitter = rand::random_range(0.75..1.25);
         // The next attempt is due after the timeout as well as after the notification.
-        let _ = timeout(pause.mul_f64(jitter), self.returned.notified()).await;
+        let _ = timeout(pause.mul_f64(jitter), self.route.returned.notified()).await;
     }
 
     /// Logs a failed attempt, except during a short outage, which is normal when nodes start one after the other.
-    fn log(&self, reason: &str) {
+    fn log(&self, address: &str, reason: &str) {
         let node = self.node.0;
         if self.lost_at.elapsed() > QUIET_TIME
             && self.shared.log.is_due(format!("connect {node} {reason}"))
         {
-            let address = &self.member.address;
             tracing::warn!(
                 node,
                 address,

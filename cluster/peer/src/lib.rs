@@ -30,6 +30,7 @@
 mod accept;
 mod calls;
 mod identity;
+mod join_list;
 mod lane;
 mod limits;
 mod link;

@@ -35,6 +35,13 @@ pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// must not lose its connections.
 pub(crate) const PING_TIME: Duration = Duration::from_secs(4);
 
+/// Interval in which the connection for heartbeats carries a full packet in each direction.
+pub(crate) const FULL_PACKET_INTERVAL: Duration = Duration::from_secs(1);
+/// Most bytes for this test: a jumbo frame.
+pub(crate) const FULL_PACKET_BYTES_MAX: usize = 9000;
+/// Pause between two visits of an address in the join list, while no connected member is known to have it.
+pub(crate) const VISIT_PAUSE: Duration = Duration::from_secs(1);
+
 /// Window of HTTP/2 streams and connections: data that the sender may send before the receiver has read it. The default
 /// of 64 KB would limit a connection to a few MB/s on slow links.
 pub(crate) const WINDOW_BYTES: u32 = 8 << 20;

@@ -1,31 +1,31 @@
 //! Connects to another member.
 
 use std::io;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use ironhub_cluster::NodeId;
 use ironhub_proto as proto;
 use rustls::{AlertDescription, CertificateError};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tonic::body::Body;
 use tower_service::Service;
 
+use crate::identity::NodeName;
 use crate::limits::{
-    CALL_BYTES_MAX, CONNECT_TIME, DIAL_TIME, ENVELOPE_BYTES_MAX, HEADERS_BYTES_MAX, PING_INTERVAL,
-    PING_TIME, WINDOW_BYTES,
+    CALL_BYTES_MAX, CONNECT_TIME, DIAL_TIME, ENVELOPE_BYTES_MAX, FULL_PACKET_INTERVAL,
+    HEADERS_BYTES_MAX, PING_INTERVAL, PING_TIME, WINDOW_BYTES,
 };
-use crate::members::Member;
+use crate::port::Shared;
 use crate::rpc::node_service_client::NodeServiceClient;
-use crate::socket::{CloseOnDrop, detect_failures_quickly};
-use crate::tls::{NodeTls, client_peer, server_name};
+use crate::socket::{CloseOnDrop, detect_failures_quickly, full_packet_bytes};
+use crate::tls::{OTHER_HUB, client_peer, server_name};
 use crate::{PROTOCOL, PROTOCOL_MIN};
 
 /// A client of another member.
@@ -36,11 +36,31 @@ pub(crate) struct Link {
     pub(crate) client: Client,
     /// Version of the program at the other end.
     pub(crate) program: String,
+    /// The node at the other end.
+    pub(crate) name: NodeName,
+    /// A greeting that fills a packet.
+    full_hello: proto::NodeVersion,
     driver: JoinHandle<()>,
     _closer: CloseOnDrop,
 }
 
 impl Link {
+    /// Sends a full packet, which the other node returns. With a wrong MTU, heartbeats arrive but log entries do not. This
+    /// makes such a connection break, so that the nodes handle it like any other cut link.
+    async fn send_full_packet(&self) -> Result<(), tonic::Status> {
+        self.client.clone().hello(self.full_hello.clone()).await.map(drop)
+    }
+
+    /// Sends full packets regularly. Returns when the connection has broken.
+    pub(crate) async fn keep_testing(&self) -> tonic::Status {
+        loop {
+            sleep(FULL_PACKET_INTERVAL).await;
+            if let Err(status) = self.send_full_packet().await {
+                return status;
+            }
+        }
+    }
+
     /// Waits until the connection has ended.
     pub(crate) async fn wait_for_close(&mut self) {
         // The driver does not panic, and nothing aborts it before this is dropped.
@@ -70,6 +90,15 @@ pub(crate) enum LinkError {
          ended. Start that node with an empty data directory, --join and the current join token"
     )]
     RetiredAuthority,
+    #[error(
+        "the node there belongs to another hub. After `backup restore` or `cluster recover`, keep the data of the node on \
+         which it ran, and start the other nodes with empty data directories. Otherwise correct --join"
+    )]
+    OtherHub,
+    #[error(
+        "small packets arrive, but large ones are lost: check the MTU of the network between the nodes"
+    )]
+    LargePackets,
     #[error("the node has not joined the hub yet")]
     Joining,
     #[error("the node there is not the member that is expected at this address")]
@@ -91,41 +120,55 @@ pub(crate) fn is_compatible(other: &proto::NodeVersion) -> bool {
 }
 
 /// The first message to another node.
-pub(crate) fn own_version(program: &str) -> proto::NodeVersion {
+pub(crate) fn own_version(shared: &Shared) -> proto::NodeVersion {
     proto::NodeVersion {
         protocol: PROTOCOL,
         protocol_min: PROTOCOL_MIN,
-        program: program.to_owned(),
+        program: shared.program.clone(),
+        address: shared.address.clone(),
+        padding: Bytes::new(),
     }
 }
 
-/// Connects to a member, checks that it is the expected one, and exchanges versions.
+/// Connects to a member, checks that it is the `expected` one, exchanges versions, and tests the network.
 pub(crate) async fn connect(
-    tls: &NodeTls,
-    node: NodeId,
-    member: &Member,
-    program: &str,
+    shared: &Shared,
+    address: &str,
+    expected: NodeName,
 ) -> Result<Link, LinkError> {
-    timeout(CONNECT_TIME, connect_now(tls, node, member, program))
+    let link = greet(shared, address, Some(expected)).await?;
+    match timeout(CONNECT_TIME, link.send_full_packet()).await {
+        Ok(Ok(())) => Ok(link),
+        Ok(Err(_)) | Err(_) => Err(LinkError::LargePackets),
+    }
+}
+
+/// Connects to the `expected` node of this hub or to any, exchanges versions, and tells it the address of this node.
+pub(crate) async fn greet(
+    shared: &Shared,
+    address: &str,
+    expected: Option<NodeName>,
+) -> Result<Link, LinkError> {
+    timeout(CONNECT_TIME, greet_now(shared, address, expected))
         .await
         .unwrap_or(Err(LinkError::Timeout))
 }
 
-async fn connect_now(
-    tls: &NodeTls,
-    node: NodeId,
-    member: &Member,
-    program: &str,
+async fn greet_now(
+    shared: &Shared,
+    address: &str,
+    expected: Option<NodeName>,
 ) -> Result<Link, LinkError> {
-    let stream = dial(&member.address).await?;
+    let stream = dial(address).await?;
     detect_failures_quickly(&stream)?;
     let closer = CloseOnDrop::new(&stream)?;
-    let stream = TlsConnector::from(Arc::clone(&tls.client))
+    let padding = vec![0; full_packet_bytes(&stream)].into();
+    let stream = TlsConnector::from(shared.tls().client)
         .connect(server_name(), stream)
         .await
         .map_err(explain)?;
-    let other = client_peer(stream.get_ref().1).ok_or(LinkError::OtherNode)?;
-    if (other.node, other.incarnation) != (node, member.incarnation) {
+    let name = client_peer(stream.get_ref().1).ok_or(LinkError::OtherNode)?;
+    if expected.is_some_and(|expected| expected != name) {
         return Err(LinkError::OtherNode);
     }
     let (sender, connection) = Builder::new(TokioExecutor::new())
@@ -140,17 +183,19 @@ async fn connect_now(
         .await?;
     let driver = tokio::spawn(async move {
         if let Err(error) = connection.await {
-            tracing::debug!(%error, node = node.0, "a connection to a node broke");
+            tracing::debug!(%error, node = name.node.0, "a connection to a node broke");
         }
     });
     let client = NodeServiceClient::with_origin(Requests(sender), origin())
         .max_decoding_message_size(CALL_BYTES_MAX + (1 << 10))
         .max_encoding_message_size(ENVELOPE_BYTES_MAX);
-    let mut link = Link { client, program: String::new(), driver, _closer: closer };
+    let full_hello = proto::NodeVersion { padding, ..own_version(shared) };
+    let mut link =
+        Link { client, program: String::new(), name, full_hello, driver, _closer: closer };
     let answer =
-        link.client.hello(own_version(program)).await.map_err(explain_refusal)?.into_inner();
+        link.client.hello(own_version(shared)).await.map_err(explain_refusal)?.into_inner();
     if !is_compatible(&answer) {
-        let proto::NodeVersion { protocol, protocol_min, program } = answer;
+        let proto::NodeVersion { protocol, protocol_min, program, .. } = answer;
         return Err(LinkError::Version { program, min: protocol_min, max: protocol });
     }
     link.program = answer.program;
@@ -188,7 +233,9 @@ fn explain(error: io::Error) -> LinkError {
         Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
             LinkError::Joining
         }
-        Some(rustls::Error::InvalidCertificate(CertificateError::Revoked)) => LinkError::OtherNode,
+        Some(rustls::Error::InvalidCertificate(error)) if *error == OTHER_HUB => {
+            LinkError::OtherHub
+        }
         _ => LinkError::Io(error),
     }
 }

@@ -20,6 +20,7 @@ use crate::calls::Peers;
 use crate::forward::{ForwardedConnection, ForwardingKeys};
 use crate::identity::{Identity, IdentityError, NodeName};
 use crate::join::{Grant, JoinEndpoint, JoinRequest, Refusal};
+use crate::join_list::{self, JoinList};
 use crate::lane::Peer;
 use crate::log_limit::LogLimit;
 use crate::members::Members;
@@ -84,6 +85,10 @@ pub struct PortConfig {
     pub secrets: watch::Receiver<Arc<Secrets>>,
     /// The current members. Connections follow its changes.
     pub members: watch::Receiver<Arc<Members>>,
+    /// `HOST:PORT` of this port, which the node tells the other members. May be empty.
+    pub address: String,
+    /// `HOST:PORT` of nodes that should belong to this hub.
+    pub join: Vec<String>,
     /// Version of the program, for logs and status.
     pub program: String,
 }
@@ -103,6 +108,9 @@ pub enum PortError {
 pub(crate) struct Shared {
     pub(crate) name: NodeName,
     pub(crate) program: String,
+    /// See [`PortConfig::address`].
+    pub(crate) address: String,
+    pub(crate) join_list: JoinList,
     tls: RwLock<NodeTls>,
     /// See [`ClusterPort::newer_member`].
     newer: watch::Sender<Option<NodeName>>,
@@ -166,7 +174,7 @@ impl Shared {
     fn update_peers(self: &Arc<Self>, runtime: &Handle) {
         let members = Arc::clone(&self.members.borrow());
         let mut peers = self.peers.write();
-        peers.retain(|node, peer| members.nodes.get(node) == Some(&peer.member));
+        peers.retain(|node, peer| members.nodes.get(node).is_some_and(|it| peer.follow(it)));
         for (node, member) in &members.nodes {
             if *node != self.name.node && !peers.contains_key(node) {
                 peers.insert(*node, Peer::start(self, runtime, *node, member.clone()));
@@ -193,7 +201,7 @@ impl ClusterPort {
         handler: Arc<dyn Handler>,
     ) -> Result<Self, PortError> {
         metrics::describe();
-        let PortConfig { identity, secrets, members, program } = config;
+        let PortConfig { identity, secrets, members, address: advertised, join, program } = config;
         let mut known = Arc::clone(&secrets.borrow());
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
@@ -210,6 +218,8 @@ impl ClusterPort {
             forwarding_keys: ForwardingKeys::new(&known),
             secrets: secrets.clone(),
             program,
+            address: advertised,
+            join_list: JoinList::new(&join),
             members: members.clone(),
             peers: RwLock::default(),
             handler,
@@ -223,6 +233,9 @@ impl ClusterPort {
         };
         runtime.spawn(accept(listener, Arc::new(PortHandler(Arc::clone(&shared)))));
         shared.update_peers(runtime.handle());
+        for address in join {
+            runtime.spawn(join_list::keep_visiting(Arc::clone(&shared), address));
+        }
         let following = Arc::downgrade(&shared);
         let mut changes = members;
         runtime.spawn(async move {

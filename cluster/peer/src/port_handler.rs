@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
+use rustls::CertificateError;
 use rustls::server::Acceptor;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -140,9 +141,16 @@ impl PortHandler {
     /// Logs why a connection was refused, unless it just ended.
     fn log_refusal(&self, from: SocketAddr, error: &io::Error) {
         let from = from.ip();
-        if error.kind() == io::ErrorKind::InvalidData
-            && self.0.log.is_due(format!("refused {from}"))
+        if error.kind() != io::ErrorKind::InvalidData
+            || !self.0.log.is_due(format!("refused {from}"))
         {
+            return;
+        }
+        let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+        if cause == Some(&CertificateError::Revoked.into()) {
+            // A new node connects before all others know it. If this lasts, that node logs a warning.
+            tracing::info!(%from, "refused a node that is not in the list of members");
+        } else {
             tracing::warn!(%from, %error, "refused a connection to the cluster port");
         }
     }

@@ -113,7 +113,7 @@ impl NodeService for Member {
         let node = self.name.node;
         if is_compatible {
             if let Some(peer) = self.shared.peers.read().get(&node) {
-                peer.returned.notify_waiters();
+                peer.on_hello(node, &other.address);
             }
         } else if self.shared.log.is_due(format!("version {}", node.0)) {
             tracing::error!(
@@ -123,7 +123,10 @@ impl NodeService for Member {
                 "refused a node with an incompatible version"
             );
         }
-        Ok(Response::new(own_version(&self.shared.program)))
+        Ok(Response::new(proto::NodeVersion {
+            padding: other.padding,
+            ..own_version(&self.shared)
+        }))
     }
 
     async fn deliver(

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use tokio::net::TcpStream;
 
-use crate::limits::{FORWARD_UNSENT_BYTES, PING_TIME, UNACKNOWLEDGED_MAX};
+use crate::limits::{FORWARD_UNSENT_BYTES, FULL_PACKET_BYTES_MAX, PING_TIME, UNACKNOWLEDGED_MAX};
 
 /// Makes the system notice within about a second when packets to the peer are dropped.
 pub(crate) fn detect_failures_quickly(stream: &TcpStream) -> io::Result<()> {
@@ -44,6 +44,25 @@ fn set(
         libc::setsockopt(stream.as_raw_fd(), level, option, (&raw const value).cast(), size)
     };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Bytes that fill the largest packet of a connection.
+pub(crate) fn full_packet_bytes(stream: &TcpStream) -> usize {
+    let mut bytes: libc::c_int = 0;
+    let mut size = size_of_val(&bytes) as libc::socklen_t;
+    // SAFETY: the call writes one int and its size.
+    unsafe {
+        let value = (&raw mut bytes).cast();
+        libc::getsockopt(
+            stream.as_raw_fd(),
+            libc::IPPROTO_TCP,
+            libc::TCP_MAXSEG,
+            value,
+            &raw mut size,
+        )
+    };
+    let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes > 0);
+    bytes.map_or(FULL_PACKET_BYTES_MAX, |bytes| bytes.min(FULL_PACKET_BYTES_MAX))
 }
 
 /// Limits the unsent data that the system keeps for a connection of a client, as the leader does for its own.

@@ -61,10 +61,12 @@ impl Peers {
     pub async fn open_stream(&self, node: NodeId, label: u32) -> io::Result<Box<dyn Stream>> {
         let member = self.0.members.borrow().nodes.get(&node).cloned();
         let member = member.ok_or_else(|| io::Error::other("the node is not a member"))?;
+        let told = self.0.peers.read().get(&node).map(|peer| peer.route.address.read().clone());
+        let address = told.unwrap_or_else(|| member.address.clone());
         let mut config = ClientConfig::clone(&self.0.tls().client);
         config.alpn_protocols = vec![STREAM_PROTOCOL.to_vec()];
         let connect = async {
-            let socket = dial(&member.address).await?;
+            let socket = dial(&address).await?;
             detect_failures(&socket)?;
             TlsConnector::from(Arc::new(config)).connect(server_name(), socket).await
         };

@@ -27,6 +27,8 @@ pub(crate) const NODE_PROTOCOL: &[u8] = b"ironhub-node";
 pub(crate) const STREAM_PROTOCOL: &[u8] = b"ironhub-stream";
 /// TLS application protocol of nodes without a hub.
 pub(crate) const JOIN_PROTOCOL: &[u8] = b"ironhub-join";
+/// The error for a certificate that names another hub.
+pub(crate) const OTHER_HUB: CertificateError = CertificateError::ApplicationVerificationFailure;
 /// Proofs of the join token depend on keys that only TLS 1.3 binds to the whole handshake.
 const VERSIONS: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
 
@@ -211,6 +213,10 @@ impl NodeVerifier {
         now: UnixTime,
         usage: KeyUsage,
     ) -> Result<NodeName, Error> {
+        // First, because another hub usually has another authority, too, and that error has another remedy.
+        if name_of(certificate).is_ok_and(|name| name.hub != self.hub) {
+            return Err(OTHER_HUB.into());
+        }
         // The authority signs node certificates itself.
         if !intermediates.is_empty() {
             return Err(CertificateError::UnknownIssuer.into());
@@ -226,11 +232,7 @@ impl NodeVerifier {
                 webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
                 _ => CertificateError::InvalidPurpose,
             })?;
-        let name = name_of(certificate).map_err(|_| CertificateError::InvalidPurpose)?;
-        if name.hub != self.hub {
-            return Err(CertificateError::Revoked.into());
-        }
-        Ok(name)
+        Ok(name_of(certificate).map_err(|_| CertificateError::InvalidPurpose)?)
     }
 }
 

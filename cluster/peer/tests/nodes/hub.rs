@@ -103,6 +103,17 @@ impl TestHub {
     }
 
     pub fn start_on(&self, listener: TcpListener, identity: Identity) -> TestNode {
+        self.start_with(listener, identity, String::new(), Vec::new())
+    }
+
+    /// Starts a node that tells the others its `address`, and has a join list.
+    pub fn start_with(
+        &self,
+        listener: TcpListener,
+        identity: Identity,
+        address: String,
+        join: Vec<String>,
+    ) -> TestNode {
         let (forwarded, connections) = mpsc::unbounded_channel();
         let handler = Arc::new(TestHandler {
             hub: self.clone(),
@@ -116,6 +127,8 @@ impl TestHub {
             identity,
             secrets: self.secrets.subscribe(),
             members: self.members.subscribe(),
+            address,
+            join,
             program: "0.0.1".into(),
         };
         let port = ClusterPort::start(listener, config, Arc::clone(&handler) as _).unwrap();

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic, also in its helper functions")]
 
+mod addresses;
 mod authentication;
 mod calls;
 mod exchange;

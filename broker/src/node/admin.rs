@@ -1,0 +1,78 @@
+//! Decides whether the node is ready, for the admin listener.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::cluster::Cluster;
+use super::status;
+
+/// Time after the end of its lease for which a node stays ready, so that an election does not take all nodes out of service.
+const ELECTION_TIME: Duration = Duration::from_secs(1);
+/// The same while the node hears other leaders. If its link to the system leader is cut, that leader moves within this time.
+const REPAIR_TIME: Duration = Duration::from_secs(4);
+
+/// The answers of the admin listener, which works before the node belongs to a hub.
+#[derive(Default)]
+pub(super) struct Admin {
+    pub(super) cluster: OnceLock<Arc<Cluster>>,
+    has_caught_up: AtomicBool,
+    was_served: AtomicBool,
+    /// Set by [`announce`](super::tasks::announce).
+    pub(super) may_be_ready: Arc<AtomicBool>,
+}
+
+impl Admin {
+    /// The reasons for which the node is not ready.
+    pub(super) fn not_ready(&self) -> Vec<String> {
+        let Some(cluster) = self.cluster.get() else {
+            return vec!["the node has not joined its hub yet".into()];
+        };
+        let mut partitions = cluster.statuses();
+        let known = cluster.status.load();
+        // Nobody can wait for a partition that has lost its majority.
+        partitions.retain(|(group, _)| !status::is_lost(&known, *group));
+        // Once is enough: a single replica that lags or moves must not take the node out of service.
+        if !self.has_caught_up.load(Ordering::Relaxed)
+            && partitions.iter().all(|(_, status)| status::has_caught_up(status))
+        {
+            self.has_caught_up.store(true, Ordering::Relaxed);
+        }
+        let is_here = cluster.is_spread() || cluster.leader() == Some(cluster.node);
+        let is_served = if is_here {
+            cluster.figures.ready.load(Ordering::Relaxed)
+        } else {
+            status::has_hub(&known)
+        };
+        if is_served {
+            self.was_served.store(true, Ordering::Relaxed);
+        }
+        let knows_leader = partitions.iter().any(|(_, it)| it.leadership.leader.is_some());
+        let patience = if knows_leader { REPAIR_TIME } else { ELECTION_TIME };
+        let mut reasons = status::not_ready(
+            &partitions,
+            self.has_caught_up.load(Ordering::Relaxed),
+            self.may_be_ready.load(Ordering::Relaxed)
+                && (is_served || !is_here && self.was_served.load(Ordering::Relaxed)),
+            cluster.is_stopping.load(Ordering::Relaxed),
+            cluster.is_spread() && is_served && cluster.condition.lease.overdue() < patience,
+        );
+        reasons.extend(cluster.peers.get().and_then(|peers| peers.find_hub_conflict()));
+        reasons
+    }
+
+    /// Whether the node knows other nodes of its hub.
+    pub(super) fn has_peers(&self) -> bool {
+        self.cluster.get().is_some_and(|cluster| cluster.node_file.lock().has_others())
+    }
+
+    /// The state of the cluster.
+    pub(super) fn status(&self) -> Value {
+        match self.cluster.get() {
+            Some(cluster) => cluster.current_status(),
+            None => json!({ "nodes": [], "partitions": [] }),
+        }
+    }
+}
