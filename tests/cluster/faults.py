@@ -152,6 +152,32 @@ def loss(cluster, machine, random):
     return f"node {machine.number} loses {share:.0%} of its packets"
 
 
+@fault("mtu", "large packets are lost between a node and the others, in one direction or in both",
+       0.2, 13, outage=CONTACT, recovery=until_replaced, weight=2)
+def mtu(cluster, machine, random):
+    directions = random.choice([["from"], ["to"], ["from", "to"]])
+    for other in cluster.others(machine):
+        if "from" in directions:
+            cluster.network.lose_large_packets(machine.number, other.number)
+        if "to" in directions:
+            cluster.network.lose_large_packets(other.number, machine.number)
+    witness = cluster.others(machine)[0]
+    link = f"the link from node {witness.number} to node {machine.number} loses large packets"
+    until(lambda: link in cluster.command("cluster", "status", machine=witness, check=False).stderr, f"the status says: {link}")
+    return f"large packets {' and '.join(directions)} node {machine.number} are lost"
+
+
+@fault("new-addresses", "one, two or all nodes start with other addresses", 0, 0, outage=HUB, weight=2)
+def new_addresses(cluster, machine, random):
+    machines = [machine, *random.sample(cluster.others(machine), random.randint(0, 2))]
+    for one in machines:
+        one.kill()
+        former, first = one.advertised, one.address
+        for node in cluster.machines:
+            node.replace_address(former, cluster.network.spares[one.number] if former == first else first)
+    return f"nodes {[one.number for one in machines]} start with the addresses {', '.join(one.advertised for one in machines)}"
+
+
 @fault("power-cut", "kill -9 of a node, and loss of all data that was not synced",
        0.2, 5, outage=NODE, recovery=until_replaced, weight=2)
 def power_cut(cluster, machine, random):

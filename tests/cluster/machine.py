@@ -1,5 +1,6 @@
 """A node with a network, a disk and a clock of its own."""
 
+import contextlib
 import shutil
 import signal
 
@@ -18,6 +19,8 @@ class Machine(Node):
         self.clock = Clock(directory / f"clock{number}")
         self.prefix = network.prefix(number)
         self.paused = False
+        # The address for the other nodes. Clients keep the first one.
+        self.advertised = network.addresses[number]
         super().__init__(
             number, network.addresses, self.disk.place / "data", directory / f"node{number}.log", *flags, token=token,
             env={**self.clock.environment, "IRONHUB_OUTBOUND_ALLOW": "10.0.0.0/8"})
@@ -52,6 +55,24 @@ class Machine(Node):
         for name in names:
             path = self.data / name
             shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+    def replace_address(self, former, address):
+        """Replaces the address of a node in the options for other nodes. This takes effect at the next start."""
+        flags = list(self.flags)
+        join, advertise = flags.index("--join") + 1, flags.index("--advertise") + 1
+        flags[join] = flags[join].replace(f"{former}:", f"{address}:")
+        if self.advertised == former:
+            self.advertised = flags[advertise] = address
+            flags[flags.index(f"--cluster-listen={former}:7400")] = f"--cluster-listen={address}:7400"
+        self.flags = tuple(flags)
+
+    def measure_log(self):
+        """Returns the bytes of the write-ahead log on the disk."""
+        total = 0
+        for file in (self.data / "log").glob("*.log"):
+            with contextlib.suppress(FileNotFoundError):
+                total += file.stat().st_size
+        return total
 
     def count_rebuilds(self):
         """Returns how often the node has restarted by itself to rebuild damaged state."""

@@ -16,7 +16,7 @@ def run(*command):
 
 
 class Network:
-    """Routes packets between the namespaces of the nodes. Node N has the address 10.0.0.N."""
+    """Routes packets between the namespaces of the nodes. Node N has the address 10.0.0.N, and 10.0.1.N as a spare one."""
 
     def __init__(self, count):
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
@@ -25,6 +25,7 @@ class Network:
         for command in ("-N FAULTS", "-A FORWARD -j FAULTS", "-A INPUT -j FAULTS", "-A OUTPUT -j FAULTS"):
             run("iptables", "-w", *command.split())
         self.addresses = {number: f"10.0.0.{number}" for number in range(1, count + 1)}
+        self.spares = {number: f"10.0.1.{number}" for number in self.addresses}
         self.holders = {number: self.connect(number, address) for number, address in self.addresses.items()}
         self.flapping = None
 
@@ -37,9 +38,11 @@ class Network:
         run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", holder.pid)
         run("ip", "link", "set", link, "up")
         run("ip", "route", "add", f"{address}/32", "dev", link, "src", CLIENTS)
+        run("ip", "route", "add", f"{self.spares[number]}/32", "dev", link, "src", CLIENTS)
         inside = ("nsenter", f"--net=/proc/{holder.pid}/ns/net", "ip")
         run(*inside, "link", "set", "lo", "up")
         run(*inside, "address", "add", f"{address}/32", "dev", "eth0")
+        run(*inside, "address", "add", f"{self.spares[number]}/32", "dev", "eth0")
         run(*inside, "link", "set", "eth0", "up")
         run(*inside, "route", "add", f"{CLIENTS}/32", "dev", "eth0")
         run(*inside, "route", "add", "default", "via", CLIENTS, "src", address)
@@ -54,9 +57,17 @@ class Network:
         rule = subprocess.check_output(["iptables", "-w", "-nvxL", "FORWARD", "1"], text=True)
         return int(rule.split()[1])
 
-    def cut(self, source, target):
-        """Drops all packets from `source` to `target`: a node's number, or None for the clients."""
-        self.drop("-s", self.addresses.get(source, CLIENTS), "-d", self.addresses.get(target, CLIENTS))
+    def match(self, number):
+        """Returns the pattern of iptables for both addresses of a node, or with None for that of the clients."""
+        return CLIENTS if number is None else f"{self.addresses[number]}/255.255.254.255"
+
+    def cut(self, source, target, *conditions):
+        """Drops the packets from `source` to `target`: a node's number, or None for the clients."""
+        self.drop("-s", self.match(source), "-d", self.match(target), *conditions)
+
+    def lose_large_packets(self, source, target):
+        """Drops full packets without an ICMP message, as an overlay network with a wrong MTU does."""
+        self.cut(source, target, "-m", "length", "--length", "1451:65535")
 
     def drop(self, *conditions):
         run("iptables", "-w", "-A", "FAULTS", *conditions, "-j", "DROP")
@@ -64,7 +75,7 @@ class Network:
     def reset(self, first, second):
         """Answers each TCP packet between two nodes with a reset, as a firewall does that has forgotten the connections."""
         for source, target in ((first, second), (second, first)):
-            run("iptables", "-w", "-A", "FAULTS", "-s", self.addresses[source], "-d", self.addresses[target], "-p", "tcp",
+            run("iptables", "-w", "-A", "FAULTS", "-s", self.match(source), "-d", self.match(target), "-p", "tcp",
                 "-j", "REJECT", "--reject-with", "tcp-reset")
 
     def isolate(self, number, clients=False):
@@ -76,12 +87,12 @@ class Network:
 
     def black_hole(self, number):
         """Drops all packets from and to a node, with one rule each so that the moment is the same for all."""
-        self.drop("-s", self.addresses[number])
-        self.drop("-d", self.addresses[number])
+        self.drop("-s", self.match(number))
+        self.drop("-d", self.match(number))
 
     def lose(self, number, share):
         """Drops this share of the packets that a node sends."""
-        self.drop("-s", self.addresses[number], "-m", "statistic", "--mode", "random", "--probability", share)
+        self.drop("-s", self.match(number), "-m", "statistic", "--mode", "random", "--probability", share)
 
     def flap(self, number, down=0.7, up=0.7):
         """Isolates a node again and again, until `heal`."""

@@ -18,13 +18,15 @@ from waiting import until
 
 # The share of the faults that last long, for example until a node without a majority closes its clients.
 LONG_SHARE = 0.06
+# So short that the nodes cut their logs between restarts, and that a node that was away may need snapshots.
+LOG_BYTES = 8 << 20
 
 
 class Campaign:
     """Its state is in `directory`, so that it can continue. With `balanced`, each fault waits for balanced leaders."""
 
     def __init__(self, directory, seed=None, scale=1.0, partitions=8, largest_file=0, balanced=False):
-        self.cluster = Cluster(directory, "--hub-partitions", str(partitions))
+        self.cluster = Cluster(directory, "--hub-partitions", str(partitions), "--limits-log-bytes", str(LOG_BYTES))
         self.file = self.cluster.directory / "campaign.json"
         self.state = json.loads(self.file.read_text()) if self.file.exists() else {"runs": 0, "faults": []}
         self.state["runs"] += 1
@@ -121,6 +123,7 @@ class Campaign:
                 until(lambda: self.cluster.verify(check=False).returncode == 0, "all replicas are equal", 300)
                 self.cluster.until_whole("the comparison of all replicas")
             self.clients.until_served(description)
+            self.check_logs(description)
         except AssertionError as error:
             record["problem"] = str(error)
             self.cluster.heal()
@@ -131,6 +134,13 @@ class Campaign:
             record["rebuilt"] = [one.number for one, rebuilds in damaged.items() if one.count_rebuilds() > rebuilds]
             self.state["faults"].append(record)
             self.save()
+
+    def check_logs(self, after):
+        """The limit is exceeded by the writes since the last flush, and because the log is deleted in whole segments."""
+        def measure():
+            return [machine.measure_log() for machine in self.cluster.machines]
+
+        until(lambda: max(measure()) <= LOG_BYTES * 3 // 2, lambda: f"short logs instead of {measure()} bytes after: {after}", 90)
 
     def has_flipped_bit(self, machine):
         """Returns whether a bit was flipped on this node since its last rebuild. A compaction may reach the bit minutes later,

@@ -198,6 +198,16 @@ def test_node_with_a_bad_disk_hands_over_its_leaders(cluster, device, fail):
     until_taken_over(cluster, device, former, 20)
 
 
+def test_node_starts_and_votes_on_a_full_disk(cluster):
+    full = cluster.follower()
+    full.kill()
+    full.disk.fill(0)
+    full.start()
+    former = cluster.others(full)[0]
+    former.kill()
+    until(lambda: cluster.is_replaced(former), lambda: f"two nodes elect leaders\n{cluster.tail()}")
+
+
 def test_nothing_expires_early_when_a_clock_jumps(cluster, device):
     # The leader of the device's partition decides when its event and its command expire.
     former = find_leader(cluster, device)
@@ -278,12 +288,17 @@ def test_operator_continues_with_the_last_disk(cluster, device):
     # The survivor may lack the last write. The comparison waits until all replicas have applied it.
     cluster.verify()
     survivor.kill()
-    for machine in lost:
-        machine.lose_disk()
     assert recover(survivor)["recovered"] is False
     outcome = recover(survivor, "--yes")
     assert outcome["recovered"] and outcome["lost_nodes"] == [machine.number for machine in lost]
-    survivor.start()
+    # The other nodes still run the old hub, and have the majority of the join list.
+    survivor.start(wait=False)
+    until(lambda: "belongs to another hub" in survivor.admin("/health/ready")[1], "the survivor notices the old hub")
+    until(lambda: all(machine.ready() for machine in lost), "the old hub stays ready")
+    assert not survivor.ready()
+    for machine in lost:
+        machine.lose_disk()
+    until(survivor.ready, "the survivor is ready without the old hub")
     until(lambda: send(device, b"alone", survivor.address) == 204, "the survivor serves clients")
     for machine in lost:
         machine.start(wait=False)
