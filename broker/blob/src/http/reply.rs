@@ -1,13 +1,13 @@
 //! Converts results and errors to the HTTP responses that storage clients expect.
 //!
-//! An error has its code in the header `x-ms-error-code` and in an XML body, which the listener removes for HEAD:
+//! An error has its code in the header `x-ms-error-code` and, unless the request was HEAD, in an XML body:
 //! `<Error><Code>BlobNotFound</Code><Message>…</Message></Error>`.
 
 use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::{BodyExt, Full};
 use hyper::header::{CONTENT_RANGE, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
-use hyper::{Response, StatusCode};
+use hyper::{Method, Response, StatusCode};
 use ironhub_client::storage_key::VERSION;
 use ironhub_domain::blob::lease::LeaseError;
 use ironhub_domain::time::UnixMs;
@@ -136,6 +136,7 @@ pub(super) fn status_and_code(error: &BlobError) -> (StatusCode, &'static str) {
 
 /// The parts of a request that its response depends on.
 pub(super) struct Responder {
+    is_head: bool,
     version: HeaderValue,
     client_request_id: Option<HeaderValue>,
 }
@@ -146,6 +147,7 @@ impl Responder {
             head.headers.get(&MS_VERSION).filter(|version| version.len() <= VERSION.len());
         let id = head.headers.get(&CLIENT_REQUEST_ID);
         Self {
+            is_head: head.method == Method::HEAD,
             version: version.cloned().unwrap_or(HeaderValue::from_static(VERSION)),
             client_request_id: id.filter(|id| id.len() <= CLIENT_REQUEST_ID_BYTES_MAX).cloned(),
         }
@@ -172,7 +174,8 @@ impl Responder {
             BlobError::Io(_) | BlobError::Remote(_) => "the storage failed".to_owned(),
             _ => escape(&error.to_string()),
         };
-        let mut reply = if status == StatusCode::NOT_MODIFIED {
+        // As in Azure, an error for HEAD has no `Content-Type`: the .NET client would parse the missing content as XML.
+        let mut reply = if self.is_head || status == StatusCode::NOT_MODIFIED {
             empty(status)
         } else {
             let xml = format!(
