@@ -17,10 +17,6 @@ use super::device::address::{ResourceTarget, identities_of};
 use super::requests::{Request, Response};
 use crate::client::sas::{KeyForm, token};
 
-/// Types of SAS tokens. All .NET clients of IoT hubs use the second one.
-const SAS_TOKEN_TYPES: [&str; 2] =
-    ["servicebus.windows.net:sastoken", "azure-devices.net:sastoken"];
-
 /// Validity of a login with the key of a policy, in milliseconds. Longer than any connection lasts.
 const KEY_LOGIN_MS: u64 = 10 * 365 * 24 * 3600 * 1000;
 
@@ -68,17 +64,7 @@ pub(super) fn put_token(
         Ok(Value::String(text)) => text.as_str().to_owned(),
         Ok(_) | Err(_) => return Err(Response::bad_request("body must be a string")),
     };
-    match request.text("type") {
-        Some(kind) if SAS_TOKEN_TYPES.iter().any(|known| kind.eq_ignore_ascii_case(known)) => {}
-        other => {
-            let kind = other.unwrap_or("nothing");
-            let text = format!(
-                "token type {kind:?} is not supported; use one of: {}",
-                SAS_TOKEN_TYPES.join(", ")
-            );
-            return Err(Response::error(401, None, &text));
-        }
-    }
+    // The text decides whether this is a SAS token. Clients have many names for its `type`, even `jwt`.
     let (parsed, principal) = verify(&token, context, now).map_err(refuse_token)?;
     let host = context.options.router.hub_host();
     let target = identities_of(&audience, host);

@@ -48,7 +48,8 @@ fn accepts_all_names_of_the_token_type() {
             ("servicebus.windows.net:sastoken", 200),
             ("azure-devices.net:sastoken", 200),
             ("Azure-Devices.net:SasToken", 200),
-            ("jwt", 401),
+            // Python's `azure-eventhub` 5.11.0 gives its SAS tokens this type.
+            ("jwt", 200),
         ] {
             let keys = &[("operation", "put-token"), ("type", kind), ("name", HOST)];
             let body = Value::String(token.as_str().into());

@@ -92,11 +92,14 @@ impl<'a> Decoder<'a> {
         Ok(result)
     }
 
-    /// Reads a descriptor. Like all descriptors of the specification, it must be a ulong or a symbol, so that it is
-    /// cheap to copy.
+    /// Reads the descriptor of a value, which must be cheap to copy. The specification uses a ulong or a symbol, and
+    /// reserves other types (OASIS AMQP 1.0 1.2). Python's `azure-eventhub` 5.11.0 sends a binary one.
     fn descriptor_value(&mut self) -> Result<Value, DecodeError> {
         match self.value()? {
-            descriptor @ (Value::Ulong(_) | Value::Symbol(_)) => Ok(descriptor),
+            descriptor @ (Value::Ulong(_)
+            | Value::Symbol(_)
+            | Value::Binary(_)
+            | Value::String(_)) => Ok(descriptor),
             _ => Err(DecodeError::UnknownDescriptor),
         }
     }

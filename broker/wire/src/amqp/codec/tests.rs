@@ -188,3 +188,11 @@ fn rejects_arrays_of_mixed_types() {
     assert_eq!(Array::new(vec![described(described(Value::Null))]), None);
     assert!(Array::new(vec![described(Value::Null)]).is_some());
 }
+
+#[test]
+fn descriptors_can_be_binary() {
+    let descriptor = Value::Binary(Bytes::from_static(b"t"));
+    let described = Described { descriptor, value: Value::Int(7) };
+    let bytes = Bytes::from_static(&[0x00, 0xa0, 1, b't', 0x54, 7]);
+    assert_eq!(Decoder::new(&bytes).value(), Ok(Value::Described(Box::new(described))));
+}

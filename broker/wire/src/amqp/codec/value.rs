@@ -179,7 +179,7 @@ fn same_type(a: &Value, b: &Value) -> bool {
 /// A described value (OASIS AMQP 1.0 1.2).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
-    /// A ulong or a symbol.
+    /// A ulong or a symbol; from some clients a binary value or a string.
     pub descriptor: Value,
     pub value: Value,
 }
