@@ -137,6 +137,7 @@ const PERMITTED: &[(&str, &str)] = &[
     (
         "iothubowner device key",
         "POST /devices/{}/files
+         GET /devices/{}/files/{}
          POST /devices/{}/files/notifications
          POST /devices/{}/files/notifications/{}
          GET /devices/{}/messages/deviceBound

@@ -39,6 +39,15 @@ def test_upload_survives_a_crash(new_hub):
                                        "statusDescription": ""})
 
 
+def test_upload_starts_with_the_deprecated_get(new_hub):
+    hub = new_hub().start()
+    device = hub.device("of-2016")
+    answer = hub.registry.request("GET", f"/devices/{device.id}/files/logs/day%201.txt", authorization=device.token())
+    assert (answer.status, answer.json["blobName"]) == (200, f"{device.id}/logs/day 1.txt"), answer
+    BlobClient.from_blob_url(url(answer.json), connection_verify=hub.ca).upload_blob(CONTENT)
+    request(device, "/notifications", {"correlationId": answer.json["correlationId"], "isSuccess": True})
+
+
 @contextlib.contextmanager
 def storage(log_path, program):
     """Starts a storage server on a free local port, which is appended to the program's arguments. Returns its URL."""

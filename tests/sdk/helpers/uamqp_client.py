@@ -87,7 +87,7 @@ class CDevice:
     def read_twin(self):
         for message in self.twin_in.receive_message_batch(timeout=50):
             annotations = {plain(key): plain(value) for key, value in message.annotations.items()}
-            body = b"".join(message.get_data())
+            body = b"".join(message.get_data() or [])
             # Notifications have no correlation id, and sometimes no properties.
             correlation = message.properties and message.properties.correlation_id
             if correlation is None:

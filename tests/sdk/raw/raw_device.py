@@ -118,7 +118,8 @@ class Twin:
             assert reply.correlation_id == correlation_id and type(reply.correlation_id) is type(correlation_id), reply
             status, version = reply.annotations["status"], reply.annotations.get("version")
             assert type(status) is Int and (version is None or type(version) is Long), reply.annotations
-            return int(status), version, reply.body
+            assert reply.body != b"", "old Node SDKs crash on an empty body section"
+            return int(status), version, reply.body or b""
 
     async def get(self):
         status, _, body = await self.ask(operation="GET")

@@ -121,7 +121,9 @@ fn is_encoded_twice(operation: &Operation) -> bool {
 /// Returns the encoded ids if the path matches the pattern. Ids cannot be empty.
 fn matches<'p>(pattern: &str, path: &'p str) -> Option<Vec<&'p str>> {
     let mut ids = Vec::new();
-    let mut segments = path.split('/');
+    let segments_max =
+        if pattern == files::BY_NAME { pattern.split('/').count() } else { usize::MAX };
+    let mut segments = path.splitn(segments_max, '/');
     for expected in pattern.split('/') {
         let segment = segments.next()?;
         if expected == "{}" {

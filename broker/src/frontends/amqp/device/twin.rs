@@ -65,7 +65,7 @@ pub(super) fn answer(
     body: &[u8],
 ) -> Bytes {
     let properties = Properties { correlation_id: correlation, ..Properties::default() };
-    MessageBuilder::with_capacity(256 + body.len())
+    let builder = MessageBuilder::with_capacity(256 + body.len())
         .message_annotations(|map| {
             // Must be an int and a long: one SDK does not read other types.
             map.symbol("status").value(&Value::Int(status.into()));
@@ -73,9 +73,9 @@ pub(super) fn answer(
                 map.symbol("version").long(i64::try_from(version).unwrap_or(i64::MAX));
             }
         })
-        .properties(&properties)
-        .data(body)
-        .finish()
+        .properties(&properties);
+    // Node's `azure-iot-device-amqp` 1.7.1 parses any body section as JSON, and crashes if it is empty.
+    if body.is_empty() { builder.finish() } else { builder.data(body).finish() }
 }
 
 /// Encodes an error response. The body must be JSON, because one SDK parses it without a check.
@@ -157,6 +157,7 @@ mod tests {
         let id = MessageId::Uuid([7; 16]);
         let message = Message::split(&answer(Some(id.clone()), 204, Some(8), b"")).unwrap();
         assert_eq!(message.properties().unwrap().correlation_id, Some(id));
+        assert!(matches!(message.body(), ironhub_wire::amqp::message::Body::Empty));
         let annotations = message.message_annotations().unwrap();
         assert_eq!(annotations.get("status"), Some(&Value::Int(204)));
         assert_eq!(annotations.get("version"), Some(&Value::Long(8)));

@@ -22,6 +22,9 @@ use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{Access, Call, DONE, Json, OBJECT, Operation};
 use crate::frontends::http::service::request::{json_reply, no_content};
 
+/// The deprecated path that starts an upload with GET. Its last id is the blob name, which can contain slashes.
+pub(crate) const BY_NAME: &str = "devices/{}/files/{}";
+
 /// The operations of devices on file uploads.
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["devices/{}/files"], "announce_upload", Access::Identity, |it| {
@@ -29,6 +32,10 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .doc("Start a file upload", OBJECT)
     .body(Json("Object")),
+    Operation::new("GET", &[BY_NAME], "announce_upload", Access::Identity, |it| {
+        Box::pin(async move { start(it.name(), it).await })
+    })
+    .doc("Start a file upload, as SDKs did until 2017", OBJECT),
     Operation::new(
         "POST",
         &["devices/{}/files/notifications", "devices/{}/files/notifications/{}"],
@@ -53,16 +60,21 @@ struct Completion {
     is_success: bool,
 }
 
-/// `POST /devices/{d}/files`: starts an upload. Returns its URL and correlation id.
-async fn announce(call: Call<'_>) -> Result<Reply, HttpError> {
-    let Call { sender, head, body, context, .. } = call;
-    let Identified { identity: IdentityId { device, .. }, credential, .. } = sender.identity()?;
-    let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
+/// `POST /devices/{d}/files`.
+async fn announce(mut call: Call<'_>) -> Result<Reply, HttpError> {
+    let text = body::read(call.body.as_mut(), JSON_BODY_BYTES_MAX).await?;
     let Object(Announcement { blob_name }) = json::read(&text, |text| serde_json::from_slice(text))
         .map_err(|error| {
             HttpError::Json(format!("the body must be a JSON object with blobName: {error}"))
         })?;
-    let name = BlobName::of_device(device.as_str(), &blob_name)
+    start(&blob_name, call).await
+}
+
+/// Starts an upload. Returns its URL and correlation id.
+async fn start(blob_name: &str, call: Call<'_>) -> Result<Reply, HttpError> {
+    let Call { sender, head, context, .. } = call;
+    let Identified { identity: IdentityId { device, .. }, credential, .. } = sender.identity()?;
+    let name = BlobName::of_device(device.as_str(), blob_name)
         .map_err(|error| HubError::InvalidArgument(format!("blobName: {error}")))?;
     let storage = storage(context)?;
     let now = clock::now();
