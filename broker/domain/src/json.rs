@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::error::{HubError, invalid};
+use crate::error::{HubError, invalid, refuse, truncate};
 
 /// Parses JSON. If `parse` fails, converts the text to valid JSON and tries again. Errors refer to the original
 /// text.
@@ -75,6 +75,29 @@ pub fn normalize_names(object: &mut Map<String, Value>, names: &[&str]) {
             object.insert((*name).to_owned(), value);
         }
     }
+}
+
+/// Returns a member of a value like [`member`], or null.
+pub fn get<'a>(value: &'a Value, name: &str) -> &'a Value {
+    value.as_object().and_then(|object| member(object.iter(), name)).unwrap_or(&Value::Null)
+}
+
+/// Refuses a member that [`member`] would not return for any of the `known` names, unless it is null. Otherwise a
+/// misspelled name would have the effect of a missing member. `context` names the object in the error.
+pub fn check_members(context: &str, value: &Value, known: &[&str]) -> Result<(), HubError> {
+    let members = value.as_object().into_iter().flatten();
+    for (key, found) in members.filter(|(_, found)| !found.is_null()) {
+        match known.iter().find(|name| name.eq_ignore_ascii_case(key)) {
+            Some(name) if get(value, name) == found => {}
+            Some(name) => return refuse(format!("{context}: {name} has two different values")),
+            None => {
+                let key = truncate(key, 64);
+                let known = known.join(", ");
+                return refuse(format!("{context}: unknown member {key:?}; use one of: {known}"));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Converts the payload of a direct method to valid JSON without surrounding white space. An empty payload stays empty.

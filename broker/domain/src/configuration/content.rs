@@ -12,6 +12,7 @@ use crate::configuration::target::{ConfigurationTarget, TargetSource};
 use crate::edge::{EDGE_AGENT, EDGE_HUB};
 use crate::error::{HubError, invalid, refuse, truncate};
 use crate::ids::{IdentityId, ModuleId};
+use crate::json;
 use crate::limits::{CONFIGURATION_MODULES_MAX, CONFIGURATION_PATHS_MAX};
 use crate::time::UnixMs;
 use crate::twin::{Object, check};
@@ -39,6 +40,14 @@ const KINDS: [(&str, Constructor); 3] = [
     ("modulesContent", Content::Modules),
 ];
 
+/// The members of `content`.
+pub(super) const CONTENT_KINDS: [&str; 3] = [KINDS[0].0, KINDS[1].0, KINDS[2].0];
+
+/// Whether a member is an object with members. Ignoring it would drop settings.
+pub(super) fn has_settings(member: Option<&Value>) -> bool {
+    member.and_then(Value::as_object).is_some_and(|members| !members.is_empty())
+}
+
 /// An empty content for devices.
 impl Default for Content {
     fn default() -> Self {
@@ -49,6 +58,7 @@ impl Default for Content {
 impl Content {
     /// Parses and checks the content. Only one kind may have settings; others may be null or empty.
     pub fn parse(mut object: Object) -> Result<Self, HubError> {
+        json::normalize_names(&mut object, &CONTENT_KINDS);
         let mut found = Vec::new();
         for (name, make) in KINDS {
             match object.remove(name) {
@@ -60,8 +70,8 @@ impl Content {
         if found.len() > 1 {
             found.retain(|(is_empty, _)| !is_empty);
         }
-        if found.len() > 1 {
-            let kinds = KINDS.map(|(name, _)| name).join(", ");
+        if found.len() > 1 || object.values().any(|unknown| has_settings(Some(unknown))) {
+            let kinds = CONTENT_KINDS.join(", ");
             return refuse(format!("content must contain only one of {kinds}"));
         }
         let content = found.pop().map_or_else(Self::default, |(_, content)| content);

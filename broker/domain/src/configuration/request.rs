@@ -4,16 +4,21 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::configuration::content::Content;
+use crate::configuration::content::{CONTENT_KINDS, Content, has_settings};
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::target::ConfigurationTarget;
 use crate::error::{HubError, refuse};
+use crate::json;
 use crate::limits::{
     CONFIGURATION_JSON_BYTES_MAX, CONFIGURATION_LABEL_CHARS_MAX, CONFIGURATION_LABELS_MAX,
     CONFIGURATION_METRICS_MAX, QUERY_CHARS_MAX,
 };
 use crate::twin::Object;
 use crate::twin::parse::read;
+
+/// The members that a request sets. Their names are case-insensitive.
+const MEMBERS: [&str; 7] =
+    ["id", "schemaVersion", "labels", "content", "targetCondition", "priority", "metrics"];
 
 /// A request to create or update a configuration.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,6 +43,10 @@ impl ConfigurationRequest {
     /// `metrics.results`, times, `etag`). The caller must check the syntax of conditions and queries.
     pub fn parse(id: ConfigurationId, body: &[u8]) -> Result<Self, HubError> {
         let mut body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
+        json::normalize_names(&mut body, &MEMBERS);
+        if let Some(name) = CONTENT_KINDS.iter().find(|name| has_settings(body.get(**name))) {
+            return refuse(format!("{name} must be a member of content"));
+        }
         if let Some(body_id) = read_text(&body, "id")?
             && body_id != id.as_str()
         {
@@ -135,7 +144,7 @@ pub(super) fn read_object<'a>(
     body: &'a Object,
     name: &str,
 ) -> Result<Option<&'a Object>, HubError> {
-    match body.get(name) {
+    match json::member(body.iter(), name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::Object(object)) => Ok(Some(object)),
         Some(_) => refuse(format!("{name} must be an object")),
@@ -143,7 +152,7 @@ pub(super) fn read_object<'a>(
 }
 
 fn read_text(body: &Object, name: &str) -> Result<Option<String>, HubError> {
-    match body.get(name) {
+    match json::member(body.iter(), name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
         Some(_) => refuse(format!("{name} must be a string")),

@@ -50,6 +50,7 @@ impl fmt::Debug for LinkedHub {
 /// Reads the body of a request that links a hub. Returns its connection string and its weight.
 pub fn read_link(body: &[u8]) -> Result<(String, u32), HubError> {
     let json = parse(body, super::MESSAGE_BYTES_MAX)?;
+    crate::json::check_members("the body", &json, &["connectionString", "weight", "hostName"])?;
     let root = Field::root(&json);
     let member = root.get("weight")?;
     let weight = u32::try_from(member.number()?.unwrap_or(0)).ok().filter(|it| *it <= WEIGHT_MAX);

@@ -89,10 +89,10 @@ impl RegenerateRequest {
         let body: Value = json::read(body, |body| serde_json::from_slice(body))
             .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))?;
         let policy_key =
-            body["policyKey"].as_str().and_then(PolicyKey::parse).ok_or_else(|| {
+            json::get(&body, "policyKey").as_str().and_then(PolicyKey::parse).ok_or_else(|| {
                 invalid("policyKey must be one of: primaryKey, secondaryKey, both, swap")
             })?;
-        let items = body["devices"].as_array().filter(|items| !items.is_empty());
+        let items = json::get(&body, "devices").as_array().filter(|items| !items.is_empty());
         let items =
             items.ok_or_else(|| invalid("devices must be an array with at least one element"))?;
         if items.len() > BULK_ITEMS_MAX {
@@ -134,9 +134,11 @@ impl RegenerateRequest {
 /// Reads the identity in an item. Fails if an earlier item has the same one, because the response could not tell which
 /// of the two new keys is valid.
 fn read_unique(item: &Value, seen: &mut HashSet<IdentityId>) -> Result<IdentityId, HubError> {
-    let device = item["id"].as_str().ok_or_else(|| HubError::Malformed("id is required".into()))?;
+    let device = json::get(item, "id")
+        .as_str()
+        .ok_or_else(|| HubError::Malformed("id is required".into()))?;
     let device = DeviceId::new(device)?;
-    let module = item["moduleId"].as_str().filter(|module| !module.is_empty());
+    let module = json::get(item, "moduleId").as_str().filter(|module| !module.is_empty());
     let identity = IdentityId { device, module: module.map(ModuleId::new).transpose()? };
     if !seen.insert(identity.clone()) {
         return Err(HubError::DefinedTwice(identity.to_string()));
@@ -146,8 +148,11 @@ fn read_unique(item: &Value, seen: &mut HashSet<IdentityId>) -> Result<IdentityI
 
 fn fault(item: &Value, error: HubError) -> ItemFault {
     ItemFault {
-        device: item["id"].as_str().unwrap_or_default().to_owned(),
-        module: item["moduleId"].as_str().filter(|module| !module.is_empty()).map(str::to_owned),
+        device: json::get(item, "id").as_str().unwrap_or_default().to_owned(),
+        module: json::get(item, "moduleId")
+            .as_str()
+            .filter(|module| !module.is_empty())
+            .map(str::to_owned),
         mode: None,
         error,
     }

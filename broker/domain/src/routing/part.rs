@@ -7,6 +7,7 @@ use super::json::read::{
 };
 use super::route::Routing;
 use crate::error::{HubError, refuse};
+use crate::json;
 
 const FALLBACK: &str = "$fallback";
 
@@ -122,6 +123,7 @@ fn set_name(value: &mut Value, member: &str, name: &str) -> Result<(), HubError>
     let Value::Object(members) = value else {
         return refuse(format!("the body of {name:?} must be an object"));
     };
+    json::normalize_names(members, &[member]);
     match members.get(member) {
         None | Some(Value::Null) => {
             members.insert(member.to_owned(), name.into());

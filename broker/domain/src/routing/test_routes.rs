@@ -43,6 +43,7 @@ impl TestAllRoutes {
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = parse_body(body)?;
         let fields = Fields::of("request", &body)?;
+        fields.allow_only(&["routingSource", "message", "twin"])?;
         let source = match fields.text("routingSource")? {
             None => MessageSource::Telemetry,
             Some(name) => match MessageSource::of_route(name) {
@@ -91,6 +92,7 @@ impl TestRoute {
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = parse_body(body)?;
         let fields = Fields::of("request", &body)?;
+        fields.allow_only(&["route", "routingSource", "message", "twin"])?;
         let Some(route) = fields.value("route") else {
             return fields.invalid("route", "is required");
         };
@@ -121,6 +123,7 @@ impl TestRoute {
 }
 
 fn read_message(fields: &Fields<'_>) -> Result<D2cMessage, HubError> {
+    fields.allow_only(&["body", "appProperties", "systemProperties"])?;
     let body = fields.text("body")?.unwrap_or_default();
     let mut message = D2cMessage { body: body.to_owned().into(), ..D2cMessage::default() };
     for (name, value) in fields.members("systemProperties")?.into_iter().flatten() {

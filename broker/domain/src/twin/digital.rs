@@ -109,7 +109,8 @@ pub fn patch(body: &[u8], twin: &Twin) -> Result<TwinUpdate, HubError> {
     }
     let mut desired = twin.desired.values.clone();
     for step in &steps {
-        let path = step["path"].as_str().ok_or_else(|| invalid("operation without path"))?;
+        let path =
+            json::get(step, "path").as_str().ok_or_else(|| invalid("operation without path"))?;
         let mut names = parse_pointer(path)?;
         let last = names.pop().ok_or_else(|| invalid("the root cannot be patched"))?;
         let mut parent = &mut desired;

@@ -29,6 +29,12 @@ impl TwinUpdate {
     fn parse(body: &[u8], change: fn(Object) -> SectionChange) -> Result<Self, HubError> {
         let mut twin = read(body, TWIN_JSON_BYTES_MAX)?;
         normalize_section_names(&mut twin);
+        // Clients send whole twins back, so unknown members are normal. These ones are misplaced properties.
+        if json::member(twin.iter(), "desired").is_some_and(|desired| !desired.is_null()) {
+            return refuse("desired must be a member of properties");
+        }
+        let properties = twin.get("properties").unwrap_or(&Value::Null);
+        json::check_members("properties", properties, &["desired", "reported"])?;
         let desired = twin.get("properties").and_then(|properties| properties.get("desired"));
         let [no_tags, no_desired] = [twin.get("tags"), desired].map(|s| s == Some(&Value::Null));
         let mut update = Self::take(&mut twin, change)?;

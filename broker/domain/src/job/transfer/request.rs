@@ -165,7 +165,7 @@ fn read_blob(body: &Value, name: &str, default: &str) -> Result<String, HubError
 
 /// An empty string means absent.
 fn read_text(body: &Value, name: &str) -> Result<Option<String>, HubError> {
-    match &body[name] {
+    match json::get(body, name) {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
         Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
@@ -175,7 +175,7 @@ fn read_text(body: &Value, name: &str) -> Result<Option<String>, HubError> {
 }
 
 fn read_flag(body: &Value, name: &str) -> Result<bool, HubError> {
-    match &body[name] {
+    match json::get(body, name) {
         Value::Null => Ok(false),
         Value::Bool(flag) => Ok(*flag),
         Value::String(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {

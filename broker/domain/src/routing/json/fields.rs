@@ -1,14 +1,15 @@
-//! Reads the members of a JSON object. Errors contain the names of the object and the member.
+//! Reads the members of a JSON object. Names are case-insensitive. Errors contain the names of the object and the member.
 
 use serde_json::Value;
 
 use crate::error::{HubError, refuse};
+use crate::json;
 use crate::twin::Object;
 
 /// A JSON object with its name for errors.
 pub(in crate::routing) struct Fields<'a> {
     context: String,
-    members: &'a Object,
+    object: &'a Value,
 }
 
 impl<'a> Fields<'a> {
@@ -18,7 +19,7 @@ impl<'a> Fields<'a> {
     ) -> Result<Self, HubError> {
         let context = context.into();
         match value {
-            Value::Object(members) => Ok(Self { context, members }),
+            Value::Object(_) => Ok(Self { context, object: value }),
             _ => refuse(format!("{context} must be an object")),
         }
     }
@@ -27,13 +28,18 @@ impl<'a> Fields<'a> {
         refuse(format!("{}: {name} {why}", self.context))
     }
 
+    /// Refuses all members except these.
+    pub(in crate::routing) fn allow_only(&self, names: &[&str]) -> Result<(), HubError> {
+        json::check_members(&self.context, self.object, names)
+    }
+
     /// The same object with another name.
     pub(super) fn with_context(&self, context: String) -> Self {
-        Self { context, members: self.members }
+        Self { context, object: self.object }
     }
 
     pub(in crate::routing) fn value(&self, name: &str) -> Option<&'a Value> {
-        self.members.get(name).filter(|value| !value.is_null())
+        Some(json::get(self.object, name)).filter(|value| !value.is_null())
     }
 
     pub(in crate::routing) fn text(&self, name: &str) -> Result<Option<&'a str>, HubError> {

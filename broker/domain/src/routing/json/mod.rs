@@ -14,8 +14,8 @@
 //!  "enrichments": [{"key", "value", "endpointNames": []}]}
 //! ```
 //!
-//! Unknown members are ignored, and null means absent. `endpoints` may also be one array. Then each endpoint has the
-//! name of its list, without the s, as `type`.
+//! Names are case-insensitive, unknown members are refused, and null means absent. `endpoints` may also be one array.
+//! Then each endpoint has the name of its list, without the s, as `type`.
 
 pub(super) mod fields;
 pub(super) mod read;

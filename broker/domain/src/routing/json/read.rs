@@ -24,6 +24,15 @@ const PAUSE_SECONDS_MAX: u64 = 180;
 const BATCH_SECONDS: u64 = 300;
 const BATCH_BYTES: u64 = 10 * 1024 * 1024;
 
+/// Members that all endpoints may have. `ironhub endpoint show` adds `health`. The last three are in documents from Azure,
+/// where they only describe the resource.
+const ENDPOINT_MEMBERS: &[&str] =
+    &["name", "type", "health", "id", "subscriptionId", "resourceGroup"];
+
+/// Lists of endpoints that documents from Azure have. They must be empty.
+const UNSUPPORTED_LISTS: [&str; 4] =
+    ["serviceBusQueues", "serviceBusTopics", "cosmosDBSqlContainers", "cosmosDBSqlCollections"];
+
 /// The types of endpoints: the name of the list, the `type` in a list with all types, and the parser.
 pub(in crate::routing) const ENDPOINT_KINDS: [(&str, &str, ReadKind); 3] = [
     ("eventHubs", "eventHub", read_event_log),
@@ -43,6 +52,7 @@ impl Routing {
     /// other routes. Otherwise the hub would not store any messages.
     pub fn from_json(document: &Value) -> Result<Self, HubError> {
         let fields = Fields::of("the routing document", document)?;
+        fields.allow_only(&["routes", "fallbackRoute", "endpoints", "enrichments"])?;
         let routes: Vec<Route> =
             fields.list("routes")?.iter().map(read_route).collect::<Result<_, _>>()?;
         let enrichments = fields.list("enrichments")?.iter().map(read_enrichment);
@@ -100,6 +110,7 @@ pub(in crate::routing) fn read_route(value: &Value) -> Result<Route, HubError> {
     let fields = Fields::of("a route", value)?;
     let name = fields.required_text("name")?;
     let fields = fields.with_context(format!("route {name:?}"));
+    fields.allow_only(&["name", "source", "condition", "endpointNames", "isEnabled"])?;
     let Some(source) = MessageSource::of_route(fields.required_text("source")?) else {
         let known = MessageSource::ALL.map(MessageSource::route_name).join(", ");
         return fields.invalid("source", &format!("must be one of: {known}"));
@@ -119,6 +130,7 @@ pub(in crate::routing) fn read_route(value: &Value) -> Result<Route, HubError> {
 /// Parses the fallback route, and returns whether it is enabled.
 pub(in crate::routing) fn read_fallback(value: &Value) -> Result<bool, HubError> {
     let fields = Fields::of("fallbackRoute", value)?;
+    fields.allow_only(&["name", "source", "condition", "endpointNames", "isEnabled"])?;
     if fields.text("source")?.is_some_and(|source| !is_word(source, "DeviceMessages")) {
         return fields.invalid("source", "must be DeviceMessages");
     }
@@ -142,6 +154,7 @@ pub(in crate::routing) fn read_enrichment(value: &Value) -> Result<Enrichment, H
     let fields = Fields::of("an enrichment", value)?;
     let key = fields.required_text("key")?;
     let fields = fields.with_context(format!("enrichment {key:?}"));
+    fields.allow_only(&["key", "value", "endpointNames"])?;
     Ok(Enrichment {
         key: key.to_owned(),
         value: fields.required_text("value")?.to_owned(),
@@ -155,7 +168,9 @@ fn read_endpoints(fields: &Fields<'_>) -> Result<Vec<Endpoint>, HubError> {
         Some(Value::Array(list)) => list.iter().map(read_typed_endpoint).collect(),
         Some(lists) => {
             let lists = Fields::of("endpoints", lists)?;
-            for name in ["serviceBusQueues", "serviceBusTopics", "cosmosDBSqlContainers"] {
+            let supported = ENDPOINT_KINDS.map(|(name, _, _)| name);
+            lists.allow_only(&[&supported[..], &UNSUPPORTED_LISTS[..]].concat())?;
+            for name in UNSUPPORTED_LISTS {
                 if !lists.list(name)?.is_empty() {
                     return lists.invalid(name, "are not supported");
                 }
@@ -187,6 +202,15 @@ fn read_endpoint(fields: &Fields<'_>, kind: ReadKind) -> Result<Endpoint, HubErr
     Ok(Endpoint { kind: kind(&named)?, name })
 }
 
+/// Refuses all members of an endpoint except the common ones and `own`.
+fn allow_only(fields: &Fields<'_>, own: &[&str]) -> Result<(), HubError> {
+    fields.allow_only(&[own, ENDPOINT_MEMBERS].concat())?;
+    if fields.text("authenticationType")?.is_some_and(|kind| !is_word(kind, "keyBased")) {
+        return fields.invalid("authenticationType", "must be keyBased");
+    }
+    Ok(())
+}
+
 fn read_event_log(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
     for name in ["connectionString", "endpointUri", "entityPath"] {
         if fields.value(name).is_some() {
@@ -194,10 +218,23 @@ fn read_event_log(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
                 .invalid(name, "is not supported, because event logs are stored in this hub");
         }
     }
+    allow_only(fields, &["authenticationType"])?;
     Ok(EndpointKind::EventLog)
 }
 
 fn read_webhook(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
+    allow_only(
+        fields,
+        &[
+            "url",
+            "secret",
+            "timeoutInSeconds",
+            "maxDeliveryCount",
+            "retryDelayInSeconds",
+            "maxRetryDelayInSeconds",
+            "deadLetterEndpointName",
+        ],
+    )?;
     let pause_seconds = fields.number("retryDelayInSeconds", PAUSE_SECONDS)?;
     let longest = PAUSE_SECONDS_MAX.max(pause_seconds);
     Ok(EndpointKind::Webhook(Webhook {
@@ -217,6 +254,18 @@ fn read_storage(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
             return fields.invalid(name, "is not supported; use containerUri with a SAS");
         }
     }
+    allow_only(
+        fields,
+        &[
+            "containerName",
+            "containerUri",
+            "encoding",
+            "fileNameFormat",
+            "batchFrequencyInSeconds",
+            "maxChunkSizeInBytes",
+            "authenticationType",
+        ],
+    )?;
     let container = match (fields.text("containerName")?, fields.text("containerUri")?) {
         (Some(name), None) => ContainerLocation::Own(name.to_owned()),
         (None, Some(uri)) => ContainerLocation::Uri(uri.to_owned()),

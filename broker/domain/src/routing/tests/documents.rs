@@ -81,7 +81,7 @@ fn masked_secrets_are_kept() {
 #[test]
 fn missing_members_have_defaults() {
     let read = routing(json!({
-        "id": "ignored",
+        "id": null,
         "routes": [{"name": "r", "source": "devicemessages", "endpointNames": ["h"], "isEnabled": true, "condition": null}],
         "endpoints": [
             {"type": "webhook", "name": "h", "url": "http://localhost:8080", "secret": "0123456789abcdef", "subscriptionId": "s"},

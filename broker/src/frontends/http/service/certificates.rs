@@ -14,6 +14,7 @@ use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::hub::{DeleteAuthority, PutAuthority};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::Authority;
+use ironhub_domain::json;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -126,6 +127,12 @@ async fn delete(name: &str, head: &Parts, context: &HttpContext) -> Result<Reply
 
 /// Parses the body. The hub sets the ETag and times.
 fn read(name: &str, body: &[u8]) -> Result<Authority, HttpError> {
+    // Clients may send a response back, with the members that the hub sets.
+    let members: Value = serde_json::from_slice(body).unwrap_or_default();
+    json::check_members("the body", &members, &["properties", "name", "etag", "id", "type"])?;
+    let known =
+        ["certificate", "isVerified", "subject", "thumbprint", "expiry", "created", "updated"];
+    json::check_members("properties", json::get(&members, "properties"), &known)?;
     let Object(body): Object<CertificateBody> = serde_json::from_slice(body).map_err(|error| {
         HttpError::Json(format!("the body is not a valid certificate: {error}"))
     })?;

@@ -4,6 +4,7 @@ use ironhub_api::requests::connections::GetConnections;
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
 use ironhub_domain::ids::DeviceId;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::cluster::{ClusterCommand, cluster};
@@ -12,6 +13,7 @@ use super::request::{json_reply, parameter};
 use crate::frontends::http::access::Sender;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{
     Access, Call, Device, Json, OWNER, Operation, Path, Policy, READ, Subject,
 };
@@ -128,17 +130,22 @@ fn select_related(own: &[Value], others: &[Value]) -> Vec<Value> {
     related
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LevelBody {
+    filter: String,
+    seconds: Option<u64>,
+}
+
 async fn put_level(mut call: Call<'_>) -> Result<Reply, HttpError> {
     let text = body::read(call.body.as_mut(), JSON_BODY_BYTES_MAX).await?;
-    let wanted: Value = serde_json::from_slice(&text)
-        .map_err(|error| HttpError::Json(format!("the body is not valid JSON: {error}")))?;
-    let Some(filter) = wanted["filter"].as_str().map(str::to_owned) else {
-        return Err(HttpError::Json("filter must be a string such as \"debug\"".into()));
-    };
-    let seconds = wanted.get("seconds").map_or(Some(LOG_LEVEL_SECONDS), Value::as_u64);
-    let seconds = seconds.filter(|it| *it <= LOG_LEVEL_SECONDS_MAX).ok_or_else(|| {
-        HttpError::Json(format!("seconds must be 0 to {LOG_LEVEL_SECONDS_MAX} (30 days)"))
-    })?;
+    let Object(LevelBody { filter, seconds }) = serde_json::from_slice(&text)
+        .map_err(|error| HttpError::Json(format!("the body is not a valid log level: {error}")))?;
+    let seconds = seconds.unwrap_or(LOG_LEVEL_SECONDS);
+    if seconds > LOG_LEVEL_SECONDS_MAX {
+        let why = format!("seconds must be 0 to {LOG_LEVEL_SECONDS_MAX} (30 days)");
+        return Err(HttpError::Json(why));
+    }
     change_level(call, LogLevelChange::Set { filter, seconds }).await
 }
 

@@ -23,12 +23,18 @@ use crate::frontends::http::operation::{
 };
 
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct PolicyBody {
     key_name: Option<String>,
     rights: String,
     primary_key: Option<String>,
     secondary_key: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RegenerateBody {
+    key: String,
 }
 
 const KEYS: &str =
@@ -109,11 +115,9 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
     let hub = &call.context.router;
     let name = call.name().to_owned();
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
-    let body: Value = serde_json::from_slice(&text)
-        .map_err(|error| HttpError::Json(format!("the body is not valid JSON: {error}")))?;
-    let key = body["key"]
-        .as_str()
-        .and_then(PolicyKey::parse)
+    let Object(RegenerateBody { key }) = serde_json::from_slice(&text)
+        .map_err(|error| HttpError::Json(format!("the body must name the key: {error}")))?;
+    let key = PolicyKey::parse(&key)
         // Clients of a policy always need one valid key.
         .filter(|key| *key != PolicyKey::Both)
         .ok_or_else(|| HttpError::Json("key must be one of: primary, secondary, swap".into()))?;
@@ -166,7 +170,7 @@ mod tests {
         let two = "RegistryRead, ServiceConnect";
         check(&format!(r#"{{"rights":"{two}"}}"#), two);
         check(r#"{"rights":"serviceconnect,REGISTRYREAD","keyName":"mine"}"#, two);
-        check(r#"{"rights":"DeviceConnect","primaryKey":"abc","other":1}"#, "DeviceConnect abc");
+        check(r#"{"rights":"DeviceConnect","primaryKey":"abc"}"#, "DeviceConnect abc");
         check(r#"{"rights":"DeviceConnect","primaryKey":null}"#, "DeviceConnect ");
         check(r#"{"rights":"Everything"}"#, "\"Everything\" must be one of");
         check(r#"{"rights":""}"#, "must be one of");
