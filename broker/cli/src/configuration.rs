@@ -304,7 +304,7 @@ fn print_put(configuration: &Value, json: bool) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn parse_pair(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_pair(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("must be NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

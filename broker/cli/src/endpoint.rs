@@ -7,6 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use ironhub_client::RoutingList;
 use serde_json::{Value, json};
 
+use super::configuration::parse_pair;
 use super::connection::ConnectionArgs;
 use super::duration::parse_seconds;
 use super::output::{escape, print_json, println, text};
@@ -68,6 +69,9 @@ Read it like the built-in endpoint, with its name as EntityPath in the connectio
 const WEBHOOK_EXAMPLES: &str = "\
 Generate a secret, with which the server verifies the requests (Standard Webhooks):
   SECRET=$(ironhub endpoint create webhook notify --url https://example.test/iot)
+
+Authenticate with a token:
+  ironhub endpoint create webhook notify --url https://example.test/iot --header \"Authorization=Bearer $TOKEN\"
 
 Send undeliverable messages to another endpoint:
   ironhub endpoint create event-log dead
@@ -135,6 +139,9 @@ pub struct WebhookArgs {
     /// Secret that signs the requests, 16 to 256 bytes [default: generated and printed]
     #[arg(long, value_name = "TEXT")]
     pub secret: Option<String>,
+    /// Header of each request, such as "Authorization=Bearer TOKEN"; its value is never shown; can be repeated
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_pair)]
+    pub headers: Vec<(String, String)>,
     /// Timeout of a request [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub timeout: Option<u64>,
@@ -301,6 +308,7 @@ fn webhook(args: &WebhookArgs, generated_secret: Option<&str>) -> Value {
         "type": "webhook",
         "url": args.url,
         "secret": args.secret.as_deref().or(generated_secret),
+        "headers": Value::from_iter(args.headers.clone()),
         "timeoutInSeconds": args.timeout,
         "maxDeliveryCount": args.attempts,
         "retryDelayInSeconds": args.pause,

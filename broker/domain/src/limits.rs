@@ -300,6 +300,12 @@ pub const WEBHOOK_URL_BYTES_MAX: usize = 2048;
 /// Length of the secret that signs the messages for a webhook, in bytes.
 pub const WEBHOOK_SECRET_BYTES: RangeInclusive<usize> = 16..=256;
 
+/// Maximum size of the names and values of a webhook's own headers, in bytes. Many servers accept no more.
+pub const WEBHOOK_HEADERS_BYTES_MAX: usize = 8 * 1024;
+
+/// Maximum number of a webhook's own headers.
+pub const WEBHOOK_HEADERS_MAX: usize = 16;
+
 /// Allowed response timeouts of a webhook, in seconds.
 pub const WEBHOOK_TIMEOUT_SECONDS: RangeInclusive<u64> = 1..=120;
 

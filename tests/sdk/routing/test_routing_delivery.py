@@ -3,6 +3,8 @@
 import base64
 import io
 import json
+import os
+import subprocess
 
 import pytest
 from azure.storage.blob import ContainerClient
@@ -158,3 +160,23 @@ async def test_batches_are_stored_as_avro_files(hub, device):
     assert [record["Body"] for record in records] == [b"one", b"two"]
     assert records[0]["Properties"] == {"level": b"high"}
     assert records[1]["SystemProperties"]["connectionDeviceId"] == device.id.encode()
+
+
+async def test_webhook_gets_its_headers_and_nobody_reads_them(hub, webhook):
+    server = webhook()
+    created = subprocess.run(
+        [os.environ["IRONHUB_BIN"], "endpoint", "create", "webhook", "hook", "--url", server.url, "--secret", SECRET, "--json",
+         "--header", "Authorization=Bearer hidden==", "--connection-string", hub.service, "--ca-file", hub.ca],
+        capture_output=True, text=True, check=True)
+    document = hub.registry.request("GET", "/routing").json
+    hook = document["endpoints"]["webhooks"][0]
+    assert hook["headers"] == {"Authorization": "****"}
+    stored = put(hub, document | {"routes": [route("r", "DeviceMessages", "hook")]})
+    await send(hub.device("with-headers"), "x", properties="%24.ctime=2021-04-21T11%3A30%3A16Z")
+    assert server.wait_for(1)[0]["Properties"] == {"iothub-creation-time-utc": "2021-04-21T11:30:16Z"}
+    assert {name.lower(): value for name, value in server.requests[0][1].items()}["authorization"] == "Bearer hidden=="
+    for change in [{"url": "http://127.0.0.1:1/elsewhere", "secret": SECRET}, {"headers": {"Host": "hidden"}},
+                   {"headers": {"A": "hidden\r\nB: c"}}, {"headers": {"A B": "hidden"}}, {"headers": {"A": "hidden" * 2000}}]:
+        refused = hub.registry.request("PUT", "/routing/endpoints/hook", hook | {"type": "webhook"} | change)
+        assert refused.status == 400 and "header" in refused.text and "hidden" not in refused.text, refused
+    assert "hidden" not in created.stdout + stored.text + hub.tail(1000)

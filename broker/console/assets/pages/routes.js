@@ -125,16 +125,17 @@ function createEndpoint(routing, refresh) {
       { name: "name", label: "Name", required: true },
       { name: "type", label: "Type", type: "select", options: { webhook: "Webhook", "event-log": "Event log, for Event Hubs clients", storage: "Blobs in the hub's storage" } },
       { name: "url", label: "URL", required: true, hint: "An address on the hub's own machine or in a private network may need the option --outbound-allow.", when: isWebhook },
+      { name: "authorization", label: "Authorization header", type: "password", hint: "Optional, such as Bearer TOKEN. It is never shown again.", when: isWebhook },
       { name: "deadLetters", label: "Undeliverable messages go to", type: "select", when: isWebhook, options: { "": "nowhere; they are dropped", ...Object.fromEntries(logs.map((it) => [it, it])) } },
       { name: "container", label: "Container", required: true, hint: "Lower-case letters, digits and hyphens", when: ({ type }) => type === "storage" },
     ],
     submit: "Create",
-    command: ({ name, type, url, deadLetters, container }) => command(`endpoint create ${type}`, [name || "NAME"],
-      { webhook: { url: url || "URL", "dead-letters": deadLetters }, storage: { container: container || "NAME" } }[type]),
-    run: async ({ name, type, url, deadLetters, container }) => {
+    command: ({ name, type, url, authorization, deadLetters, container }) => command(`endpoint create ${type}`, [name || "NAME"],
+      { webhook: { url: url || "URL", header: authorization && "Authorization=VALUE", "dead-letters": deadLetters }, storage: { container: container || "NAME" } }[type]),
+    run: async ({ name, type, url, authorization, deadLetters, container }) => {
       if (endpoints.some((it) => it.name.toLowerCase() === name.toLowerCase())) throw new Error(`The endpoint ${name} exists already.`);
       const secret = `whsec_${btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(32))))}`;
-      const body = { webhook: { type, url, secret, deadLetterEndpointName: deadLetters || undefined },
+      const body = { webhook: { type, url, secret, headers: authorization ? { Authorization: authorization } : undefined, deadLetterEndpointName: deadLetters || undefined },
         "event-log": { type: "eventHub" }, storage: { type: "storageContainer", containerName: container } }[type];
       await call("PUT", path`/routing/endpoints/${name}`, { body: { name, ...body }, headers: ifMatch(routing.etag) }).finally(refresh);
       if (type !== "webhook") return `The endpoint ${name} is created. It needs a route.`;

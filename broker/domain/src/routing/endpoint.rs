@@ -1,5 +1,7 @@
 //! The custom endpoints of message routing.
 
+use std::collections::BTreeMap;
+
 use super::blob_name::BlobNameFormat;
 use super::json::write::masked_uri;
 
@@ -28,6 +30,8 @@ pub struct Webhook {
     pub url: String,
     /// The key for the signatures of the messages.
     pub secret: String,
+    /// Additional headers of each request, such as `Authorization`, by name. Their values are secrets.
+    pub headers: BTreeMap<String, String>,
     pub timeout_seconds: u64,
     /// The maximum number of delivery attempts. After that, the message becomes a dead letter.
     pub attempts: u64,

@@ -7,9 +7,13 @@ use crate::error::{HubError, refuse};
 use crate::limits::{
     CONTAINER_URI_BYTES_MAX, ENRICHMENT_KEY_CHARS_MAX, ENRICHMENT_VALUE_CHARS_MAX, ENRICHMENTS_MAX,
     ROUTES_MAX, ROUTING_BATCH_BYTES, ROUTING_BATCH_SECONDS, ROUTING_ENDPOINTS_MAX,
-    ROUTING_NAME_CHARS_MAX, WEBHOOK_ATTEMPTS, WEBHOOK_PAUSE_SECONDS, WEBHOOK_SECRET_BYTES,
-    WEBHOOK_TIMEOUT_SECONDS, WEBHOOK_URL_BYTES_MAX,
+    ROUTING_NAME_CHARS_MAX, WEBHOOK_ATTEMPTS, WEBHOOK_HEADERS_BYTES_MAX, WEBHOOK_HEADERS_MAX,
+    WEBHOOK_PAUSE_SECONDS, WEBHOOK_SECRET_BYTES, WEBHOOK_TIMEOUT_SECONDS, WEBHOOK_URL_BYTES_MAX,
 };
+
+/// Headers that the hub sets in requests to webhooks, or that would change how a request is transferred.
+const RESERVED_HEADERS: &str = "connection content-encoding content-length content-type expect host keep-alive te \
+    trailer transfer-encoding upgrade user-agent webhook-id webhook-signature webhook-timestamp";
 
 /// Reserved endpoint names, as in Azure IoT Hub.
 const RESERVED: [&str; 3] = [BUILT_IN, "fileNotifications", "$default"];
@@ -110,6 +114,7 @@ impl Routing {
         let secret_bytes = webhook.secret.len() as u64;
         let secret = *WEBHOOK_SECRET_BYTES.start() as u64..=*WEBHOOK_SECRET_BYTES.end() as u64;
         check_range(what, "length of secret", secret_bytes, secret)?;
+        check_headers(what, webhook)?;
         check_range(what, "timeoutInSeconds", webhook.timeout_seconds, WEBHOOK_TIMEOUT_SECONDS)?;
         check_range(what, "maxDeliveryCount", webhook.attempts, WEBHOOK_ATTEMPTS)?;
         check_range(what, "retryDelayInSeconds", webhook.pause_seconds, WEBHOOK_PAUSE_SECONDS)?;
@@ -124,6 +129,30 @@ impl Routing {
             None | Some(EndpointKind::EventLog | EndpointKind::Storage(_)) => Ok(()),
         }
     }
+}
+
+/// Errors never contain a value, because it is a secret.
+fn check_headers(what: &str, Webhook { headers, .. }: &Webhook) -> Result<(), HubError> {
+    let context = format!("{what}: ");
+    check_count(&context, "headers", headers.len(), WEBHOOK_HEADERS_MAX)?;
+    let bytes = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    check_count(&context, "bytes in headers", bytes, WEBHOOK_HEADERS_BYTES_MAX)?;
+    for (name, value) in headers {
+        let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        let why = if name.is_empty() || !is_name {
+            "must have a name of letters, digits, - _ and ."
+        } else if RESERVED_HEADERS.split(' ').any(|other| other.eq_ignore_ascii_case(name)) {
+            "is reserved for the hub"
+        } else if !value.chars().all(|c| c == ' ' || c.is_ascii_graphic()) {
+            "must have a value of printable ASCII characters"
+        } else if value == MASKED {
+            "is masked, but the hub has no value for this name and URL; send its value"
+        } else {
+            continue;
+        };
+        return refuse(format!("{what}: header {name:?} {why}"));
+    }
+    Ok(())
 }
 
 fn check_storage(what: &str, storage: &Storage) -> Result<(), HubError> {

@@ -121,6 +121,7 @@ mod tests {
         Webhook {
             url: "http://x.test/".into(),
             secret: "0123456789abcdef".into(),
+            headers: Default::default(),
             timeout_seconds: 1,
             attempts,
             pause_seconds: 2,

@@ -1,5 +1,6 @@
 //! Sends requests to a webhook, one at a time, over a persistent connection.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct WebhookClient {
     uri: Uri,
     secret: String,
+    headers: BTreeMap<String, String>,
     time_limit: Duration,
     outbound: Outbound,
     connection: Option<SendRequest<Full<Bytes>>>,
@@ -35,7 +37,14 @@ impl WebhookClient {
             return Err("the URL has no host".to_owned());
         }
         let time_limit = Duration::from_secs(webhook.timeout_seconds);
-        Ok(Self { uri, secret: webhook.secret.clone(), time_limit, outbound, connection: None })
+        Ok(Self {
+            uri,
+            secret: webhook.secret.clone(),
+            headers: webhook.headers.clone(),
+            time_limit,
+            outbound,
+            connection: None,
+        })
     }
 
     /// Sends a request. `id` is the same for all attempts with the same events. `seconds` is the time of the attempt.
@@ -81,7 +90,8 @@ impl WebhookClient {
     ) -> Result<Request<Full<Bytes>>, Failure> {
         let path = self.uri.path_and_query().map_or("/", |path| path.as_str());
         let authority = self.uri.authority().map_or("", |authority| authority.as_str());
-        Request::post(path)
+        let own = self.headers.iter();
+        own.fold(Request::post(path), |request, (name, value)| request.header(name, value))
             .header(HOST, authority)
             .header(USER_AGENT, concat!("ironhub/", env!("CARGO_PKG_VERSION")))
             .header(CONTENT_TYPE, "application/json; charset=utf-8")

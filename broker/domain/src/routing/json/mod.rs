@@ -9,8 +9,8 @@
 //!    "eventHubs": [{"name"}],
 //!    "storageContainers": [{"name", "containerName" or "containerUri", "fileNameFormat", "batchFrequencyInSeconds",
 //!                           "maxChunkSizeInBytes", "encoding": "Avro" or "JSON"}],
-//!    "webhooks": [{"name", "url", "secret", "timeoutInSeconds", "maxDeliveryCount", "retryDelayInSeconds",
-//!                  "maxRetryDelayInSeconds", "deadLetterEndpointName"}]},
+//!    "webhooks": [{"name", "url", "secret", "headers": {}, "timeoutInSeconds", "maxDeliveryCount",
+//!                  "retryDelayInSeconds", "maxRetryDelayInSeconds", "deadLetterEndpointName"}]},
 //!  "enrichments": [{"key", "value", "endpointNames": []}]}
 //! ```
 //!

@@ -1,5 +1,7 @@
 //! Parses routing documents.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::MASKED;
@@ -81,8 +83,17 @@ impl Routing {
                     if ours.url == super::write::masked_uri(&known.url) {
                         ours.url.clone_from(&known.url);
                     }
-                    if ours.secret == MASKED && ours.url == known.url {
+                    // Another server must not get the secrets.
+                    if ours.url != known.url {
+                        continue;
+                    }
+                    if ours.secret == MASKED {
                         ours.secret.clone_from(&known.secret);
+                    }
+                    for (name, value) in &mut ours.headers {
+                        if let Some(stored) = known.headers.get(name).filter(|_| *value == MASKED) {
+                            value.clone_from(stored);
+                        }
                     }
                 }
                 (
@@ -228,6 +239,7 @@ fn read_webhook(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
         &[
             "url",
             "secret",
+            "headers",
             "timeoutInSeconds",
             "maxDeliveryCount",
             "retryDelayInSeconds",
@@ -240,12 +252,21 @@ fn read_webhook(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
     Ok(EndpointKind::Webhook(Webhook {
         url: fields.required_text("url")?.to_owned(),
         secret: fields.required_text("secret")?.to_owned(),
+        headers: read_headers(fields)?,
         timeout_seconds: fields.number("timeoutInSeconds", TIMEOUT_SECONDS)?,
         attempts: fields.number("maxDeliveryCount", ATTEMPTS)?,
         pause_seconds,
         pause_seconds_max: fields.number("maxRetryDelayInSeconds", longest)?,
         dead_letters: fields.text("deadLetterEndpointName")?.map(str::to_owned),
     }))
+}
+
+fn read_headers(fields: &Fields<'_>) -> Result<BTreeMap<String, String>, HubError> {
+    let headers = fields.members("headers")?.into_iter().flatten();
+    match headers.map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect() {
+        Some(headers) => Ok(headers),
+        None => fields.invalid("headers", "must contain only strings"),
+    }
 }
 
 fn read_storage(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {

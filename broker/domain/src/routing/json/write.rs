@@ -82,6 +82,9 @@ fn write_webhook(name: &str, webhook: &Webhook, is_masked: bool) -> Value {
         "retryDelayInSeconds": webhook.pause_seconds,
         "maxRetryDelayInSeconds": webhook.pause_seconds_max,
     });
+    for (name, text) in &webhook.headers {
+        value["headers"][name] = if is_masked { MASKED } else { text.as_str() }.into();
+    }
     if let Some(name) = &webhook.dead_letters {
         value["deadLetterEndpointName"] = name.as_str().into();
     }
