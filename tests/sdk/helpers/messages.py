@@ -80,9 +80,9 @@ def normalize(event):
     """Returns a received event in the form of `expected`, for both SDKs."""
     system = {NODE_NAMES.get(name, name): value for name, value in event["system"].items()}
     app = dict(event["app"])
-    # Consumers receive the creation time as an annotation or as an application property. Both are documented.
-    if "iothub-creation-time-utc" in system:
-        app.setdefault("iothub-creation-time-utc", system.pop("iothub-creation-time-utc"))
+    # Consumers receive the creation time as an annotation and as an application property, because programs read only one.
+    assert system.pop("iothub-creation-time-utc", None) == app.get("iothub-creation-time-utc"), event
+    if "iothub-creation-time-utc" in app:
         assert system.pop("creation-time", CREATED_MS) == CREATED_MS
     return {
         "body": event["body"],

@@ -36,14 +36,15 @@ def prepare(hub, device_id):
 SYSTEM = {"content-type": "application/json", "content-encoding": "utf-8", "message-id": "m 1", "correlation-id": "c&1"}
 ALERT = {"alert": "too hot & humid"}
 DOTNET = {**SYSTEM, "message-id": "m 1/é"}
-DOTNET_APP = {**ALERT, "größe": "100%+"}
+CREATED = {"iothub-creation-time-utc": "2026-01-02T03:04:05.6780000Z"}
+DOTNET_APP = {**ALERT, **CREATED, "größe": "100%+"}
 
 
 @pytest.mark.parametrize(("name", "websocket", "left", "system", "app"), [
     ("dotnet-device-amqp", None, 1, DOTNET, DOTNET_APP),
     ("dotnet-device-amqp", "AMQPWSB10", 1, DOTNET, DOTNET_APP),
     ("dotnet-device-mqtt", None, 0, DOTNET, DOTNET_APP),
-    ("dotnet-device-https", None, 1, SYSTEM, ALERT),
+    ("dotnet-device-https", None, 1, SYSTEM, ALERT | CREATED),
     ("c-device-amqp", None, 0, SYSTEM, ALERT),
     ("c-device-mqtt", None, 0, SYSTEM, ALERT),
     ("c-device-https", None, 1, SYSTEM, {"alert": "hot"}),

@@ -61,6 +61,17 @@ pub struct D2cMessage {
     pub body: Bytes,
 }
 
+impl D2cMessage {
+    /// The application properties for consumers and routes. As in Azure IoT Hub, the creation time is one of them.
+    pub fn delivered_properties(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
+        const CREATION_TIME: &str = "iothub-creation-time-utc";
+        let own = self.properties.iter().map(|it| (it.name.as_str(), it.value.as_deref()));
+        let created = self.system.creation_time.as_deref();
+        let created = created.filter(|_| self.properties.iter().all(|it| it.name != CREATION_TIME));
+        own.chain(created.map(|time| (CREATION_TIME, Some(time))))
+    }
+}
+
 /// The owner of the credential that the sender used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthScope {

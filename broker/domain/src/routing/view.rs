@@ -89,9 +89,9 @@ impl<'a> MessageView<'a> {
             Step::Index(_) => None,
         });
         let name = names.collect::<Option<Vec<_>>>()?.join(".");
-        let mut properties = self.message.properties.iter();
-        let property = properties.find(|property| property.name.eq_ignore_ascii_case(&name))?;
-        Some(property.value.as_deref().map_or(Datum::Null, Datum::text))
+        let mut properties = self.message.delivered_properties();
+        let (_, value) = properties.find(|(own, _)| own.eq_ignore_ascii_case(&name))?;
+        Some(value.map_or(Datum::Null, Datum::text))
     }
 }
 

@@ -23,10 +23,10 @@ pub(super) fn block(events: &[Event], sync: &Sync) -> Vec<u8> {
     let mut records = Vec::new();
     for event in events {
         write_bytes(&mut records, event.enqueued.iso8601().as_bytes());
-        let properties = event.message.properties.iter();
+        let properties: Vec<_> = event.message.delivered_properties().collect();
         write_map(
             &mut records,
-            properties.map(|p| (p.name.as_str(), p.value.as_deref().unwrap_or_default())),
+            properties.into_iter().map(|(name, value)| (name, value.unwrap_or_default())),
         );
         let system = render::system(event);
         write_map(&mut records, system.iter().map(|(name, value)| (*name, value.as_str())));

@@ -17,10 +17,9 @@ use serde_json::{Map, Value, json};
 
 /// The event as JSON.
 pub(super) fn event(event: &Event) -> Value {
-    let properties = event.message.properties.iter();
-    let properties: Map<String, Value> = properties
-        .map(|property| (property.name.clone(), property.value.as_deref().into()))
-        .collect();
+    let properties = event.message.delivered_properties();
+    let properties: Map<String, Value> =
+        properties.map(|(name, value)| (name.to_owned(), value.into())).collect();
     let system = system(event).into_iter();
     let system: Map<String, Value> =
         system.map(|(name, value)| (name.to_owned(), value.into())).collect();

@@ -26,10 +26,10 @@ pub(super) fn render(event: &Event, metrics: Option<(&EventLog, UnixMs)>) -> Byt
     if standard != Properties::default() {
         builder = builder.properties(&standard);
     }
-    if !message.properties.is_empty() {
+    if message.delivered_properties().next().is_some() {
         builder = builder.application_properties(|map| {
-            for property in &message.properties {
-                map.text(&property.name).text_or_null(property.value.as_deref());
+            for (name, value) in message.delivered_properties() {
+                map.text(name).text_or_null(value);
             }
         });
     }
@@ -195,6 +195,7 @@ mod tests {
         let application = message.application_properties().expect("application properties");
         assert_eq!(application.get("k"), Some(&Value::string("v")));
         assert_eq!(application.get("n"), Some(&Value::Null));
+        assert_eq!(application.text("iothub-creation-time-utc"), Some("2026-01-02T03:04:05.678Z"));
         assert_eq!(message.body().bytes().expect("data"), Bytes::from_static(b"{}"));
         assert_eq!(message.delivery_annotations().expect("none").0, []);
     }
