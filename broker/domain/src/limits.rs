@@ -79,7 +79,7 @@ pub const INDEXED_TAGS_MAX: usize = 16;
 /// Longest part of a value in an index, in bytes. For values with the same beginning, queries read the records.
 pub const INDEX_VALUE_BYTES_MAX: usize = 128;
 
-/// Maximum number of modules of a device.
+/// Maximum number of modules of a device, besides `$edgeAgent` and `$edgeHub`.
 pub const MODULES_MAX: usize = 50;
 
 /// Cloud-to-device messages in the queue of a device or module, including locked ones (device-protocols.md 7.4).
@@ -238,9 +238,6 @@ pub const CONFIGURATION_LABELS_MAX: usize = 20;
 
 /// Longest name or value of a label, and longest name of a metric, in characters.
 pub const CONFIGURATION_LABEL_CHARS_MAX: usize = 256;
-
-/// Maximum number of modules in the content of a configuration.
-pub const CONFIGURATION_MODULES_MAX: usize = 2 * MODULES_MAX;
 
 /// Maximum number of values that a configuration sets on one twin. The twin stores the paths of these values.
 pub const CONFIGURATION_PATHS_MAX: usize = 1000;

@@ -105,3 +105,17 @@ async def test_gateway_keeps_its_modules_until_the_next_deployment(hub):
     await agent.runs(one="3")
     await delete("edge-next")
     await agent.client.disconnect()
+
+
+def test_gateway_has_50_modules_besides_its_runtime(hub):
+    gateway = hub.device("fifty", capabilities={"iotEdge": True})
+    registry = hub.registry.reuse_connections()
+    statuses = [registry.request("PUT", f"/devices/{gateway.id}/modules/m{number}", {}).status for number in range(51)]
+    assert statuses == [200] * 50 + [413]
+    for count, expected in [(51, [400, 400]), (50, [204, 200])]:
+        modules = {f"m{number}": {"type": "docker"} for number in range(count)}
+        content = {"modulesContent": {"$edgeAgent": {"properties.desired": {"modules": modules}}}}
+        answers = [registry.request("POST", f"/devices/{gateway.id}/applyConfigurationContent", content),
+                   registry.request("PUT", "/configurations/fifty", {"content": content})]
+        assert [answer.status for answer in answers] == expected, answers
+    assert registry.request("DELETE", "/configurations/fifty", headers={"If-Match": "*"}).status == 204

@@ -9,11 +9,11 @@ use crate::configuration::id::ConfigurationId;
 use crate::configuration::path::DesiredPath;
 use crate::configuration::resolve::ApplicableConfiguration;
 use crate::configuration::target::{ConfigurationTarget, TargetSource};
-use crate::edge::{EDGE_AGENT, EDGE_HUB};
+use crate::edge::{EDGE_AGENT, is_runtime_module};
 use crate::error::{HubError, invalid, refuse, truncate};
 use crate::ids::{IdentityId, ModuleId};
 use crate::json;
-use crate::limits::{CONFIGURATION_MODULES_MAX, CONFIGURATION_PATHS_MAX};
+use crate::limits::{CONFIGURATION_PATHS_MAX, MODULES_MAX};
 use crate::time::UnixMs;
 use crate::twin::{Object, check};
 
@@ -116,11 +116,7 @@ impl Content {
 
 /// Parses the settings of all modules in `modulesContent`.
 pub(super) fn parse_modules(modules: &Object) -> Result<BTreeMap<ModuleId, Settings>, HubError> {
-    if modules.len() > CONFIGURATION_MODULES_MAX {
-        return refuse(format!(
-            "too many modules in modulesContent, the maximum is {CONFIGURATION_MODULES_MAX}"
-        ));
-    }
+    check_module_count(modules.keys().map(String::as_str))?;
     let mut settings = BTreeMap::new();
     for (name, paths) in modules {
         let id = ModuleId::new(name)?;
@@ -128,9 +124,26 @@ pub(super) fn parse_modules(modules: &Object) -> Result<BTreeMap<ModuleId, Setti
             return refuse(format!("modulesContent.{id} must be an object"));
         };
         let name = format!("modulesContent.{id}");
-        settings.insert(id, Settings::parse(&name, paths)?);
+        let own = Settings::parse(&name, paths)?;
+        // The agent starts no module at all if it cannot create the identity of one.
+        if id.as_str() == EDGE_AGENT
+            && let Some(Value::Object(started)) = own.patch().get("modules")
+        {
+            let others = modules.keys().filter(|name| !started.contains_key(*name));
+            check_module_count(started.keys().chain(others).map(String::as_str))?;
+        }
+        settings.insert(id, own);
     }
     Ok(settings)
+}
+
+fn check_module_count<'a>(modules: impl Iterator<Item = &'a str>) -> Result<(), HubError> {
+    if modules.filter(|module| !is_runtime_module(module)).count() <= MODULES_MAX {
+        return Ok(());
+    }
+    refuse(format!(
+        "too many modules in modulesContent, the maximum is {MODULES_MAX} besides $edgeAgent and $edgeHub"
+    ))
 }
 
 /// The settings for one twin. Objects are split into their values, so that several configurations can set different
@@ -245,7 +258,7 @@ impl PreparedConfiguration {
             Some(module) => self.modules.get(module),
         }?;
         let module = identity.module.as_ref().map(ModuleId::as_str);
-        let is_runtime = matches!(module, Some(EDGE_AGENT | EDGE_HUB));
+        let is_runtime = module.is_some_and(is_runtime_module);
         Some(ApplicableConfiguration {
             id: &self.id,
             priority: self.priority,

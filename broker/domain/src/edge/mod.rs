@@ -27,3 +27,8 @@ pub const EDGE_AGENT: &str = "$edgeAgent";
 pub fn is_edge_hub(module: Option<&ModuleId>) -> bool {
     module.is_some_and(|module| module.as_str() == EDGE_HUB)
 }
+
+/// Whether a module belongs to the IoT Edge runtime. These two do not count towards the limit of modules.
+pub fn is_runtime_module(module: &str) -> bool {
+    matches!(module, EDGE_AGENT | EDGE_HUB)
+}

@@ -4,7 +4,6 @@ use super::{EDGE_AGENT, EDGE_HUB};
 use crate::HubError;
 use crate::device::{Authentication, DeviceIdentity, ModuleIdentity};
 use crate::ids::ModuleId;
-use crate::limits::MODULES_MAX;
 use crate::registry::Fresh;
 
 /// `managedBy` of modules that belong to the IoT Edge runtime. The runtime deletes only these modules.
@@ -16,8 +15,7 @@ pub const MANAGED_BY: &str = "IotEdge";
 /// When a device `becomes_edge`, existing modules with these names are replaced, so that their old keys do not open a
 /// gateway.
 ///
-/// They have no credentials until the device sets them [choice]. Fails with `TooManyModules` if there is no space for
-/// them.
+/// They have no credentials until the device sets them [choice].
 pub fn runtime_modules(
     device: &DeviceIdentity,
     modules: &[ModuleIdentity],
@@ -25,13 +23,11 @@ pub fn runtime_modules(
     fresh: &Fresh,
 ) -> Result<Vec<ModuleIdentity>, HubError> {
     let mut created = Vec::new();
-    let mut count = modules.len();
     for id in [EDGE_AGENT, EDGE_HUB] {
         let exists = modules.iter().any(|module| module.id.as_str() == id);
         if exists && !becomes_edge {
             continue;
         }
-        count += usize::from(!exists);
         created.push(ModuleIdentity {
             device: device.id.clone(),
             id: ModuleId::new(id)?,
@@ -41,9 +37,6 @@ pub fn runtime_modules(
             managed_by: Some(MANAGED_BY.to_owned()),
             created: fresh.now,
         });
-    }
-    if count > modules.len() && count > MODULES_MAX {
-        return Err(HubError::TooManyModules { max: MODULES_MAX });
     }
     Ok(created)
 }

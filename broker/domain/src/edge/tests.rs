@@ -225,10 +225,8 @@ fn missing_runtime_modules_are_created() {
     assert_eq!(missing(&[]), Ok(vec![EDGE_AGENT.into(), EDGE_HUB.into()]));
     assert_eq!(missing(&[module_of("gw1", EDGE_HUB)]), Ok(vec![EDGE_AGENT.into()]));
     let mut modules: Vec<_> =
-        (2..MODULES_MAX).map(|n| module_of("gw1", &format!("m{n}"))).collect();
-    assert!(missing(&modules).is_ok());
-    modules.push(module_of("gw1", "m"));
-    assert_eq!(missing(&modules), Err(crate::HubError::TooManyModules { max: MODULES_MAX }));
+        (0..MODULES_MAX).map(|n| module_of("gw1", &format!("m{n}"))).collect();
+    assert_eq!(missing(&modules), Ok(vec![EDGE_AGENT.into(), EDGE_HUB.into()]));
     modules.extend([EDGE_AGENT, EDGE_HUB].map(|id| module_of("gw1", id)));
     assert_eq!(missing(&modules), Ok(Vec::new()));
 }

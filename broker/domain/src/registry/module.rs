@@ -1,6 +1,7 @@
 //! Modules of devices (service-protocols.md 2.4).
 
 use crate::device::{DeviceIdentity, ModuleIdentity};
+use crate::edge::is_runtime_module;
 use crate::error::{HubError, refuse};
 use crate::ids::{DeviceId, ModuleId};
 use crate::limits::{MANAGED_BY_CHARS_MAX, MODULES_MAX};
@@ -40,7 +41,7 @@ impl ModuleRequest {
     }
 }
 
-/// The module after the change. `modules` are all modules of the device, at most [`MODULES_MAX`]. Fails with 404 if the
+/// The module after the change. `modules` are all modules of the device. Fails with 404 if the
 /// device, or the module to update, does not exist, with 409 if the module to create exists, and with 412 if the ETag
 /// does not match.
 pub fn put_module(
@@ -61,7 +62,7 @@ pub fn put_module(
         (PutMode::Update(_), None) => {
             Err(HubError::ModuleNotFound(module_name(&request.device, &request.id)))
         }
-        (PutMode::Create | PutMode::CreateOrUpdate(_), None) if modules.len() >= MODULES_MAX => {
+        (PutMode::Create | PutMode::CreateOrUpdate(_), None) if !has_room(modules, &request.id) => {
             Err(HubError::TooManyModules { max: MODULES_MAX })
         }
         (PutMode::Create | PutMode::CreateOrUpdate(_), None) => Ok(ModuleIdentity {
@@ -84,6 +85,12 @@ pub fn put_module(
             })
         }
     }
+}
+
+/// Whether a device with these modules can get another one.
+fn has_room(modules: &[ModuleIdentity], new: &ModuleId) -> bool {
+    let counted = modules.iter().filter(|module| !is_runtime_module(module.id.as_str()));
+    is_runtime_module(new.as_str()) || counted.count() < MODULES_MAX
 }
 
 /// The name of a module in error messages.
