@@ -92,6 +92,14 @@ impl TestHub {
         Self::start_without(None, disks, settings).await
     }
 
+    /// A hub in which the partition of this device has no leader.
+    pub async fn without_leader_of(device: &str) -> Self {
+        let disks = Disks::new();
+        Self::start(&disks, HubSettings::default()).await.stop();
+        let partition = ironhub_cluster::placement::partition_of(device.as_bytes(), 2);
+        Self::start_without(Some(GroupId(partition + 1)), &disks, HubSettings::default()).await
+    }
+
     /// A hub for which one partition has no leader.
     pub async fn start_without(
         lost: Option<GroupId>,

@@ -65,3 +65,8 @@ def test_device_connect_policy_cannot_read_the_registry(hub):
     parts = sas.parse(hub.settings["IRONHUB_POLICY_DEVICE_CONNECTION_STRING"])
     token = sas.token("localhost/devices/by-policy", parts["SharedAccessKey"], parts["SharedAccessKeyName"])
     assert hub.registry.request("GET", "/devices/by-policy/modules", authorization=token).status == 401
+
+
+def test_wrong_key_of_a_device_is_named_as_the_cause(hub, device):
+    answer = hub.registry.request("GET", f"/devices/{device.id}/modules", authorization=device.token("A" * 44))
+    assert answer.status == 401 and f"not valid for {device.id}" in answer.text, answer

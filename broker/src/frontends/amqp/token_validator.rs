@@ -159,6 +159,8 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
             }
             // The token has a valid signature for the disabled device, so it belongs to no other identity.
             Err(_) if matches!(refused, HubError::DeviceDisabled(_)) => {}
+            // The token may belong to an identity that could not be checked.
+            Err(_) if refused.class().is_temporary() => {}
             Err(error) => refused = error,
         }
     }

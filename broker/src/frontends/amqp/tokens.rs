@@ -100,6 +100,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
         };
         match source {
+            TokenSource::Plain if outcome.as_ref().is_err_and(|failed| failed.status >= 500) => {
+                self.connection.sasl_unavailable();
+            }
             TokenSource::Plain => {
                 self.plain = outcome.is_ok();
                 self.connection.sasl_outcome(outcome.is_ok());

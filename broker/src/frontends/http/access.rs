@@ -14,7 +14,9 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::JobId;
 
 use super::HttpContext;
-use super::authorize::{authenticate_identity, authenticate_possible_device, authorize};
+use super::authorize::{
+    authenticate_identity, authenticate_possible_device, authorize, names_policy,
+};
 use super::errors::HttpError;
 use super::operation::Matched;
 
@@ -178,7 +180,7 @@ pub(super) async fn admit(
     }
 }
 
-/// Checks the credentials of the device in the path. `refused` is the error if they are invalid.
+/// Checks the credentials of the device in the path. `refused` is the error for the token of a policy.
 async fn admit_device(
     refused: HubError,
     matched: &Matched,
@@ -193,6 +195,8 @@ async fn admit_device(
         }
         // Only senders with valid credentials learn that the device is disabled.
         Err(error @ HttpError::Hub(HubError::DeviceDisabled(_))) => Err(error),
+        // The credentials are wrong, or the hub cannot check them at the moment.
+        Err(error) if !names_policy(head) => Err(error),
         Ok(_) | Err(_) => Err(refused.into()),
     }
 }

@@ -59,10 +59,14 @@ pub(super) async fn authenticate_possible_device(
     head: &Parts,
     context: &HttpContext,
 ) -> Result<Connected, HttpError> {
+    authenticate(identity, !names_policy(head), head, context).await
+}
+
+/// Whether the request has a token with the name of a policy. The token may be invalid.
+pub(super) fn names_policy(head: &Parts) -> bool {
     let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let token = token.and_then(|token| SasToken::parse(token).ok());
-    let is_device = token.is_none_or(|token| token.key_name().is_none_or(str::is_empty));
-    authenticate(identity, is_device, head, context).await
+    token.is_some_and(|token| token.key_name().is_some_and(|name| !name.is_empty()))
 }
 
 async fn authenticate(

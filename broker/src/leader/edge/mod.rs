@@ -102,6 +102,8 @@ impl Leader {
                 }
                 // The token has a valid signature, so it belongs to no other gateway.
                 Err(error @ HubError::DeviceDisabled(_)) => return Err(error),
+                // The token may belong to a gateway that could not be checked.
+                Err(_) if refused.class().is_temporary() => {}
                 Err(error) => refused = error,
             }
         }

@@ -46,6 +46,10 @@ impl Frontend {
         change_settings(&mut settings);
         let hub = TestHub::start(&Disks::new(), settings).await;
         super::device::register_devices(&hub).await;
+        Self::of(hub, change_options)
+    }
+
+    pub fn of(hub: TestHub, change_options: impl FnOnce(&mut AmqpOptions)) -> Self {
         let probe = Probe::default();
         let mut router = hub.frontend_router();
         router.probe = Some(probe.clone());

@@ -110,3 +110,14 @@ fn unsupported_requests_return_501() {
         assert!(message.contains("not supported yet"), "{message}");
     });
 }
+
+#[test]
+fn a_key_that_cannot_be_checked_is_not_refused() {
+    run(|| async {
+        let hub = TestHub::without_leader_of("gw").await;
+        let http = Frontend { context: context(hub.frontend_router()), _hub: hub };
+        let own = scoped_token("", &format!("{HOST}/devices/gw"), FAR_FUTURE);
+        let request = format!("GET /devices/gw/modules\nAuthorization: {own}");
+        assert_eq!(http.ask_with(&request, "").await.summary(), "503 503001");
+    });
+}

@@ -102,7 +102,8 @@ pub(crate) fn verify_credentials(
         // The keys of a device are also valid for its modules, because the device is allowed to replace their keys.
         let Some(Authentication::Sas(keys)) = registered.device else { return Err(refusal) };
         let login = verify_token(facts, identity, keys, credentials, ids, now);
-        login.map(VerifiedLogin::with_device_key).map_err(|_| refusal)
+        let login = login.map(VerifiedLogin::with_device_key);
+        login.map_err(|error| if error.class().is_temporary() { error } else { refusal })
     })
 }
 

@@ -78,6 +78,13 @@ impl Connection {
         }
     }
 
+    /// Like [`Self::sasl_outcome`], if the credentials could not be checked. The client may retry with the same ones.
+    pub fn sasl_unavailable(&mut self) {
+        if matches!(self.state, State::SaslOutcome) {
+            self.refuse_sasl(SaslCode::SystemTemporary, "the credentials could not be checked");
+        }
+    }
+
     fn accept_sasl(&mut self) {
         self.sasl_frame(&SaslFrame::Outcome { code: SaslCode::Ok, additional_data: None });
         self.state = State::AmqpHeader;

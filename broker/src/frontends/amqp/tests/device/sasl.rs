@@ -10,7 +10,7 @@ use super::{FAR, SHA1, own_token};
 use crate::client::sas::{KeyForm, token};
 use crate::frontends::amqp::tests::client::Client;
 use crate::frontends::amqp::tests::frontend::Frontend;
-use crate::hub::test_hub::{HOST, POLICY_KEY, run};
+use crate::hub::test_hub::{HOST, POLICY_KEY, TestHub, run};
 
 const EVENTS: &str = "/devices/dev1/messages/events";
 
@@ -119,6 +119,17 @@ fn refuses_invalid_plain_credentials() {
             assert_eq!(code, SaslCode::Auth, "{user}");
             client.ended().await;
         }
+    });
+}
+
+#[test]
+fn credentials_that_cannot_be_checked_are_a_temporary_failure() {
+    run(|| async {
+        let amqp = Frontend::of(TestHub::without_leader_of("dev1").await, |_| {});
+        let mut client = Client::new(amqp.stream(1 << 20));
+        let response = format!("\0dev1@sas.hub1\0{}", own_token("devices/dev1", FAR));
+        let code = sasl(&mut client, "PLAIN", Some(response.as_bytes())).await;
+        assert_eq!(code, SaslCode::SystemTemporary);
     });
 }
 
