@@ -8,6 +8,7 @@ import pytest
 
 import sas
 from certificates import Certificate
+from hub import Module
 from test_matrix_x509 import create_thumbprint_device
 
 
@@ -70,3 +71,9 @@ def test_device_connect_policy_cannot_read_the_registry(hub):
 def test_wrong_key_of_a_device_is_named_as_the_cause(hub, device):
     answer = hub.registry.request("GET", f"/devices/{device.id}/modules", authorization=device.token("A" * 44))
     assert answer.status == 401 and f"not valid for {device.id}" in answer.text, answer
+
+
+def test_module_that_is_created_without_credentials_gets_keys(hub, device):
+    module = Module(hub, hub.registry.create_module(device.id, "default", authentication={"type": "none"}))
+    assert module.record["authentication"]["type"] == "sas"
+    assert hub.registry.request("POST", f"/{module.topic}", b"x", authorization=module.token()).status == 204

@@ -56,7 +56,7 @@ pub(super) async fn put(
     let id = request.module["moduleId"].as_str().unwrap_or_default();
     let module = ModuleId::new(id).map_err(HubError::from)?;
     let mode = if_match(&head.headers)?.map_or(PutMode::Create, PutMode::Update);
-    let wanted = module_json::read(device, module, request.module.to_string().as_bytes())?;
+    let wanted = module_json::read(device, module, &mode, request.module.to_string().as_bytes())?;
     let hub = &context.router;
     hub.call(CountOwnChange { device: wanted.device.clone() }).await?;
     let module = hub.call(PutModule { mode, request: wanted }).await?;

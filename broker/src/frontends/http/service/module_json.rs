@@ -3,7 +3,7 @@
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, ModuleId};
 use ironhub_domain::json;
-use ironhub_domain::registry::ModuleRequest;
+use ironhub_domain::registry::{AuthenticationRequest, ModuleRequest, PutMode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -22,7 +22,12 @@ struct ModuleBody {
 }
 
 /// Parses the body of `PUT /devices/{id}/modules/{mid}`.
-pub fn read(device: DeviceId, module: ModuleId, body: &[u8]) -> Result<ModuleRequest, HttpError> {
+pub fn read(
+    device: DeviceId,
+    module: ModuleId,
+    mode: &PutMode,
+    body: &[u8],
+) -> Result<ModuleRequest, HttpError> {
     let Object(body): Object<ModuleBody> = json::read(body, |body| serde_json::from_slice(body))
         .map_err(|error| HttpError::Json(format!("the body is not a valid module: {error}")))?;
     let named = [
@@ -35,12 +40,12 @@ pub fn read(device: DeviceId, module: ModuleId, body: &[u8]) -> Result<ModuleReq
             return Err(HubError::InvalidArgument(reason).into());
         }
     }
-    Ok(ModuleRequest {
-        device,
-        id: module,
-        authentication: authentication(body.authentication.unwrap_or_default().0)?,
-        managed_by: body.managed_by,
-    })
+    let authentication = match (authentication(body.authentication.unwrap_or_default().0)?, mode) {
+        // As in Azure IoT Hub, the new module gets keys. Version 2 of the .NET SDK sends this type by default.
+        (AuthenticationRequest::None, PutMode::Create) => AuthenticationRequest::default(),
+        (wanted, _) => wanted,
+    };
+    Ok(ModuleRequest { device, id: module, authentication, managed_by: body.managed_by })
 }
 
 /// Converts a module to JSON.

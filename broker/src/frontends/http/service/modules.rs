@@ -81,7 +81,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     count_own_change(&call.sender, call.context).await?;
     let mode = if_match(&call.head.headers)?.map_or(PutMode::Create, PutMode::Update);
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
-    let wanted = module_json::read(device, module, &text)?;
+    let wanted = module_json::read(device, module, &mode, &text)?;
     let may_read = matches!(mode, PutMode::Create) || call.sender.may_read();
     let sent = (!may_read).then(|| wanted.authentication.clone());
     let module = call.context.router.call(PutModule { mode, request: wanted }).await?;
