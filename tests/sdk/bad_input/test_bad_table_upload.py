@@ -261,7 +261,7 @@ async def test_invalid_upload_notifications_are_refused(hub, device):
             assert answer.status == 400, (correlation, answer)
         answer = await notify(other, given["correlationId"])
         assert answer.status == 400, "the upload belongs to another device"
-        assert answer.headers["iothub-errorcode"] == "InvalidFileUploadCorrelationId"
+        assert (answer.headers["iothub-errorcode"], answer.json["errorCode"]) == ("GenericBadRequest", 400000)
         missing = await storage_info(device, "never uploaded")
         assert (await notify(device, missing["correlationId"])).status == 400
         path = "files/notifications/" + urllib.parse.quote(given["correlationId"], safe="")

@@ -1,7 +1,10 @@
 """Digital twins through the Python service SDK, and their commands as direct methods."""
 
+import asyncio
+
 from azure.iot.hub import DigitalTwinClient
 
+from mqtt import Mqtt
 from programs import with_features
 from service import trust
 from test_registry import error
@@ -58,3 +61,14 @@ def test_command_calls_a_direct_method(hub, start):
     assert answer.json["method"] == "part*reboot"
     error(hub.registry.request("POST", f"{path}/commands/echo?responseTimeoutInSeconds=x", 1), 400, "ArgumentInvalid")
     error(hub.registry.request("POST", f"{path}/commands/echo", b"{"), 400, "ArgumentInvalid")
+
+
+async def test_plain_text_of_a_device_gets_quotes_only_inside_json(hub, device):
+    connection = await Mqtt.connect(device)
+    connection.on_publish = lambda topic, *_: connection.publish(
+        "$iothub/methods/res/200/?" + topic.split("?")[1], "done", qos=0)
+    await connection.subscribe("$iothub/methods/POST/#", qos=0)
+    answer = await asyncio.to_thread(hub.registry.request, "POST", f"/digitaltwins/{device.id}/commands/reboot", 1)
+    assert (answer.status, answer.text) == (200, "done")
+    assert (await asyncio.to_thread(hub.registry.invoke, device, "reboot")).json["payload"] == "done"
+    await connection.disconnect()

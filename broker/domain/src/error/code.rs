@@ -30,7 +30,7 @@ impl HubError {
             Self::JobFinished(_) => code(400_003, "InvalidOperation"),
             Self::DefinedTwice(_) => code(400_011, "DeviceDefinedMultipleTimes"),
             Self::Malformed(_) => code(400_012, "DeserializationError"),
-            Self::UploadNotFound(_) => code(400_015, "InvalidFileUploadCorrelationId"),
+            Self::UploadNotFound(_) => code(400_000, "GenericBadRequest"),
             Self::UploadExpired => code(400_016, "ExpiredFileUploadCorrelationId"),
             Self::UploadBlobMissing(_) => code(400_020, "InvalidStorageEndpointOrBlob"),
             // The device endpoints treat a disabled device like one with an invalid token.

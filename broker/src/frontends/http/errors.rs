@@ -131,9 +131,6 @@ pub enum HttpError {
     /// The body is not valid JSON, or not the expected one.
     #[error("{0}")]
     Json(String),
-    /// The device returned a method response that is not JSON.
-    #[error("the response of the device is not valid JSON")]
-    BadDeviceResponse,
     /// Fault injection requested by the device (`docs/FAULT_INJECTION.md`).
     #[error("refused by fault injection")]
     Injected(Refusal),
@@ -161,7 +158,6 @@ impl HttpError {
             Self::NotFound(..) => NOT_FOUND,
             Self::Body(error) => body_error_info(error),
             Self::Json(_) => ARGUMENT_INVALID,
-            Self::BadDeviceResponse => info(StatusCode::BAD_GATEWAY, 502000, "BadDeviceResponse"),
             Self::Injected(refusal) => injected_error_info(*refusal),
             Self::OtherHub => info(StatusCode::MISDIRECTED_REQUEST, 421000, "OtherHub"),
             Self::Role(_) => info(StatusCode::FORBIDDEN, 403000, "GenericForbidden"),

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use ironhub_api::session::{MethodRequest, SessionEvent};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::ModuleId;
-use ironhub_domain::json;
 use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 
@@ -133,11 +132,8 @@ impl Methods {
         };
         let size = answer.payload.len();
         let max = payload_bytes_max(identities);
-        let answer = if size > max {
-            Err(HubError::MessageTooLarge { size, max })
-        } else {
-            Ok(MethodAnswer { payload: json::answer(&answer.payload), ..answer })
-        };
+        let answer =
+            if size > max { Err(HubError::MessageTooLarge { size, max }) } else { Ok(answer) };
         meters::method_answered();
         let _ = reply.send(answer);
     }

@@ -15,6 +15,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::{
     DeviceJob, Job, JobEvent, JobId, JobRequest, JobStatistics, JobStatus, JobType, TwinJob, admit,
 };
+use ironhub_domain::json;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::partition::{Command, DeviceJobUpdate, JobCommand, JobRowsAction, Outcome};
 use ironhub_domain::query::{Source, Target};
@@ -279,7 +280,7 @@ impl Leader {
         let answer = self.invoke_method(identity, call).await;
         // If this fails, the actor leaves memory later.
         let _ = self.call(ReleaseDevice { device: identity.device.clone() }).await;
-        answer
+        answer.map(|answer| MethodAnswer { payload: json::answer(&answer.payload), ..answer })
     }
 
     /// Whether the node is shutting down. Sessions are then closed, so failed calls are not the fault of devices.

@@ -58,8 +58,7 @@ fn describe(event: Event, head: &Parts, error: &HttpError) -> Report {
         | HttpError::NotFound(..)
         | HttpError::Json(_)
         | HttpError::OtherHub
-        | HttpError::Role(_)
-        | HttpError::BadDeviceResponse => Cause::InvalidRequest,
+        | HttpError::Role(_) => Cause::InvalidRequest,
     };
     Report::new(event, cause, &error.to_string()).with_client(client(head))
 }

@@ -18,7 +18,7 @@ use ironhub_domain::twin::digital;
 use ironhub_wire::query_string;
 
 use super::request::{if_match, json_reply, json_text};
-use super::twins::payload as answered;
+use super::twins::payload_text;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -56,7 +56,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Invoke a command, which is a direct method", &[(200, Json("Anything"))])
     .body(Json("Anything"))
     .query(&[("connectTimeoutInSeconds", "Seconds"), ("responseTimeoutInSeconds", "Seconds")])
-    .errors(&[502, 504])
+    .errors(&[504])
     .changes(Subject::Device),
 ];
 
@@ -138,7 +138,9 @@ async fn invoke(
     call.validate(hub.method_payload_bytes_max().min(METHOD_PAYLOAD_BYTES_MAX))?;
     let invoke = InvokeMethod { identity: identity.clone(), call };
     let answer = hub.call(invoke).await.map_err(HttpError::Method)?;
-    let mut reply = json_text(answered(&answer)?.to_owned());
+    // The response is the whole body, so plain text needs no quotes. Azure IoT Hub adds none.
+    let payload = json::payload(&answer.payload).unwrap_or_else(|| answer.payload.clone());
+    let mut reply = json_text(payload_text(&payload).into_owned());
     let headers = reply.headers_mut();
     headers.insert(COMMAND_STATUS, HeaderValue::from(answer.status));
     let id: u128 = rand::random();

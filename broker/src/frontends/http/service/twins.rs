@@ -1,13 +1,15 @@
 //! `/twins/{id}` and `/twins/{id}/modules/{mid}`: reads, updates and replaces twins, and calls direct methods
 //! (service-protocols.md 2.6, 2.8).
 
+use std::borrow::Cow;
+
 use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::twins::{GetTwin, InvokeMethod, UpdateTwin};
+use ironhub_domain::json;
 use ironhub_domain::limits::{METHOD_PAYLOAD_BYTES_MAX, TWIN_JSON_BYTES_MAX};
-use ironhub_domain::method::{MethodAnswer, MethodCall};
+use ironhub_domain::method::MethodCall;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::TwinUpdate;
-use serde_json::value::RawValue;
 
 use super::request::{if_match, json_reply, json_text};
 use super::twin_json;
@@ -44,7 +46,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", METHODS, "invoke_method", ACCESS, |it| Box::pin(invoke(it)))
         .doc("Call a direct method", &[(200, Json("MethodAnswer"))])
         .body(Json("Method"))
-        .errors(&[502, 504])
+        .errors(&[504])
         .ends_with_client()
         .changes(Subject::Device),
 ];
@@ -84,18 +86,14 @@ async fn invoke(request: Call<'_>) -> Result<Reply, HttpError> {
     let call = MethodCall::parse(&text, METHOD_PAYLOAD_BYTES_MAX)?;
     let answer = request.context.router.call(InvokeMethod { identity, call }).await;
     let answer = answer.map_err(HttpError::Method)?;
-    let payload = payload(&answer)?;
+    let payload = json::answer(&answer.payload);
+    let payload = payload_text(&payload);
     Ok(json_text(format!(r#"{{"status":{},"payload":{payload}}}"#, answer.status)))
 }
 
-/// The unchanged response of the device. An empty one is null (service-protocols.md 2.8).
-pub(super) fn payload(answer: &MethodAnswer) -> Result<&str, HttpError> {
-    match answer.payload.trim_ascii() {
-        [] => Ok("null"),
-        json => serde_json::from_slice::<&RawValue>(json)
-            .map(RawValue::get)
-            .map_err(|_| HttpError::BadDeviceResponse),
-    }
+/// The text of a device's response. An empty one is null (service-protocols.md 2.8).
+pub(super) fn payload_text(payload: &[u8]) -> Cow<'_, str> {
+    if payload.is_empty() { "null".into() } else { String::from_utf8_lossy(payload) }
 }
 
 fn reply(view: &TwinView) -> Reply {
@@ -112,16 +110,14 @@ mod tests {
 
     #[test]
     fn returns_the_unchanged_response_of_the_device() {
-        let check = |answered: &'static str, expected: Option<&str>| {
-            let answer = MethodAnswer { status: 200, payload: answered.into() };
-            assert_eq!(payload(&answer).ok(), expected, "{answered}");
+        let check = |answered: &'static str, expected: &str| {
+            assert_eq!(payload_text(&json::answer(&answered.into())), expected, "{answered}");
         };
         let large = r#"{"n":12345678901234567890123,"f":1.10,"a":1,"a":2}"#;
-        check(large, Some(large));
-        check(" [1, 2]\n", Some("[1, 2]"));
-        check("", Some("null"));
-        check(" \n", Some("null"));
-        check("nope", None);
-        check("{} {}", None);
+        check(large, large);
+        check(" [1, 2]\n", "[1, 2]");
+        check("", "null");
+        check(" \n", "null");
+        check("nope", r#""nope""#);
     }
 }
