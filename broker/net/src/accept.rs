@@ -342,7 +342,7 @@ async fn read_client_address(
     mut peer: Peer,
     record: RecordRefusal,
 ) -> Option<(TcpStream, Peer)> {
-    match proxy::read_header(&mut stream).await {
+    match proxy::read_client(&mut stream).await {
         Ok(Some(client)) => {
             peer.addr = client;
             if let Err(reason) = peer.login.set_address(client.ip()) {

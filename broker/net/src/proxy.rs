@@ -2,13 +2,14 @@
 //! (haproxy.org/download/3.2/doc/proxy-protocol.txt).
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
 use proxy_header::{Error, ParseConfig, ProxyHeader};
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::net::TcpStream;
 
 /// Longest header. Version 1 has at most 107 bytes; version 2 needs 52 for IPv6, and the rest is room for its
 /// extensions, of which TLS details are the longest.
@@ -54,6 +55,20 @@ pub enum HeaderError {
     /// The header is longer than [`HEADER_BYTES_MAX`].
     #[error("the PROXY protocol header is longer than {HEADER_BYTES_MAX} bytes")]
     TooLong,
+}
+
+/// Returns the client's address of a connection from a trusted network, like [`read_header`]. Connections from this
+/// machine need no header, because the command line has the same address as a proxy that runs here.
+pub async fn read_client(stream: &mut TcpStream) -> Result<Option<SocketAddr>, HeaderError> {
+    let peer = stream.peer_addr()?;
+    if peer.ip() == stream.local_addr()?.ip() || peer.ip().to_canonical() == Ipv4Addr::LOCALHOST {
+        let mut first = [0];
+        // Neither TLS nor MQTT begins like a header.
+        if stream.peek(&mut first).await? == 1 && !b"P\r".contains(&first[0]) {
+            return Ok(Some(peer));
+        }
+    }
+    read_header(stream).await
 }
 
 /// Reads the header, but no bytes after it. Returns the client's address. `None` for connections of the proxy itself,

@@ -117,9 +117,9 @@ HEADERS = {
 }
 
 
-async def behind_balancer(hub, header, port=8883):
-    """Opens a connection from 127.0.0.2 that sends `header` before the TLS handshake."""
-    reader, writer = await asyncio.open_connection("127.0.0.1", port, local_addr=("127.0.0.2", 0))
+async def behind_balancer(hub, header, port=8883, source="127.0.0.2"):
+    """Opens a connection from `source` that sends `header` before the TLS handshake."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", port, local_addr=(source, 0))
     writer.write(header)
     context = ssl.create_default_context(cafile=hub.ca)
     await asyncio.wait_for(writer.start_tls(context, server_hostname="localhost"), LIMIT)
@@ -143,3 +143,16 @@ async def test_proxy_protocol_gives_the_address_of_the_client(new_hub):
     with pytest.raises((OSError, ssl.SSLError, asyncio.IncompleteReadError)):
         await behind_balancer(hub, b"")
     await (await Mqtt.connect(device)).send_acked(device.topic, "x")
+
+
+@pytest.mark.one_node("the load balancer hides the addresses of clients")
+async def test_clients_beside_a_proxy_on_the_same_machine_need_no_header(new_hub):
+    hub = new_hub("--proxy-protocol", "127.0.0.0/8,::1").start()
+    device = hub.device("beside")
+    await (await Mqtt.connect(device)).send_acked(device.topic, "x")
+    header, address = next(iter(HEADERS.values()))
+    client = Mqtt(*await behind_balancer(hub, header, source="127.0.0.1"))
+    client.send_connect(device.id, device.user, device.token())
+    assert await client.return_code() == 0
+    until(lambda: any(entry["address"] in address for entry in hub.registry.request("GET", f"/devices/{device.id}/log").json["entries"]),
+          f"{address} in the device log")
