@@ -4,6 +4,8 @@
 //! and zero bytes at the end, which C programs send with a string. Microsoft's tutorials use it. This hub accepts the
 //! same input and converts it to valid JSON, because most receivers accept nothing else.
 
+pub mod memory;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

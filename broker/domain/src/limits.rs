@@ -265,6 +265,9 @@ pub const QUERY_GROUPS_MAX: usize = 10_000;
 /// Maximum size of the groups of a query in memory: their keys, their values, and the smallest and largest strings.
 pub const QUERY_GROUP_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// Maximum memory of the columns of one row, in bytes. Each column can be a copy of all properties with their metadata.
+pub const QUERY_ROW_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// Longest result of CONCAT, in bytes. Longer results are undefined. No value in a message or twin is longer.
 pub const QUERY_TEXT_BYTES_MAX: usize = 256 * 1024;
 

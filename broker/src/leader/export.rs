@@ -7,7 +7,6 @@ use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::twin::Twin;
-use ironhub_domain::twin::size::json_bytes;
 
 use super::{Leader, run_blocking};
 use crate::leader::actor::Directory;
@@ -16,8 +15,8 @@ use crate::partition::records;
 
 /// Maximum number of devices, with their modules, in one reply.
 const DEVICES_MAX: usize = 256;
-/// After this size of twins in JSON, the reply ends with the current device.
-const BYTES_MAX: usize = 1024 * 1024;
+/// When its twins need this much memory, the reply ends with the current device.
+const BYTES_MAX: usize = 2 * 1024 * 1024;
 
 impl Leader {
     /// Returns some devices of a partition, each followed by its modules. Concurrent changes may or may not be visible.
@@ -62,7 +61,7 @@ fn read(directory: &Directory, after: Option<&DeviceId>) -> Result<RegistryEntri
             }
             current = Some(identity.id.clone());
         }
-        bytes += twin.as_ref().map_or(0, size);
+        bytes += twin.as_ref().map_or(0, Twin::memory_bytes);
         entries.push(match entry {
             RegistryEntry::Device { identity, .. } => RegistryEntry::Device { identity, twin },
             RegistryEntry::Module { identity, .. } => RegistryEntry::Module { identity, twin },
@@ -71,10 +70,6 @@ fn read(directory: &Directory, after: Option<&DeviceId>) -> Result<RegistryEntri
     })
     .map_err(hub_error)?;
     Ok(RegistryEntries { entries, last })
-}
-
-fn size(twin: &Twin) -> usize {
-    [&twin.tags, &twin.desired.values, &twin.reported.values].into_iter().map(json_bytes).sum()
 }
 
 /// The modules of these devices, in the same order. Each device has at most

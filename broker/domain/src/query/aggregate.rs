@@ -18,6 +18,7 @@ use super::error::QueryError;
 use super::evaluate::Row;
 use super::expression::Path;
 use super::statement::{Column, ColumnValue};
+use crate::json::memory::value_bytes;
 use crate::limits::{QUERY_GROUP_BYTES_MAX, QUERY_GROUPS_MAX};
 use crate::twin::Object;
 
@@ -78,9 +79,10 @@ struct Total {
 }
 
 /// The estimated size of a group: its key, the values in the key, and its columns.
-fn group_bytes(key: &str, columns: &[Column]) -> usize {
+fn group_bytes(key: &str, values: &[Option<Value>]) -> usize {
     const COLUMN_BYTES: usize = 96;
-    2 * key.len() + (columns.len() + 1) * COLUMN_BYTES
+    let owned: usize = values.iter().flatten().map(value_bytes).sum();
+    key.len() + owned + (values.len() + 1) * COLUMN_BYTES
 }
 
 impl Aggregator {
@@ -122,13 +124,21 @@ impl Aggregator {
                 if count >= QUERY_GROUPS_MAX {
                     return Err(too_many_groups(&self.group_by));
                 }
-                self.bytes += group_bytes(vacant.key(), &self.columns);
-                let values = self.columns.iter().map(|column| match &column.value {
-                    ColumnValue::Path(path) => ColumnValue::of(row, path),
-                    ColumnValue::Aggregate(..) => None,
-                });
+                let mut values = Vec::with_capacity(self.columns.len());
+                let mut bytes = self.bytes;
+                for column in &self.columns {
+                    let value = match &column.value {
+                        ColumnValue::Path(path) => ColumnValue::of(row, path),
+                        ColumnValue::Aggregate(..) => None,
+                    };
+                    // Each column can be a copy of the whole twin.
+                    bytes += value.as_ref().map_or(0, value_bytes);
+                    check_bytes(bytes, &self.group_by)?;
+                    values.push(value);
+                }
+                self.bytes += group_bytes(vacant.key(), &values);
                 let totals = vec![Total::default(); self.columns.len()];
-                vacant.insert(Group { values: values.collect(), totals })
+                vacant.insert(Group { values, totals })
             }
         };
         for (column, total) in self.columns.iter().zip(&mut group.totals) {
@@ -137,7 +147,7 @@ impl Aggregator {
                 self.bytes = total.add(*aggregate, value, rows, self.bytes);
             }
         }
-        self.check_bytes()
+        check_bytes(self.bytes, &self.group_by)
     }
 
     /// Adds all rows of another aggregator of the same query. The limits of [`add`](Self::add) apply.
@@ -149,7 +159,7 @@ impl Aggregator {
                     vacant.insert(theirs);
                 }
                 Entry::Occupied(ours) => {
-                    let shared = group_bytes(ours.key(), &self.columns);
+                    let shared = group_bytes(ours.key(), &theirs.values);
                     self.bytes = self.bytes.saturating_sub(shared);
                     let ours = ours.into_mut();
                     let totals = ours.totals.iter_mut().zip(theirs.totals);
@@ -164,7 +174,7 @@ impl Aggregator {
         if self.groups.len() > QUERY_GROUPS_MAX {
             return Err(too_many_groups(&self.group_by));
         }
-        self.check_bytes()
+        check_bytes(self.bytes, &self.group_by)
     }
 
     /// The result: one row for each group, sorted by the values of the groups, and limited by TOP.
@@ -172,18 +182,16 @@ impl Aggregator {
         let top = self.top.map_or(usize::MAX, |top| usize::try_from(top).unwrap_or(usize::MAX));
         self.groups.into_values().take(top).map(|group| group.into_row(&self.columns)).collect()
     }
+}
 
-    fn check_bytes(&self) -> Result<(), QueryError> {
-        if self.bytes <= QUERY_GROUP_BYTES_MAX {
-            return Ok(());
-        }
-        Err(QueryError {
-            position: self.group_by.first().map_or(1, |path| path.position),
-            cause: format!(
-                "the groups are too large, the maximum is {QUERY_GROUP_BYTES_MAX} bytes"
-            ),
-        })
+fn check_bytes(bytes: usize, group_by: &[Path]) -> Result<(), QueryError> {
+    if bytes <= QUERY_GROUP_BYTES_MAX {
+        return Ok(());
     }
+    Err(QueryError {
+        position: group_by.first().map_or(1, |path| path.position),
+        cause: format!("the groups are too large, the maximum is {QUERY_GROUP_BYTES_MAX} bytes"),
+    })
 }
 
 fn too_many_groups(group_by: &[Path]) -> QueryError {

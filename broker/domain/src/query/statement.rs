@@ -8,6 +8,8 @@ use super::evaluate::Row;
 use super::expression::{Expression, Path};
 use super::parse;
 use super::plan::{self, Plan};
+use crate::json::memory::value_bytes;
+use crate::limits::QUERY_ROW_BYTES_MAX;
 use crate::twin::Object;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,17 +103,24 @@ impl Query {
         }
     }
 
-    /// The columns of a row. Undefined values are omitted. `None` for `SELECT *` and for aggregates.
-    pub fn project(&self, row: &dyn Row) -> Option<Object> {
-        let Select::Columns(columns) = &self.select else { return None };
+    /// The columns of a row. Undefined values are omitted. `None` for `SELECT *` and for aggregates. Fails if they need
+    /// more than [`QUERY_ROW_BYTES_MAX`] of memory.
+    pub fn project(&self, row: &dyn Row) -> Result<Option<Object>, QueryError> {
+        let Select::Columns(columns) = &self.select else { return Ok(None) };
         let mut object = Object::new();
+        let mut bytes = 0;
         for column in columns {
-            let ColumnValue::Path(path) = &column.value else { return None };
+            let ColumnValue::Path(path) = &column.value else { return Ok(None) };
             if let Some(value) = row.value(&path.steps).map(|datum| datum.into_value()) {
+                bytes += value_bytes(&value);
+                if bytes > QUERY_ROW_BYTES_MAX {
+                    let cause = "a row is too large; select fewer or smaller values".to_owned();
+                    return Err(QueryError { position: path.position, cause });
+                }
                 object.insert(column.name.clone(), value);
             }
         }
-        Some(object)
+        Ok(Some(object))
     }
 
     /// The rows that can be in the result, see [`Plan`]. `indexed` are the indexed tags, split into names:

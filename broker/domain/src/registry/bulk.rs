@@ -7,6 +7,7 @@ use serde_json::{Deserializer, Value, json};
 
 use crate::error::{HubError, check_size, invalid, refuse};
 use crate::ids::IdentityId;
+use crate::json::memory;
 use crate::limits::{BULK_ITEMS_MAX, BULK_JSON_BYTES_MAX};
 use crate::registry::import::{ImportItem, ItemFault};
 
@@ -16,6 +17,7 @@ use crate::registry::import::{ImportItem, ItemFault};
 /// Fails if the body is too large, is not an array, or has too many items or none.
 pub fn parse(body: &[u8]) -> Result<Vec<Result<ImportItem, ItemFault>>, HubError> {
     check_size(body.len(), BULK_JSON_BYTES_MAX)?;
+    memory::check_text(body, BULK_JSON_BYTES_MAX)?;
     let items = split_array(body, BULK_ITEMS_MAX)?;
     if items.is_empty() {
         return refuse("the body must contain at least one item");

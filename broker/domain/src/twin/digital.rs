@@ -102,6 +102,7 @@ pub fn patch(body: &[u8], twin: &Twin) -> Result<TwinUpdate, HubError> {
     if body.len() > TWIN_JSON_BYTES_MAX {
         return refuse(format!("body too large, the maximum is {TWIN_JSON_BYTES_MAX} bytes"));
     }
+    json::memory::check_text(body, TWIN_JSON_BYTES_MAX)?;
     let steps: Vec<Value> = json::read(body, |body| serde_json::from_slice(body))
         .map_err(|error| invalid(format!("the body must be a JSON Patch: {error}")))?;
     if steps.is_empty() || steps.len() > STEPS_MAX {

@@ -5,6 +5,7 @@ use base64::Engine as _;
 use super::RecentPatches;
 use crate::auth::symmetric_keys::BASE64;
 use crate::configuration::Assignments;
+use crate::json::memory::object_bytes;
 use crate::time::UnixMs;
 use crate::twin::metadata::{Metadata, Stamp};
 
@@ -61,6 +62,13 @@ impl Twin {
             recent_patches: None,
             assigned: Assignments::default(),
         }
+    }
+
+    /// Estimates the memory of the tags and properties.
+    pub fn memory_bytes(&self) -> usize {
+        let sections = [&self.desired, &self.reported].into_iter();
+        let properties = sections.map(|it| object_bytes(&it.values) + it.metadata.memory_bytes());
+        object_bytes(&self.tags) + properties.sum::<usize>()
     }
 
     /// The ETag without quotes: the counter as eight big-endian bytes, in base64 (service-protocols.md 2.6).

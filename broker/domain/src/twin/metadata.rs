@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::json::memory::tree_bytes;
 use crate::time::UnixMs;
 use crate::twin::document::Object;
 
@@ -49,6 +50,12 @@ impl Metadata {
                 }
             }
         }
+    }
+
+    /// Estimates the memory of the members.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let members = self.members.iter().map(|(key, member)| key.len() + member.memory_bytes());
+        tree_bytes(self.members.len()) + members.sum::<usize>()
     }
 
     /// The JSON for services: `$lastUpdated`, `$lastUpdatedVersion` if there is one, and the members.

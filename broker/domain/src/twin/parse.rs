@@ -118,12 +118,12 @@ fn take_object(object: &mut Object, member: &str, name: &str) -> Result<Option<O
     }
 }
 
-/// Parses a JSON object. The size limit also limits the memory that it needs, and the parser refuses deeply nested
-/// values.
+/// Parses a JSON object. Refuses a text that needs too much memory for its size limit, and deeply nested values.
 pub(crate) fn read(body: &[u8], bytes_max: usize) -> Result<Object, HubError> {
     if body.len() > bytes_max {
         return refuse(format!("body too large, the maximum is {bytes_max} bytes"));
     }
+    json::memory::check_text(body, bytes_max)?;
     let (value, has_wide_integer) =
         json::read(body, |text| Ok((serde_json::from_slice(text)?, has_wide_integer(text))))
             .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))?;

@@ -5,12 +5,17 @@ use std::io;
 use serde_json::Value;
 
 use crate::error::{HubError, refuse};
+use crate::json::memory::object_bytes;
 use crate::limits::{TWIN_JSON_BYTES_MAX, TwinLimits};
 use crate::twin::document::Object;
 
 // A section with the maximum size must be within the other limit, even if each character has four bytes in JSON.
 const _: () = assert!(TwinLimits::DEFAULT.desired_bytes_max * 8 <= TWIN_JSON_BYTES_MAX);
 const _: () = assert!(TwinLimits::DEFAULT.reported_bytes_max * 8 <= TWIN_JSON_BYTES_MAX);
+
+/// A parsed section may need this multiple of its size limit as memory. With the default limit, these are about 3,000
+/// objects. Nested objects with empty keys have the size 0, so the other limits would permit 33 MB.
+const MEMORY_FACTOR: usize = 64;
 
 /// The size that the limits of a section count: the sum of all keys and values. Strings count their characters without
 /// control characters, numbers 8, booleans 4, null 0, and objects and arrays the size of their members.
@@ -73,6 +78,13 @@ pub fn check_growth(
         if size > max && size > measure(old) {
             return refuse(format!("{name} too large: {size} bytes, the maximum is {max}"));
         }
+    }
+    let memory = object_bytes(new);
+    let max = MEMORY_FACTOR * counted_max.max(TwinLimits::DEFAULT.desired_bytes_max);
+    if memory > max && memory > object_bytes(old) {
+        return refuse(format!(
+            "{name} has too many objects and arrays: they need {memory} bytes of memory, the maximum is {max}"
+        ));
     }
     Ok(())
 }

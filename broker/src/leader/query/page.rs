@@ -2,6 +2,7 @@
 
 use ironhub_api::views::{QueryPage, QueryRow};
 use ironhub_domain::HubError;
+use ironhub_domain::json::memory::object_bytes;
 use ironhub_domain::query::{Aggregator, Query, Row, Select};
 use ironhub_domain::twin::size::json_bytes;
 
@@ -14,6 +15,9 @@ use super::steps::CountSink;
 /// Approximate maximum size of a page as JSON. A page that reaches it is full.
 const BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// A page is also full if its parsed rows need this much memory.
+const MEMORY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
 /// Collects the rows of a page.
 pub(super) struct PageCollector {
     query: Query,
@@ -23,6 +27,7 @@ pub(super) struct PageCollector {
     /// The remaining rows of the TOP clause, including those of this page.
     top: Option<u64>,
     bytes: usize,
+    memory_bytes: usize,
 }
 
 impl PageCollector {
@@ -34,6 +39,7 @@ impl PageCollector {
             rows_max,
             top,
             bytes: 0,
+            memory_bytes: 0,
         }
     }
 
@@ -59,14 +65,18 @@ impl RowSink for PageCollector {
     }
 
     fn push(&mut self, row: Candidate) -> Result<SinkStatus, HubError> {
-        let is_full = self.rows.len() >= self.rows_max || self.bytes >= BYTES_MAX;
+        let is_full = self.rows.len() >= self.rows_max
+            || self.bytes >= BYTES_MAX
+            || self.memory_bytes >= MEMORY_BYTES_MAX;
         if is_full || self.rows_left() == Some(0) {
             return Ok(SinkStatus::Full);
         }
         let row = match (&self.query.select, row) {
             (Select::All, Candidate::Twin(found)) => {
                 self.bytes += found.twin_bytes();
-                QueryRow::Twin(Box::new(found.into_view()))
+                let view = Box::new(found.into_view());
+                self.memory_bytes += view.twin.memory_bytes();
+                QueryRow::Twin(view)
             }
             (Select::All, Candidate::Job(row)) => {
                 let answer = row.outcome.as_ref().map_or(0, |answer| answer.payload.len());
@@ -78,7 +88,8 @@ impl RowSink for PageCollector {
                     Candidate::Twin(found) => self.query.project(&found.row()),
                     Candidate::Job(row) => self.query.project(&**row),
                 };
-                let columns = columns.unwrap_or_default();
+                let columns = columns?.unwrap_or_default();
+                self.memory_bytes += object_bytes(&columns);
                 self.bytes += json_bytes(&columns);
                 QueryRow::Columns(columns)
             }

@@ -1,13 +1,15 @@
 //! Reads the lines of an imported blob in groups.
 
+use ironhub_domain::json::memory::parsed_bytes;
+
 use super::{Stop, blob_name, of_blob};
 use crate::blob::{Lines, SasContainer};
 use crate::clock;
 
 /// Maximum number of lines of a group, and therefore of concurrent operations.
 pub(super) const GROUP_LINES: u64 = 1024;
-/// Maximum size of a group, apart from its last line. An import holds one group in memory.
-const GROUP_BYTES: u64 = 8 << 20;
+/// Maximum memory of the parsed lines of a group, apart from its last line. An import holds one group in memory.
+const GROUP_BYTES: usize = 16 << 20;
 
 /// A line with its number, starting at 1. Empty lines are omitted.
 pub(super) type Numbered = (u64, String);
@@ -70,10 +72,11 @@ impl<'a> GroupReader<'a> {
     /// Returns the next lines, or `None` at the end. Empty lines are counted but not returned.
     pub(super) async fn group(&mut self) -> Result<Option<Vec<Numbered>>, Stop> {
         let mut group = Vec::new();
-        let from = self.read;
+        let mut bytes = 0;
         let begin = self.number;
-        while self.number - begin < GROUP_LINES && self.read - from < GROUP_BYTES {
+        while self.number - begin < GROUP_LINES && bytes < GROUP_BYTES {
             let Some(line) = self.next().await? else { break };
+            bytes += parsed_bytes(line.as_bytes());
             // Some editors write a byte order mark.
             let text = if self.number == 1 { line.trim_start_matches('\u{feff}') } else { &line };
             if !text.trim().is_empty() {

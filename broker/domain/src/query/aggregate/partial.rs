@@ -20,7 +20,7 @@ impl Aggregator {
             let (key, group) = self.read_group(group).ok_or_else(format_error)?;
             let texts: usize =
                 group.totals.iter().flat_map(|t| &t.extreme).map(super::text_bytes).sum();
-            other.bytes += group_bytes(&key, &self.columns) + texts;
+            other.bytes += group_bytes(&key, &group.values) + texts;
             other.groups.insert(key, group);
         }
         self.merge(other)

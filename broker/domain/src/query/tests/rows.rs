@@ -209,10 +209,10 @@ fn projection_omits_undefined_columns() {
         ("tags.l[0], statusReason", json!({"l": 1, "statusReason": null})),
     ] {
         let query = query(&format!("SELECT {columns} FROM devices"));
-        assert_eq!(query.project(&row).map(Value::Object), Some(expected), "{columns}");
+        assert_eq!(query.project(&row).unwrap().map(Value::Object), Some(expected), "{columns}");
     }
     for text in ["SELECT * FROM devices", "SELECT COUNT() FROM devices"] {
-        assert_eq!(query(text).project(&row), None, "{text}");
+        assert_eq!(query(text).project(&row).unwrap(), None, "{text}");
     }
 }
 

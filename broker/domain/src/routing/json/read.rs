@@ -8,6 +8,7 @@ use super::MASKED;
 use super::fields::Fields;
 use crate::error::{HubError, check_size, invalid};
 use crate::event::MessageSource;
+use crate::json::memory;
 use crate::limits::ROUTING_JSON_BYTES_MAX;
 use crate::routing::{
     BlobNameFormat, ContainerLocation, Encoding, Endpoint, EndpointKind, Enrichment, Fallback,
@@ -113,6 +114,7 @@ impl Routing {
 /// Parses the body of a request about routing.
 pub(in crate::routing) fn parse_body(body: &[u8]) -> Result<Value, HubError> {
     check_size(body.len(), ROUTING_JSON_BYTES_MAX)?;
+    memory::check_text(body, ROUTING_JSON_BYTES_MAX)?;
     serde_json::from_slice(body)
         .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))
 }

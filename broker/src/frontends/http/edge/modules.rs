@@ -11,10 +11,12 @@ use ironhub_domain::ids::{DeviceId, ModuleId};
 use ironhub_domain::registry::PutMode;
 use serde::Deserialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::target;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::object::Object;
 use crate::frontends::http::service::module_json;
 use crate::frontends::http::service::request::{if_match, json_reply, no_content};
 
@@ -22,7 +24,14 @@ use crate::frontends::http::service::request::{if_match, json_reply, no_content}
 #[serde(rename_all = "camelCase")]
 pub(super) struct PutBody {
     auth_chain: String,
-    module: Value,
+    /// Stays text, because parsed JSON could need much more memory while the request waits.
+    module: Box<RawValue>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct NamedModule {
+    module_id: String,
 }
 
 #[derive(Deserialize)]
@@ -53,10 +62,11 @@ pub(super) async fn put(
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, &request.auth_chain, context).await?;
-    let id = request.module["moduleId"].as_str().unwrap_or_default();
-    let module = ModuleId::new(id).map_err(HubError::from)?;
+    let Object(NamedModule { module_id }) = serde_json::from_str(request.module.get())
+        .map_err(|error| HttpError::Json(format!("module is not valid: {error}")))?;
+    let module = ModuleId::new(&module_id).map_err(HubError::from)?;
     let mode = if_match(&head.headers)?.map_or(PutMode::Create, PutMode::Update);
-    let wanted = module_json::read(device, module, &mode, request.module.to_string().as_bytes())?;
+    let wanted = module_json::read(device, module, &mode, request.module.get().as_bytes())?;
     let hub = &context.router;
     hub.call(CountOwnChange { device: wanted.device.clone() }).await?;
     let module = hub.call(PutModule { mode, request: wanted }).await?;

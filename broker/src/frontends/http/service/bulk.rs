@@ -8,7 +8,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::limits::{BULK_JSON_BYTES_MAX, REGENERATE_JSON_BYTES_MAX};
 use ironhub_domain::registry::{RegenerateRequest, bulk};
 
-use super::request::json_reply;
+use super::request::{json_reply, read_json};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{ERROR_CODE, HttpError, Reply};
@@ -46,7 +46,7 @@ const BULK_ERROR_CODE: HeaderName = HeaderName::from_static("iothuberrorcode");
 
 /// `POST /devices`: returns 200 if all items succeeded. Otherwise it returns 400, and the body contains the errors.
 async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
-    let text = body::read(body, BULK_JSON_BYTES_MAX).await?;
+    let (text, _held) = read_json(body, BULK_JSON_BYTES_MAX, context).await?;
     let items = bulk::parse(&text)?;
     drop(text);
     let faults = context.router.call(ChangeRegistry { items }).await?;

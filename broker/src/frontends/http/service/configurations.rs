@@ -15,7 +15,7 @@ use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::CONFIGURATION_JSON_BYTES_MAX;
 
 use super::devices::top;
-use super::request::{if_match, json_reply, no_content};
+use super::request::{if_match, json_reply, no_content, read_json};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -117,7 +117,7 @@ async fn put(
 ) -> Result<Reply, HttpError> {
     let id = ConfigurationId::new(id)?;
     let condition = if_match(&head.headers)?;
-    let text = body::read(body, CONFIGURATION_JSON_BYTES_MAX).await?;
+    let (text, _held) = read_json(body, CONFIGURATION_JSON_BYTES_MAX, context).await?;
     let request = ConfigurationRequest::parse(id, &text)?;
     let configuration =
         context.router.call(PutConfiguration { request, if_match: condition }).await?;
@@ -142,7 +142,7 @@ async fn test(body: RequestBody<'_>) -> Result<Reply, HttpError> {
 /// `POST /devices/{id}/applyConfigurationContent`.
 async fn apply(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
     let id = DeviceId::new(id).map_err(ironhub_domain::HubError::from)?;
-    let text = body::read(body, CONFIGURATION_JSON_BYTES_MAX).await?;
+    let (text, _held) = read_json(body, CONFIGURATION_JSON_BYTES_MAX, context).await?;
     let content = DirectContent::parse(&text)?;
     context.router.call(ApplyContent { device: id, content }).await?;
     Ok(no_content())

@@ -17,7 +17,7 @@ use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::digital;
 use ironhub_wire::query_string;
 
-use super::request::{if_match, json_reply, json_text};
+use super::request::{if_match, json_reply, json_text, read_json};
 use super::twins::payload_text;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body;
@@ -71,7 +71,7 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
 
 async fn update(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
-    let text = body::read(call.body, TWIN_JSON_BYTES_MAX).await?;
+    let (text, _held) = read_json(call.body, TWIN_JSON_BYTES_MAX, call.context).await?;
     let twin = patch(&identity, &text, if_match(&call.head.headers)?, call.context).await?;
     let mut reply = Reply::new(Full::default());
     *reply.status_mut() = StatusCode::ACCEPTED;

@@ -10,9 +10,8 @@ use ironhub_domain::limits::JOB_JSON_BYTES_MAX;
 use ironhub_wire::query_string;
 
 use super::queries::{CONTINUATION, ITEM_TYPE, page_rows};
-use super::request::json_reply;
+use super::request::{json_reply, read_json};
 use crate::frontends::http::HttpContext;
-use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Json, List, OBJECT, Operation, Path, Policy, RequestBody, Resource, SERVICE, Subject,
@@ -55,7 +54,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// `PUT /jobs/v2/{id}`.
 async fn put(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
     let id = JobId::new(id)?;
-    let text = body::read(body, JOB_JSON_BYTES_MAX).await?;
+    let (text, _held) = read_json(body, JOB_JSON_BYTES_MAX, context).await?;
     let hub = &context.router;
     let request = JobRequest::parse(id, &text, hub.method_payload_bytes_max())?;
     let job = hub.call(CreateJob { request }).await?;

@@ -1,17 +1,37 @@
 //! Helpers for all service endpoints: conditions and responses.
 
+use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, IF_MATCH};
 use hyper::{HeaderMap, StatusCode};
 use ironhub_domain::HubError;
+use ironhub_domain::json::memory;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::text;
 use ironhub_wire::mqtt::percent;
 use ironhub_wire::query_string;
 use serde_json::Value;
 
-use crate::frontends::http::errors::{JSON, Reply};
+use crate::frontends::http::errors::{HttpError, JSON, Reply};
+use crate::frontends::http::operation::RequestBody;
+use crate::frontends::http::{HttpContext, body};
+use crate::net::admission::Held;
+
+/// Reads a body that stays in memory as parsed JSON while the request waits. This memory counts for the connection until
+/// the second result is dropped.
+pub(crate) async fn read_json(
+    body: RequestBody<'_>,
+    bytes_max: usize,
+    context: &HttpContext,
+) -> Result<(Bytes, Held), HttpError> {
+    let text = body::read(body, bytes_max).await?;
+    let held = context.login.hold(memory::check_text(&text, bytes_max)?);
+    if context.login.must_close() {
+        return Err(HubError::Busy.into());
+    }
+    Ok((text, held))
+}
 
 /// The `If-Match` condition of the request.
 pub(crate) fn if_match(headers: &HeaderMap) -> Result<Option<IfMatch>, HubError> {

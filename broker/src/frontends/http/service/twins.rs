@@ -11,7 +11,7 @@ use ironhub_domain::method::MethodCall;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::TwinUpdate;
 
-use super::request::{if_match, json_reply, json_text};
+use super::request::{if_match, json_reply, json_text, read_json};
 use super::twin_json;
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -70,7 +70,7 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
 async fn change(how: Change, call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
     let condition = if_match(&call.head.headers)?.unwrap_or(IfMatch::Any);
-    let text = body::read(call.body, TWIN_JSON_BYTES_MAX).await?;
+    let (text, _held) = read_json(call.body, TWIN_JSON_BYTES_MAX, call.context).await?;
     let update = match how {
         Change::Patch => TwinUpdate::parse_patch(&text)?,
         Change::Replace => TwinUpdate::parse_replace(&text)?,
