@@ -48,7 +48,7 @@ fn accepts_all_names_of_the_token_type() {
             ("servicebus.windows.net:sastoken", 200),
             ("azure-devices.net:sastoken", 200),
             ("Azure-Devices.net:SasToken", 200),
-            // Python's `azure-eventhub` 5.11.0 gives its SAS tokens this type.
+            // Debian 12's `azure-eventhub` gives its SAS tokens this type.
             ("jwt", 200),
         ] {
             let keys = &[("operation", "put-token"), ("type", kind), ("name", HOST)];

@@ -93,7 +93,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Reads the descriptor of a value, which must be cheap to copy. The specification uses a ulong or a symbol, and
-    /// reserves other types (OASIS AMQP 1.0 1.2). Python's `azure-eventhub` 5.11.0 sends a binary one.
+    /// reserves other types (OASIS AMQP 1.0 1.2). Debian 12's `azure-eventhub` sends a binary one.
     fn descriptor_value(&mut self) -> Result<Value, DecodeError> {
         match self.value()? {
             descriptor @ (Value::Ulong(_)
