@@ -19,7 +19,7 @@ from waiting import until
 # The share of the faults that last long, for example until a node without a majority closes its clients.
 LONG_SHARE = 0.06
 # So short that the nodes cut their logs between restarts, and that a node that was away may need snapshots.
-LOG_BYTES = 8 << 20
+LOG_BYTES = 1 << 20
 
 
 class Campaign:
@@ -140,7 +140,7 @@ class Campaign:
         def measure():
             return [machine.measure_log() for machine in self.cluster.machines]
 
-        until(lambda: max(measure()) <= LOG_BYTES * 3 // 2, lambda: f"short logs instead of {measure()} bytes after: {after}", 90)
+        until(lambda: max(measure()) <= 2 * LOG_BYTES, lambda: f"short logs instead of {measure()} bytes after: {after}", 90)
 
     def has_flipped_bit(self, machine):
         """Returns whether a bit was flipped on this node since its last rebuild. A compaction may reach the bit minutes later,
