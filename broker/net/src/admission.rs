@@ -11,6 +11,7 @@ mod connection_memory;
 mod expired;
 mod ledger;
 mod memory;
+mod probes;
 mod sharing;
 mod waiting;
 
@@ -40,6 +41,7 @@ pub use connection_memory::Held;
 pub(super) use expired::Expired;
 pub(super) use ledger::Refused;
 pub use memory::ClientMemory;
+pub use probes::ProbeLane;
 pub use sharing::BulkTransfer;
 
 /// Most pending connections, even if the open-file limit permits more. Each may need some tens of kilobytes.
@@ -53,7 +55,7 @@ const LOGIN_TIME_FAIR: Duration = Duration::from_secs(2);
 const LOGIN_TIME_EXTRA: Duration = Duration::from_secs(2);
 /// HTTP requests that one connection may send before one of them is authenticated.
 const ANONYMOUS_REQUESTS_MAX: u32 = 100;
-/// Connections of the admin listener. Scrapers and probes need a few.
+/// Connections of the admin listener that are not probes. Scrapers need a few.
 const ADMIN_CONNECTIONS_MAX: usize = 64;
 /// See [`Limits::protected_time`], for the admin listener.
 const ADMIN_TIME_FAIR: Duration = Duration::from_millis(500);
@@ -107,8 +109,8 @@ impl Limits {
         Self { pending, pending_per_address, ..self }
     }
 
-    /// Limits of the admin listener, which has no login. Half of its places remain for other addresses, and a probe has
-    /// the time for its response.
+    /// Limits of the admin listener for all requests except probes. It has no login. Half of its places remain for other
+    /// addresses, and a scraper has the time for its response.
     pub fn admin() -> Self {
         let all = ADMIN_CONNECTIONS_MAX;
         Self {

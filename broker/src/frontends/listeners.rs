@@ -23,7 +23,7 @@ use crate::frontends::http::{self, AdminContext, HttpContext};
 use crate::frontends::mqtt::{self, MqttContext};
 use crate::net::Peer;
 use crate::net::accept::{self, AcceptOptions, ForwardedClient, TlsOptions};
-use crate::net::admission::{Gate, Limits};
+use crate::net::admission::ProbeLane;
 use crate::net::proxy::TrustedProxies;
 use crate::net::tls::TicketKeys;
 use crate::net::tls::{Certificates, server_config};
@@ -94,15 +94,17 @@ impl Listeners {
     pub fn serve_admin(&self, context: Arc<AdminContext>) -> anyhow::Result<()> {
         let Some(socket) = self.sockets.get(ADMIN) else { return Ok(()) };
         let socket = socket.try_clone().context("sharing the admin listener")?;
-        let gate = Gate::new(Limits::admin());
+        let lane = ProbeLane::default();
         let accept_options = AcceptOptions {
-            gate,
+            gate: lane.entrance.clone(),
             proxies: TrustedProxies::default(),
             protocol: Protocol::Other,
             record: |_, _, _| {},
         };
         actix_rt::spawn(accept::plain(socket, accept_options, move |stream, peer| {
-            http::serve_admin(stream, peer, context.clone())
+            let context = context.clone();
+            lane.clone()
+                .serve(stream, peer, |stream, peer| http::serve_admin(stream, peer, context))
         }));
         Ok(())
     }

@@ -4,6 +4,7 @@ import json
 import os
 import socket
 import subprocess
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -60,3 +61,17 @@ def test_a_node_that_waits_for_others_says_so(new_hub, systemd, tmp_path):
     waiting = health(hub, "--json")
     assert waiting.returncode == 1 and reason in waiting.stderr
     assert json.loads(waiting.stdout) == {"status": "not ready", "reasons": [reason]}
+
+
+@pytest.mark.parametrize("sent", [b"", b"GET /health/live HTTP/1.1\r\n", b"GET /cluster HTTP/1.1\r\nHost: hub\r\n\r\n"], ids=["silent", "half", "idle"])
+def test_probes_pass_a_flood_of_the_admin_listener(new_hub, sent):
+    hub = new_hub().start()
+    for addresses in ([f"127.0.1.{number}" for number in range(1, 101)], ["127.0.0.1"] * 40):
+        with ExitStack() as flood:
+            # Together, the rounds need more places than the listener has.
+            for _ in range(7):
+                for address in addresses:
+                    connection = flood.enter_context(socket.create_connection(("127.0.0.1", 9600), LIMIT, (address, 0)))
+                    with suppress(ConnectionError):
+                        connection.sendall(sent)
+                assert hub.admin("/health/live", LIMIT)[0] == 200

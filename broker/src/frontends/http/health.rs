@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, Request, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::{Value, json};
@@ -68,8 +68,14 @@ where
 {
     let peer = peer.into();
     let mut draining = context.draining.clone();
+    let login = peer.login.clone();
     let service = service_fn(move |request: Request<_>| {
         let context = context.clone();
+        let is_probe =
+            request.uri().path().starts_with("/health/") && request.version() < Version::HTTP_2;
+        if is_probe {
+            login.keep_for_probe();
+        }
         async move {
             let is_live = request.uri().path() != LIVE || is_readable(&context.ca_file).await;
             let mut reply = if is_live {
@@ -82,6 +88,9 @@ where
             };
             if request.method() == Method::HEAD {
                 remove_content(&mut reply, Full::default());
+            }
+            if is_probe {
+                reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(reply)
         }
