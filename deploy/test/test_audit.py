@@ -16,7 +16,7 @@ SECRET = "c2VjcmV0LWtleS1vZi1hLXJlcXVlc3Q="
 # Operations that only return data, or that are the normal work of devices and services.
 UNAUDITED = {
     "query", "query_jobs", "test_routes", "test_route", "test_configuration_queries", "verify_partition",
-    "verify_files", "list_policies", "get_policy",
+    "verify_files",
     "send_c2d", "receive_c2d", "complete_c2d", "abandon_c2d", "receive_feedback", "complete_feedback", "abandon_feedback",
     "send_d2c", "announce_upload", "finish_upload", "not_built", "list_scope", "get_scope_identity",
     "put_module_below", "get_module_below", "list_modules_below", "delete_module_below",
@@ -24,11 +24,11 @@ UNAUDITED = {
 }
 
 
-def call(hub, method, path, token=None):
-    """Sends a request, with a body that is not valid for any operation. Returns the status and the body of the response."""
+def call(hub, method, path, token=None, body=({"primaryKey": SECRET},)):
+    """Sends a request, by default with a body that is not valid for any operation. Returns the status and the body of the response."""
     connection = http.client.HTTPSConnection(hub.https, context=ssl._create_unverified_context(), timeout=30)
     headers = {"Content-Type": "application/json"} | ({"Authorization": token} if token else {})
-    connection.request(method, path, json.dumps([{"primaryKey": SECRET}]), headers)
+    connection.request(method, path, json.dumps(body), headers)
     response = connection.getresponse()
     body = response.read()
     connection.close()
@@ -52,6 +52,12 @@ def test_each_administrative_request_is_logged(tmp_path):
         assert len(expected) > 25
         hub.run("policy", "create", "reader", "--rights", "RegistryRead")
         hub.run("device", "create", "pump-17")
+        hub.run("policy", "show", "reader")
+        hub.run("enrollment", "group", "create", "sensors")
+        groups = [{"enrollmentGroupId": name, "attestation": {"type": "symmetricKey"}} for name in ("sensors", "pumps")]
+        assert call(hub, "POST", "/enrollmentGroups", token, {"mode": "create", "enrollmentGroups": groups})[0] == 200
+        devices = [{"id": name, "importMode": "create"} for name in ("valve-1", "valve-2", "no id")]
+        assert call(hub, "POST", "/devices", token, devices)[0] == 400
         assert call(hub, "DELETE", "/devices/pump-17")[0] == 401
     finally:
         hub.stop()
@@ -66,4 +72,7 @@ def test_each_administrative_request_is_logged(tmp_path):
     assert not missing, missing
     assert [line["status"] for line in audit if (line["operation"], line["ids"]) == ("put_policy", "reader")] == [201]
     assert [line["operation"] for line in audit if line["ids"] == "pump-17"] == ["put_device"]
+    results = [(line["ids"], line["message"]) for line in audit if line["ids"].startswith(("sensors", "pumps", "valve", "no id", "reader"))]
+    assert results == [("reader", "hub changed"), ("reader", "keys read"), ("sensors", "hub changed"), ("pumps", "hub changed"),
+                       ("sensors", "change refused"), ("valve-1,valve-2", "device changed"), ("no id", "change refused")]
     assert SECRET not in text and key not in text and "sig=" not in text

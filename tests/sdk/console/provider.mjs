@@ -4,14 +4,16 @@ import { createServer } from "node:https";
 import { pathToFileURL } from "node:url";
 
 const { default: Provider } = await import(pathToFileURL(`${process.env.IRONHUB_SDK_CONSOLE}/node_modules/oidc-provider/lib/index.js`));
-const GROUPS = { vera: ["staff"], otto: ["staff", "support"], olga: ["admins"], gus: ["guests"] };
+const GROUPS = { vera: ["staff"], otto: ["staff", "support"], olga: ["admins"], gus: ["guests"], mallory: ["admins"] };
+// She has chosen the name and the address of a colleague, and the provider does not say that it has verified them.
+const CHOSEN = { mallory: { email: "olga@example.net", email_verified: undefined, preferred_username: "olga" } };
 
 const provider = new Provider("https://127.0.0.2:9443", {
   clients: [{ client_id: "hub", client_secret: "a secret: 100%", redirect_uris: ["https://localhost/console/callback"] }],
-  claims: { openid: ["sub"], email: ["email"], profile: ["groups"] },
+  claims: { openid: ["sub"], email: ["email", "email_verified"], profile: ["groups", "preferred_username"] },
   features: { devInteractions: { enabled: false } },
   pkce: { required: () => true },
-  findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@example.net`, groups: GROUPS[sub] }) }),
+  findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@example.net`, email_verified: true, groups: GROUPS[sub], ...CHOSEN[sub] }) }),
 });
 
 // The provider's own pages for development load fonts from the internet.

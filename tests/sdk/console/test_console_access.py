@@ -6,6 +6,7 @@ import os
 import re
 import ssl
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -132,6 +133,35 @@ def test_callback_of_another_sign_in_is_refused(hub, provider, new_person):
     person.click("Sign out")
     person.sees("Sign in to localhost", "h1")
     assert not [it for it in person.context.cookies() if "ironhub" in it["name"]]
+
+
+def test_audit_log_identifies_a_person_who_has_chosen_the_name_of_another(hub, provider, new_person):
+    hub.registry.request("PATCH", "/settings", {"console": {"oidc": {"issuer": f"https://{PROVIDER}", "client_id": "hub", "owners": "admins"}}})
+    person = new_person(PROVIDER)
+    sign_in_at_provider(person, "mallory", "?figures=1")
+    person.sees("olga, owner")
+    cookie = read_cookie(person)
+    assert [send(hub, *request.split(), cookie)[0] for request in ("PUT /consumerGroups/hers", "GET /keys", "GET /devices?keys=true")] == [200, 403, 200]
+    person.sees("olga (mallory)", "Changes")
+
+    def read_lines():
+        return [line for node in hub.nodes for line in node.log.read_text().splitlines() if 'person="olga"' in line]
+
+    until(lambda: len(read_lines()) == 4, read_lines)
+    assert all('subject="mallory"' in line for line in read_lines())
+
+
+def test_invented_codes_from_one_address_do_not_wait_for_each_other(hub, provider):
+    hub.registry.request("PATCH", "/settings", {"console": {"oidc": {"issuer": f"https://{PROVIDER}", "client_id": "hub", "owners": "admins"}}})
+
+    def call_back(_):
+        connection = http.client.HTTPSConnection(hub.hostname, context=ssl.create_default_context(cafile=hub.ca), timeout=LIMIT)
+        connection.request("GET", "/console/callback?code=invented&state=s", headers={"Cookie": "__Host-ironhub-login=s.n.v."})
+        return connection.getresponse().headers["set-cookie"]
+
+    # Each of them must reach the provider, as the code of a person at this address must.
+    with ThreadPoolExecutor(20) as pool:
+        assert [error for error in pool.map(call_back, range(20)) if "invalid_grant" not in error] == []
 
 
 def test_key_of_a_connection_string_stays_in_the_page_and_ends_its_session(hub, new_person):

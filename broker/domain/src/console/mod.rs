@@ -6,7 +6,7 @@ mod tests;
 
 use crate::auth::Permissions;
 
-pub use session::{SESSION_COOKIE, SESSION_MS, Session};
+pub use session::{Person, SESSION_COOKIE, SESSION_MS, Session};
 
 /// The rights of a person in the console. Each role includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

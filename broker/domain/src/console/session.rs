@@ -18,6 +18,15 @@ pub const SESSION_COOKIE: &str = "__Host-ironhub";
 /// The longest session: a working day.
 pub const SESSION_MS: u64 = 8 * 3600 * 1000;
 
+/// A person whom a provider of OpenID Connect has identified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Person {
+    /// The claim `sub`, which alone is unique and stable (OpenID Connect Core 1.0 section 5.7).
+    pub subject: String,
+    /// Only for display, because people can often choose it.
+    pub name: String,
+}
+
 /// A person who has signed in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
@@ -25,9 +34,9 @@ pub struct Session {
     pub policy: String,
     /// [`Session::open`] lowers it to the role of the policy.
     pub role: Role,
-    /// The name from OpenID Connect. Only sessions of [`Policy::OWNER`] can have one, because the holder of any key could
+    /// Known from OpenID Connect. Only sessions of [`Policy::OWNER`] can have one, because the holder of any key could
     /// sign a name.
-    pub person: Option<String>,
+    pub person: Option<Person>,
     /// The end of the session.
     pub expires: UnixMs,
 }
@@ -35,7 +44,8 @@ pub struct Session {
 impl Session {
     /// Returns the value of the cookie. The session of a person ends when `oidc` changes, because that may change the role.
     pub fn seal(&self, key: &str, oidc: &OidcSettings) -> String {
-        let claims = json!([self.policy, self.role.as_str(), self.person, self.expires.0]);
+        let person = self.person.as_ref().map(|it| [&it.subject, &it.name]);
+        let claims = json!([self.policy, self.role.as_str(), person, self.expires.0]);
         let claims = BASE64.encode(claims.to_string());
         format!("{claims}.{}", self.sign(&claims, key, oidc))
     }
@@ -61,10 +71,12 @@ impl Session {
         let fields: Value = serde_json::from_slice(&BASE64.decode(claims).ok()?).ok()?;
         let policy = policies.get(fields[0].as_str()?)?;
         let role = Role::ALL.into_iter().find(|role| fields[1] == role.as_str())?;
+        let person = fields[2][0].as_str().zip(fields[2][1].as_str());
         let session = Self {
             policy: policy.name.clone(),
             role: role.min(Role::of_policy(policy.permissions)?),
-            person: fields[2].as_str().map(str::to_owned),
+            person: person
+                .map(|(subject, name)| Person { subject: subject.into(), name: name.into() }),
             expires: UnixMs(fields[3].as_u64()?),
         };
         let key = [&policy.keys.primary, &policy.keys.secondary].into_iter().find(|key| {

@@ -14,7 +14,7 @@ fn policies() -> PolicySet {
 
 fn seal(policy: &str, role: Role, person: Option<&str>) -> String {
     let key = policies().get(policy).unwrap().keys.secondary.clone();
-    let person = person.map(str::to_owned);
+    let person = person.map(|name| Person { subject: "u1".into(), name: name.into() });
     Session { policy: policy.into(), role, person, expires: END }
         .seal(&key, &OidcSettings::default())
 }

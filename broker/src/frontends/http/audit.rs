@@ -1,19 +1,24 @@
 //! The audit log: a line for each request that changes the hub or its devices, with the policy that sent it.
 //!
-//! Changes of the hub itself, all changes from the console, and requests for the keys of enrollments have the level `info`.
-//! Other changes of single devices have `debug`, because there can be thousands per second.
+//! Changes of the hub itself, all changes from the console, and requests for the keys of policies and enrollments have
+//! the level `info`. Other changes of single devices have `debug`, because there can be thousands per second.
 //! Requests without valid credentials are not in the log, so that nobody can fill it; metrics count them.
 
 use std::net::SocketAddr;
 
 use http::request::Parts;
+use ironhub_domain::console::Person;
 use tracing::{Level, debug, info};
 
 use super::HttpContext;
 use super::authorize;
 use super::console::roles::Visit;
+use super::errors::Reply;
 use super::operation::{Matched, Subject};
 use crate::{changes, clock};
+
+/// The longest valid id: a device and a module.
+const ID_BYTES_MAX: usize = 257;
 
 /// A request that is logged when its result is known.
 pub(super) struct Entry {
@@ -22,7 +27,7 @@ pub(super) struct Entry {
     ids: String,
     policy: String,
     /// Known for sessions of the console from OpenID Connect.
-    person: Option<String>,
+    person: Option<Person>,
     is_of_console: bool,
     client: Option<SocketAddr>,
 }
@@ -36,6 +41,9 @@ impl Entry {
         if subject == Subject::Device && visit.is_none() && !is_logged {
             return None;
         }
+        if subject == Subject::Keys && visit.is_some_and(|visit| visit.hides_keys) {
+            return None;
+        }
         Some(Self {
             subject,
             operation: matched.operation.name,
@@ -47,23 +55,81 @@ impl Entry {
         })
     }
 
-    pub(super) fn log(self, status: u16) {
-        let Self { subject, operation, ids, policy, person, is_of_console, client } = self;
-        let client = client.map(|client| client.to_string()).unwrap_or_default();
-        let message = match (status < 400, subject) {
-            (true, Subject::Hub) => "hub changed",
-            (true, Subject::Device) => "device changed",
-            (true, Subject::Keys) => "keys read",
-            (false, Subject::Keys) => "reading keys refused",
-            (false, _) => "change refused",
+    pub(super) fn log(self, reply: &Reply) {
+        let status = reply.status().as_u16();
+        let Some(Batch { changed, refused }) = reply.extensions().get::<Batch>() else {
+            let outcome = match status {
+                ..400 => Outcome::Done,
+                400..500 => Outcome::Refused,
+                _ => Outcome::Unknown,
+            };
+            return self.write(&self.ids, outcome, status);
         };
-        if subject == Subject::Hub && status < 400 {
-            changes::record(operation, &ids, &policy, person.as_deref());
+        for (ids, outcome) in [(changed, Outcome::Done), (refused, Outcome::Refused)] {
+            if !ids.is_empty() {
+                self.write(&ids.join(","), outcome, status);
+            }
         }
-        if subject != Subject::Device || is_of_console {
-            info!(target: "ironhub::audit", operation, ids, policy, person, client, status, message)
+    }
+
+    fn write(&self, ids: &str, outcome: Outcome, status: u16) {
+        let Self { operation, policy, .. } = self;
+        let (person, subject) = identify(self.person.as_ref());
+        let client = self.client.map(|client| client.to_string()).unwrap_or_default();
+        let message = match (outcome, self.subject) {
+            (Outcome::Done, Subject::Hub) => "hub changed",
+            (Outcome::Done, Subject::Device) => "device changed",
+            (Outcome::Done, Subject::Keys) => "keys read",
+            (_, Subject::Keys) => "reading keys refused",
+            (Outcome::Refused, _) => "change refused",
+            (Outcome::Unknown, _) => "change failed, and may have taken effect",
+        };
+        if self.subject == Subject::Hub && outcome == Outcome::Done {
+            changes::record(operation, ids, policy, self.person.as_ref());
+        }
+        if self.subject != Subject::Device || self.is_of_console {
+            info!(target: "ironhub::audit", operation, ids, policy, person, subject, client, status, message)
         } else {
             debug!(target: "ironhub::audit", operation, ids, policy, client, status, message)
         }
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Done,
+    Refused,
+    Unknown,
+}
+
+/// The results of a request that has its ids in the body. Its status does not say which of them have changed, so its handler
+/// adds this to the extensions of the response.
+#[derive(Clone)]
+pub(super) struct Batch {
+    changed: Vec<String>,
+    refused: Vec<String>,
+}
+
+impl Batch {
+    /// `requested` may contain the ids in `refused`, which may be invalid.
+    pub(super) fn new(mut requested: Vec<String>, mut refused: Vec<String>) -> Self {
+        // An id can be requested twice, and succeed once.
+        for id in &mut refused {
+            if let Some(place) = requested.iter().position(|it| *it == *id) {
+                requested.remove(place);
+            }
+            id.truncate(id.floor_char_boundary(ID_BYTES_MAX));
+        }
+        Self { changed: requested, refused }
+    }
+
+    pub(super) fn attach(self, mut reply: Reply) -> Reply {
+        reply.extensions_mut().insert(self);
+        reply
+    }
+}
+
+/// The fields `person` and `subject` of a line. Only the second one is proof, because people can choose their names.
+pub(super) fn identify(person: Option<&Person>) -> (Option<&str>, Option<&str>) {
+    person.map(|it| (it.name.as_str(), it.subject.as_str())).unzip()
 }

@@ -97,10 +97,9 @@ where
         body::discard(body).await;
     }
     let reply = outcome.unwrap_or_else(|error| refuse(&error, of_provisioning));
-    let status = reply.status().as_u16();
-    count_response(label, status);
+    count_response(label, reply.status().as_u16());
     if let Some(entry) = audited {
-        entry.log(status);
+        entry.log(&reply);
     }
     match visit {
         Some(visit) => visit.finish(reply).await,

@@ -84,7 +84,7 @@ pub(super) type Handler = for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<Reply, Ht
 pub(super) enum Subject {
     Hub,
     Device,
-    /// The request changes nothing, but returns keys that create devices.
+    /// The request changes nothing, but returns the keys of policies or enrollments.
     Keys,
 }
 

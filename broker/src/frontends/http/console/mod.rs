@@ -18,6 +18,7 @@ use ironhub_domain::time::UnixMs;
 use serde_json::json;
 
 use super::HttpContext;
+use super::audit;
 use super::authorize::authorize;
 use super::errors::{HttpError, Reply, RouteError};
 use super::service::request::{json_reply, no_content};
@@ -73,7 +74,7 @@ async fn open_session(
         None => context.login.complete(Identity::Policy(&session.policy))?,
         // A person has the limits of a device, and cannot use up those of the owner. No device id contains a space.
         Some(person) if settings.console_enabled => {
-            context.login.complete(Identity::Device(&format!("person {person}")))?;
+            context.login.complete(Identity::Device(&format!("person {}", person.subject)))?;
         }
         Some(_) => return Err(HubError::Unauthorized("the console is switched off".into())),
     }
@@ -99,7 +100,11 @@ async fn describe_session(head: &Parts, context: &HttpContext) -> Result<Reply, 
         },
     };
     let session = session.map(|Session { policy, role, person, expires }| {
-        json!({ "role": role.as_str(), "policy": policy, "person": person, "expiryTime": expires.iso8601() })
+        let (person, subject) = audit::identify(person.as_ref());
+        json!({
+            "role": role.as_str(), "policy": policy, "person": person, "subject": subject,
+            "expiryTime": expires.iso8601(),
+        })
     });
     let has_provider = context.settings.load().oidc.is_complete();
     let hostname = context.router.hub_host();
@@ -130,7 +135,8 @@ async fn sign_in(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError
 fn begin_session(reply: Reply, mut session: Session, key: &str, context: &HttpContext) -> Reply {
     session.expires = session.expires.min(UnixMs(clock::now().0 + SESSION_MS));
     let Session { policy, person, role, .. } = &session;
-    tracing::info!(target: "ironhub::audit", policy, person, role = role.as_str(), "signed in to the console");
+    let (person, subject) = audit::identify(person.as_ref());
+    tracing::info!(target: "ironhub::audit", policy, person, subject, role = role.as_str(), "signed in to the console");
     let cookie = session.seal(key, &context.settings.load().oidc);
     with_cookie(reply, SESSION_COOKIE, &cookie, SESSION_MS / 1000)
 }

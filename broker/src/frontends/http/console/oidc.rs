@@ -17,7 +17,7 @@ use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
 use ironhub_console::{HOME, find_cookie};
 use ironhub_domain::auth::Policy;
-use ironhub_domain::console::{OidcSettings, Session};
+use ironhub_domain::console::{OidcSettings, Person, Session};
 use ironhub_domain::time::UnixMs;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -44,12 +44,14 @@ const REQUEST_TIME: Duration = Duration::from_secs(10);
 const DISCOVERY_TIME: Duration = Duration::from_secs(10);
 /// Maximum number of sign-ins that a node completes at the same time.
 const EXCHANGES_MAX: usize = 64;
-/// Time for which a refused code delays further sign-ins from its address.
+/// Delay of the response to a refused code.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 /// Limits that keep the cookies below the size of a request head.
 const TEXT_CHARS_MAX: usize = 200;
 const ADDRESS_BYTES_MAX: usize = 1024;
+/// OpenID Connect Core 1.0 section 2.
+const SUBJECT_BYTES_MAX: usize = 255;
 
 /// The issuer, and the result and time of the last request for its description.
 type Discovery = (String, Result<Value, String>, Instant);
@@ -119,18 +121,19 @@ async fn sign_in(head: &Parts, context: &HttpContext) -> anyhow::Result<Reply> {
     let turn = context.provider.wait_for_turn(head).await?;
     let claims =
         context.provider.exchange(oidc, &redirect_uri(head)?, &code, verifier, nonce).await;
+    // Other people share the address, and must not wait for the pause.
+    drop(turn);
     if claims.is_err() {
         sleep(REFUSAL_PAUSE).await;
     }
-    drop(turn);
     let claims = claims?;
-    let person = name_person(&claims);
+    let person = read_person(&claims)?;
+    let Person { subject, name } = &person;
     let groups = id_token::find_groups(&claims, &oidc.groups_claim).unwrap_or_default();
     let Some(role) = oidc.role_of(&groups) else {
-        tracing::info!(target: "ironhub::audit", person, ?groups, "sign-in refused: no group has a role");
-        bail!("{person} is in no group that has a role in this hub; ask one of its owners");
+        tracing::info!(target: "ironhub::audit", person = name, subject, ?groups, "sign-in refused: no group has a role");
+        bail!("{name} is in no group that has a role in this hub; ask one of its owners");
     };
-    tracing::info!(target: "ironhub::audit", person, subject = claims["sub"].as_str(), "identified by the provider");
     // `begin_session` signs with the current settings, which must be those that gave the role.
     ensure!(context.settings.load().oidc == *oidc, "the settings have just changed");
     let policies = context.router.policies();
@@ -154,12 +157,14 @@ fn is_page(address: &str) -> bool {
 }
 
 /// People can often choose an address that nobody has verified, so it would prove nothing in the audit log.
-fn name_person(claims: &Value) -> String {
-    let email = claims["email"]
-        .as_str()
-        .filter(|_| claims["email_verified"] != false && claims["email_verified"] != "false");
-    let name = email.or(claims["preferred_username"].as_str()).or(claims["sub"].as_str());
-    name.unwrap_or_default().chars().filter(|it| !it.is_control()).take(TEXT_CHARS_MAX).collect()
+fn read_person(claims: &Value) -> anyhow::Result<Person> {
+    let subject = text(claims, "sub")?;
+    ensure!(subject.len() <= SUBJECT_BYTES_MAX, "the provider has sent a sub that is too long");
+    let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
+    let email = claims["email"].as_str().filter(|_| is_verified);
+    let name = email.or(claims["preferred_username"].as_str()).unwrap_or(subject);
+    let name = name.chars().filter(|it| !it.is_control()).take(TEXT_CHARS_MAX).collect();
+    Ok(Person { subject: subject.to_owned(), name })
 }
 
 fn report(error: &anyhow::Error) -> Reply {
@@ -250,6 +255,10 @@ impl Provider {
             let bearer = format!("Bearer {}", text(&tokens, "access_token")?);
             let more = self.request(url, Some(bearer), None).await?;
             ensure!(more["sub"] == claims["sub"], "the user info is about another person");
+            // The token vouches only for its own address.
+            if more.get("email").is_some_and(|email| *email != claims["email"]) {
+                claims["email_verified"] = Value::Null;
+            }
             for (name, value) in more.as_object().into_iter().flatten() {
                 claims[name] = value.clone();
             }

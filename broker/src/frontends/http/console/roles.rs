@@ -6,7 +6,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use ironhub_console::find_cookie;
 use ironhub_domain::HubError;
-use ironhub_domain::console::{Role, SESSION_COOKIE, Session};
+use ironhub_domain::console::{Person, Role, SESSION_COOKIE, Session};
 use serde_json::Value;
 use tracing::info;
 
@@ -14,6 +14,7 @@ use super::open_session;
 use crate::client::sas::{KeyForm, token};
 use crate::clock;
 use crate::frontends::http::HttpContext;
+use crate::frontends::http::audit;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::Operation;
 use crate::frontends::http::service::request::parameter;
@@ -57,9 +58,10 @@ const DEVICE_KEYS: &str =
 /// The permitted request of a session. It is an extension of the request.
 #[derive(Clone)]
 pub(crate) struct Visit {
-    /// The name from OpenID Connect.
-    pub(crate) person: Option<String>,
-    hides_keys: bool,
+    /// Known from OpenID Connect.
+    pub(crate) person: Option<Person>,
+    /// The browser gets the response without its keys.
+    pub(crate) hides_keys: bool,
 }
 
 /// If the request has a session instead of a token: checks its role, and adds a token of the session's policy. All further
@@ -75,9 +77,10 @@ pub(crate) async fn admit(
     };
     let (session, key) = open_session(cookie, head, context).await?;
     let Session { policy, person, .. } = &session;
+    let (person, subject) = audit::identify(person.as_ref());
     let needed = find_role(operation.name);
     if needed.is_none_or(|needed| session.role < needed) {
-        info!(target: "ironhub::audit", operation = operation.name, policy, person, "refused for its role");
+        info!(target: "ironhub::audit", operation = operation.name, policy, person, subject, "refused for its role");
         return Err(HttpError::Role(match needed {
             Some(needed) => format!("this needs the role {}", needed.as_str()),
             None => "the console cannot do this; use the command line".into(),
@@ -93,7 +96,7 @@ pub(crate) async fn admit(
     let hides_keys = contains(SHARED_KEYS, operation.name)
         || contains(DEVICE_KEYS, operation.name) && !wants_keys;
     if wants_keys && contains(DEVICE_KEYS, operation.name) {
-        info!(target: "ironhub::audit", path = head.uri.path(), policy, person, "keys requested");
+        info!(target: "ironhub::audit", path = head.uri.path(), policy, person, subject, "keys requested");
     }
     head.extensions.insert(Visit { person: session.person, hides_keys });
     Ok(())

@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use super::pages::{self, Slice};
 use super::registrations::state_json;
+use crate::frontends::http::audit::Batch;
 use crate::frontends::http::body::read_large;
 use crate::frontends::http::console::roles::Visit;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -173,8 +174,9 @@ async fn query(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError>
 async fn bulk(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let body = read_large(call.body, BULK_BYTES_MAX, call.head.extensions.get()).await?;
-    let changes = read_bulk(kind, &body, parse_certificate)?.into_iter();
-    let results = changes.map(|(id, change)| async move {
+    let changes = read_bulk(kind, &body, parse_certificate)?;
+    let ids = changes.iter().map(|(id, _)| id.clone()).collect();
+    let results = changes.into_iter().map(|(id, change)| async move {
         let result = match change {
             Ok(EnrollmentChange::Put(enrollment, mode)) => {
                 router.call(PutEnrollment { enrollment: *enrollment, mode }).await.map(drop)
@@ -188,7 +190,8 @@ async fn bulk(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> 
     });
     let errors: Vec<_> =
         join_all(results.collect::<Vec<_>>()).await.into_iter().flatten().collect();
-    Ok(json_reply(&bulk_json(kind, &errors)))
+    let batch = Batch::new(ids, errors.iter().map(|(id, _)| id.clone()).collect());
+    Ok(batch.attach(json_reply(&bulk_json(kind, &errors))))
 }
 
 async fn get(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {

@@ -81,11 +81,12 @@ fn wrong_methods_return_the_allowed_ones() {
 }
 
 #[test]
-fn only_changes_are_in_the_audit_log() {
+fn only_changes_and_keys_are_in_the_audit_log() {
     for (request, expected) in [
         ("POST /policies/p/regenerate", Some(Subject::Hub)),
         ("DELETE /devices/d", Some(Subject::Device)),
-        ("GET /policies", None),
+        ("GET /policies", Some(Subject::Keys)),
+        ("GET /settings", None),
         ("POST /devices/d/messages/events", None),
     ] {
         let (method, path) = request.split_once(' ').unwrap();

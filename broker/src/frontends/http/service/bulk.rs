@@ -6,10 +6,11 @@ use hyper::header::{HeaderName, HeaderValue};
 use ironhub_api::requests::registry::{ChangeRegistry, RegenerateKeys};
 use ironhub_domain::HubError;
 use ironhub_domain::limits::{BULK_JSON_BYTES_MAX, REGENERATE_JSON_BYTES_MAX};
-use ironhub_domain::registry::{RegenerateRequest, bulk};
+use ironhub_domain::registry::{ItemFault, RegenerateRequest, bulk};
 
 use super::request::{json_reply, read_json};
 use crate::frontends::http::HttpContext;
+use crate::frontends::http::audit::Batch;
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{ERROR_CODE, HttpError, Reply};
 use crate::frontends::http::operation::{
@@ -49,6 +50,10 @@ async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply,
     let (text, _held) = read_json(body, BULK_JSON_BYTES_MAX, context).await?;
     let items = bulk::parse(&text)?;
     drop(text);
+    let ids = items.iter().map(|item| {
+        item.as_ref().map_or_else(name_fault, |it| it.operation.identity().to_string())
+    });
+    let ids = ids.collect();
     let faults = context.router.call(ChangeRegistry { items }).await?;
     // Status 400 would claim that these items are wrong, and have changed nothing.
     if let Some(fault) = faults.iter().find(|it| is_caused_by_leader(&it.error)) {
@@ -60,7 +65,11 @@ async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply,
         reply.headers_mut().insert(ERROR_CODE, BULK_FAILED);
         reply.headers_mut().insert(BULK_ERROR_CODE, BULK_FAILED);
     }
-    Ok(reply)
+    Ok(Batch::new(ids, faults.iter().map(name_fault).collect()).attach(reply))
+}
+
+fn name_fault(ItemFault { device, module, .. }: &ItemFault) -> String {
+    module.as_ref().map_or_else(|| device.clone(), |module| format!("{device}/{module}"))
 }
 
 fn is_caused_by_leader(error: &HubError) -> bool {
@@ -77,5 +86,8 @@ async fn regenerate_keys(
     let request = RegenerateRequest::parse(&text)?;
     let (rotated, faults) =
         context.router.call(RegenerateKeys { request: request.clone() }).await?;
-    Ok(json_reply(&request.result_json(&rotated, &faults, may_read)))
+    let refused: Vec<String> = faults.iter().map(name_fault).collect();
+    let ids = rotated.iter().map(|it| it.identity.to_string()).chain(refused.clone());
+    let reply = json_reply(&request.result_json(&rotated, &faults, may_read));
+    Ok(Batch::new(ids.collect(), refused).attach(reply))
 }

@@ -49,9 +49,11 @@ const ACCESS: Access = Access::Policy(OWNER, Path("policies"));
 /// hub]
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["policies"], "list_policies", ACCESS, |it| Box::pin(list(it)))
-        .doc("List shared access policies", OBJECT),
+        .doc("List shared access policies", OBJECT)
+        .reads_keys(),
     Operation::new("GET", &["policies/{}"], "get_policy", ACCESS, |it| Box::pin(get(it)))
-        .doc("Get a shared access policy", POLICY),
+        .doc("Get a shared access policy", POLICY)
+        .reads_keys(),
     Operation::new("PUT", &["policies/{}"], "put_policy", ACCESS, |it| Box::pin(put(it)))
         .doc(
             "Create or update a shared access policy",
@@ -69,9 +71,11 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .body(Json("RegenerateKey"))
     .changes(Subject::Hub),
     Operation::new("POST", &[KEYS], "list_policies", ACCESS, |it| Box::pin(list(it)))
-        .doc("List shared access policies", OBJECT),
+        .doc("List shared access policies", OBJECT)
+        .reads_keys(),
     Operation::new("POST", &[KEY], "get_policy", ACCESS, |it| Box::pin(get(it)))
-        .doc("Get a shared access policy", POLICY),
+        .doc("Get a shared access policy", POLICY)
+        .reads_keys(),
 ];
 
 const POLICY: &[(u16, Content)] = &[(200, Json("Policy"))];
