@@ -71,6 +71,10 @@ fn nodes_that_stay(status: &Value, node: u64) -> BTreeSet<u64> {
     staying.filter_map(|node| node["id"].as_u64()).collect()
 }
 
+fn is_drained(status: &Value, node: u64) -> bool {
+    list(&status["nodes"]).any(|it| it["id"] == node && it["state"] == "draining")
+}
+
 fn stop_turn(node: &Value) -> Option<u64> {
     node["stop_turn"].as_u64()
 }
@@ -95,12 +99,15 @@ pub fn find_obstacle(status: &Value, node: u64) -> Option<String> {
     let without_majority = list(&status["partitions"]).find_map(|partition| {
         let voters = ids(&partition["replicas"]);
         let behind = ids(&partition["behind"]);
-        let left = voters
-            .iter()
-            .filter(|voter| **voter != node && staying.contains(voter) && !behind.contains(voter));
+        let current = voters.iter().filter(|voter| **voter != node && !behind.contains(voter));
         let needed = voters.len() / 2 + 1;
-        let left = left.count();
+        let left = current.clone().filter(|voter| staying.contains(voter)).count();
         (left < needed).then(|| {
+            let drained =
+                current.copied().find(|it| is_drained(status, *it) && !staying.contains(it));
+            if let Some(other) = drained.filter(|_| left + 1 == needed) {
+                return format!("node {other} is drained; undrain or restart it first");
+            }
             let id = &partition["id"];
             format!(
                 "partition {id} would have {left} of {} replicas, and needs {needed}",

@@ -38,6 +38,7 @@ causes! {
     ConnectionLost "connection_lost": "the connection ended without a goodbye from the device";
     DisconnectedByOperator "disconnected_by_operator": "an operator closed the connection";
     HubStopping "hub_stopping": "the node stops, or another node takes over";
+    NodeLost "node_lost": "the connection was lost with the node that served it";
     FaultInjected "fault_injected": "the device requested a fault";
     HubCertificateNotTrusted "hub_certificate_not_trusted": "the client does not trust the certificate of the hub",
         "Give the device the hub's ca.pem, and connect to a name that the certificate contains (ironhub serve \

@@ -20,6 +20,7 @@ use super::per_identity::PerIdentity;
 use super::reply::Reply;
 use crate::clock::now;
 use crate::defects::Defect;
+use crate::device_log::{self, Cause, Event, Report};
 use crate::leader::context::{EventContext, UnsavedActivity};
 
 /// Maximum age of the last activity in the record of a connected identity.
@@ -151,6 +152,9 @@ impl Presence {
         reason: Option<CloseReason>,
         model_id: Option<String>,
     ) -> StoredSignal {
+        if reason == Some(CloseReason::NodeLost) {
+            record_loss(identities, module);
+        }
         self.store_connection(identities, module, reason_text(reason), model_id, None)
     }
 
@@ -280,6 +284,7 @@ impl IdentityPresence {
         let mut stored = None;
         presence.is_awaited = record.connected && identities.context().awaits_sessions();
         if record.connected && !presence.is_awaited {
+            record_loss(identities, module);
             let at = now();
             presence.sequence = record.next_sequence(at);
             presence.connection_updated = at;
@@ -303,6 +308,12 @@ impl IdentityPresence {
         self.sequence = if Defect::EpochReused.is_seeded() { 1 } else { record.next_sequence(now) };
         self.sequence
     }
+}
+
+/// The node of a session writes its end to the device log. For a node that is gone, the leader does.
+fn record_loss(identities: &Identities, module: Option<&ModuleId>) {
+    let report = Report::new(Event::Disconnected, Cause::NodeLost, "");
+    device_log::record(report.with_identity(identities.id(module)));
 }
 
 fn load_record(

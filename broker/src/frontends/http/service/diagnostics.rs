@@ -4,8 +4,9 @@ use ironhub_api::requests::connections::GetConnections;
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
 use ironhub_domain::ids::DeviceId;
+use ironhub_domain::provisioning::RegistrationId;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::cluster::{ClusterCommand, cluster};
 use super::devices::top;
@@ -17,11 +18,14 @@ use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{
     Access, Call, Device, Json, OWNER, Operation, Path, Policy, READ, Subject,
 };
+use crate::router::Router;
 
 /// Number of entries of unidentified clients that are searched for the addresses of a device.
 const SEARCHED_MAX: usize = 500;
 /// Maximum number of entries of unidentified clients in the log of a device.
 const UNIDENTIFIED_MAX: usize = 5;
+/// Maximum number of refused registrations in the log of a device.
+const REGISTRATIONS_MAX: usize = 5;
 /// Time after which a changed log level ends, unless the request has another one.
 const LOG_LEVEL_SECONDS: u64 = 15 * 60;
 /// The longest time that a request can set.
@@ -102,7 +106,17 @@ async fn get_device(call: Call<'_>) -> Result<Reply, HttpError> {
     let own = cluster.carry_out(ClusterCommand::ReadDeviceLog { selection, max });
     let selection = Selection::Unidentified;
     let others = cluster.carry_out(ClusterCommand::ReadDeviceLog { selection, max: SEARCHED_MAX });
-    let (mut log, others) = tokio::try_join!(own, others)?;
+    let refusals = list_refused_registrations(&call.context.router, &call.sender, call.id());
+    let (own, others, refusals) = tokio::join!(own, others, refusals);
+    let mut log = own?;
+    let others = others?;
+    if let Value::Array(entries) = &mut log["entries"]
+        && !refusals.is_empty()
+    {
+        entries.extend(refusals);
+        entries.sort_by(|a, b| a["time"].as_str().cmp(&b["time"].as_str()));
+        entries.drain(..entries.len().saturating_sub(max));
+    }
     // The log must also work while the partition of the device has no leader.
     let connections = call.context.router.call(GetConnections { device }).await;
     let is_connected = connections.is_ok_and(|connections| !connections.is_empty());
@@ -110,6 +124,30 @@ async fn get_device(call: Call<'_>) -> Result<Reply, HttpError> {
     let others = if may_read_all && !is_connected { entries(&others) } else { &[] };
     log["unidentified"] = select_related(entries(&log), others).into();
     Ok(json_reply(&log))
+}
+
+/// The refusals since the last successful registration with the id of the device, as entries of the device log.
+async fn list_refused_registrations(router: &Router, sender: &Sender, device: &str) -> Vec<Value> {
+    let may_read = matches!(sender, Sender::Service(it) if it.may(READ, "provisioning"));
+    let Some(id) = RegistrationId::new(device).ok().filter(|_| may_read) else {
+        return Vec::new();
+    };
+    let (attempts, _) = router.list_attempts(Some(id), REGISTRATIONS_MAX).await;
+    let refusals = attempts.iter().map_while(|(node, attempt)| {
+        let refusal = attempt.result.as_ref().err()?;
+        let time = attempt.time.iso8601();
+        let client = attempt.client;
+        Some(json!({
+            "time": time, "firstTime": time, "count": 1, "node": node,
+            "event": "registration_refused", "cause": refusal.cause.label(), "problem": true,
+            "message": format!("the registration was refused: {}", refusal.detail),
+            "fix": refusal.cause.fix(), "deviceId": device, "moduleId": null,
+            "address": client.map(|it| it.address.ip().to_canonical().to_string()),
+            "port": client.map(|it| it.address.port()),
+            "protocol": client.map(|it| it.protocol.label()),
+        }))
+    });
+    refusals.collect()
 }
 
 fn entries(log: &Value) -> &[Value] {

@@ -101,11 +101,11 @@ impl DeviceActor {
         received: HubTime,
         ctx: &mut Ctx,
     ) -> (SessionKey, Admitted) {
+        self.stop_waiting(session.module(), CloseReason::NodeLost, ctx);
         let model_id = session.origin().model_id.clone();
         let ConnectionView { identity, client, .. } = session.to_view();
         let report = Report::new(Event::Connected, Cause::Connected, "");
         device_log::record(report.with_identity(identity).with_client(client));
-        self.stop_waiting(session.module(), CloseReason::NodeLost, ctx);
         let absence = self.measure_absence(session.module());
         let (key, older) = self.sessions.open(&self.identities, session.with_login(received));
         if let Some(older) = older {
