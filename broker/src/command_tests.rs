@@ -17,6 +17,10 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("json", &["output-json"]),
 ];
 
+/// The options that select a hub.
+const OPTIONS: [&str; 6] =
+    ["connection-string", "data-dir", "ca-file", "profile", "admin", "storage-connection-string"];
+
 /// Returns all commands with their complete names.
 fn commands() -> Vec<(String, Command)> {
     let mut all = vec![("ironhub".to_owned(), Cli::command())];
@@ -89,14 +93,6 @@ fn all_durations_have_one_syntax() {
 /// With `env`, clap would fill one option from a flag and another from a variable of another hub.
 #[test]
 fn commands_that_select_a_hub_do_not_let_clap_read_its_variables() {
-    const OPTIONS: [&str; 6] = [
-        "connection-string",
-        "data-dir",
-        "ca-file",
-        "profile",
-        "admin",
-        "storage-connection-string",
-    ];
     for (path, command) in commands() {
         let options = command
             .get_arguments()
@@ -106,11 +102,26 @@ fn commands_that_select_a_hub_do_not_let_clap_read_its_variables() {
     }
 }
 
-/// The heading of the connection options also applies to all arguments that are declared after them.
 #[test]
-fn positional_arguments_are_not_listed_as_connection_options() {
+fn only_connection_options_are_listed_as_such() {
     for (path, command) in commands() {
-        assert!(command.get_positionals().all(|it| it.get_help_heading().is_none()), "{path}");
+        for argument in command.get_arguments() {
+            let selects_hub = argument.get_long().is_some_and(|flag| OPTIONS.contains(&flag));
+            let is_listed = argument.get_help_heading() == Some("Connection");
+            assert!(selects_hub || !is_listed, "{path}: {}", argument.get_id());
+        }
+    }
+}
+
+#[test]
+fn each_command_that_deletes_or_revokes_can_ask() {
+    for (path, command) in commands() {
+        // A profile is not part of a hub.
+        if path != "ironhub profile delete"
+            && ["delete", "disable", "purge", "renew-key", "revoke"].contains(&command.get_name())
+        {
+            assert!(command.get_arguments().any(|it| it.get_long() == Some("yes")), "{path}");
+        }
     }
 }
 

@@ -20,6 +20,10 @@
 
 #![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
 
+// Unlike that of `std`, this macro does not panic if the reader has closed the pipe.
+#[macro_use(eprintln)]
+extern crate anstream;
+
 pub mod backup;
 pub(crate) mod changes;
 pub(crate) mod clock;

@@ -3,12 +3,17 @@
 //! Uses only public protocols and shares no code with the broker, so that it does not repeat the broker's errors. Each
 //! subcommand is a module of [`scenario`]. For `run`, start reading at [`plan`], then [`coordinator`] and [`engine`].
 
+// Unlike those of `std`, these macros do not panic if the reader has closed the pipe.
+#[macro_use(eprintln, print, println)]
+extern crate anstream;
+
 use std::process::ExitCode;
 
 use clap::Parser as _;
 
 mod channel;
 mod coordinator;
+mod duration;
 mod engine;
 mod gateway_api;
 mod http;
@@ -105,5 +110,27 @@ mod tests {
     #[test]
     fn command_line_definition_is_valid() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn durations_have_the_syntax_of_the_hub() {
+        for option in [
+            "run telemetry --duration",
+            "run telemetry --warmup",
+            "run telemetry --timeout",
+            "run reconnect --every",
+            "d2c --duration",
+            "d2c --warmup",
+            "connect --hold",
+            "connect --keep-alive",
+            "disk --duration",
+        ] {
+            for (value, is_valid) in
+                [("2", true), ("2s", true), ("3000ms", true), ("2M", false), ("soon", false)]
+            {
+                let line = format!("ironhub-loadtest {option} {value}");
+                assert_eq!(Cli::try_parse_from(line.split(' ')).is_ok(), is_valid, "{line}");
+            }
+        }
     }
 }

@@ -6,6 +6,7 @@ mod send;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
+use super::confirmation::{Confirmation, devices};
 use super::connection::ConnectionArgs;
 use super::device_log::list;
 use super::message::fields;
@@ -68,6 +69,8 @@ pub struct PurgeArgs {
     pub id: String,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 pub async fn run(args: &C2dArgs) -> Result<(), CommandError> {
@@ -75,7 +78,9 @@ pub async fn run(args: &C2dArgs) -> Result<(), CommandError> {
         C2dCommand::Send(args) => send::run(args).await,
         C2dCommand::List(args) => print_queue(args).await,
         C2dCommand::Purge(args) => {
-            println(&args.connection.rest()?.purge_c2d(&args.id).await?.to_string())
+            let rest = args.connection.rest()?;
+            args.confirmation.ask(devices::purge(&rest, &args.id)).await?;
+            println(&rest.purge_c2d(&args.id).await?.to_string())
         }
         C2dCommand::Feedback(args) => feedback::run(args).await,
     }

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::CommandError;
+use super::confirmation::{Confirmation, devices};
 use super::connection::ConnectionArgs;
 use super::output::{print_json, text};
 use super::resource::{ListArgs, Listing, allow_missing};
@@ -40,7 +41,7 @@ pub enum CaCommand {
     /// Print the hub's own certificate authority, which clients must trust
     #[command(after_help = DOWNLOAD_EXAMPLES)]
     Download(DownloadArgs),
-    /// Delete a certificate authority without confirmation
+    /// Delete a certificate authority
     #[command(alias = "remove", after_help = DELETE_EXAMPLES)]
     Delete(DeleteArgs),
 }
@@ -90,6 +91,8 @@ pub struct CreateArgs {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -99,6 +102,8 @@ pub struct DeleteArgs {
     pub name: String,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 const LISTING: Listing = Listing {
@@ -131,6 +136,7 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
             "cannot use {file}: {error}. A certificate in PEM format is required"
         ))
     })?;
+    args.confirmation.ask(devices::end_authority(&rest, &args.name, "replaces")).await?;
     let authority = rest.put_certificate(&args.name, &pem).await?;
     if args.json {
         return print_json(&authority);
@@ -153,7 +159,9 @@ pub(crate) fn read_certificate(file: &Path) -> std::io::Result<Vec<u8>> {
 }
 
 async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
-    if allow_missing(args.connection.rest()?.delete_certificate(&args.name).await)? {
+    let rest = args.connection.rest()?;
+    args.confirmation.ask(devices::end_authority(&rest, &args.name, "deletes")).await?;
+    if allow_missing(rest.delete_certificate(&args.name).await)? {
         eprintln!("removed {}", args.name);
     } else {
         eprintln!("{} not found, nothing to remove", args.name);

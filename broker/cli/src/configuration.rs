@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::condition_argument::parse_condition;
+use super::confirmation::{Confirmation, configurations};
 use super::connection::ConnectionArgs;
 use super::json_argument::parse_json_object;
 use super::output::{print_json, println, text};
@@ -41,7 +42,7 @@ pub enum ConfigurationCommand {
     /// Update a configuration; options that are not given remain unchanged
     #[command(after_help = UPDATE_EXAMPLES)]
     Update(UpdateArgs),
-    /// Delete a configuration and remove its values from all twins, without confirmation
+    /// Delete a configuration and remove its values from all twins
     #[command(after_help = DELETE_EXAMPLES)]
     Delete(DeleteArgs),
     /// Show the metrics of a configuration
@@ -135,6 +136,8 @@ pub struct PutArgs {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -154,6 +157,8 @@ pub struct DeleteArgs {
     pub id: String,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -185,6 +190,9 @@ pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
         ConfigurationCommand::Create(args) => {
             let configuration = merge(json!({}), &args.options)?;
             let rest = args.connection.rest()?;
+            args.confirmation
+                .ask(configurations::change(&rest, &Value::Null, &configuration))
+                .await?;
             let configuration = rest.put_configuration(&args.id, &configuration, None).await?;
             print_put(&configuration, args.json)
         }
@@ -193,12 +201,15 @@ pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
             let before = rest.configuration(&put.id).await?;
             let current = text(&before["etag"]);
             let etag = if_match.as_deref().unwrap_or(&current);
-            let wanted = merge(before, &put.options)?;
+            let wanted = merge(before.clone(), &put.options)?;
+            put.confirmation.ask(configurations::change(&rest, &before, &wanted)).await?;
             let configuration = rest.put_configuration(&put.id, &wanted, Some(etag)).await?;
             print_put(&configuration, put.json)
         }
         ConfigurationCommand::Delete(args) => {
-            args.connection.rest()?.delete_configuration(&args.id).await?;
+            let rest = args.connection.rest()?;
+            args.confirmation.ask(configurations::delete(&rest, &args.id)).await?;
+            rest.delete_configuration(&args.id).await?;
             hint("The values of the configuration are removed from the twins in the background.");
             Ok(())
         }

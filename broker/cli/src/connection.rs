@@ -28,21 +28,23 @@ const HTTPS_PORT: u16 = 443;
 const AMQPS_PORT: u16 = 5671;
 const MQTTS_PORT: u16 = 8883;
 
+/// Each option names it, because `next_help_heading` would also apply to the options that a command declares later.
+pub(crate) const HEADING: &str = "Connection";
+
 /// Connection options of all commands. The fields contain only flags, not variables.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Connection")]
 pub struct ConnectionArgs {
     /// Connection string of a shared access policy [env: IRONHUB_SERVICE_CONNECTION_STRING] [default: the one in DIR/hub.env]
-    #[arg(long, value_name = "STRING", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, help_heading = HEADING, value_name = "STRING", value_parser = NonEmptyStringValueParser::new())]
     pub connection_string: Option<String>,
     /// Data directory of a hub on this machine [env: IRONHUB_DATA_DIR] [default: ./data, or else /var/lib/ironhub/data]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, help_heading = HEADING, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// PEM file with the certificate authority of the hub [env: IRONHUB_CA_FILE] [default: DIR/ca.pem]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, help_heading = HEADING, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
     /// Saved hub of `ironhub profile` [env: IRONHUB_PROFILE]
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["connection_string", "data_dir"])]
+    #[arg(long, help_heading = HEADING, value_name = "NAME", conflicts_with_all = ["connection_string", "data_dir"])]
     pub profile: Option<String>,
 }
 

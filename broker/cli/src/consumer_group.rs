@@ -4,6 +4,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 
 use super::CommandError;
+use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
 use super::output::text;
 use super::resource::{ListArgs, Listing, allow_missing, report_creation, report_deletion};
@@ -27,7 +28,12 @@ pub enum ConsumerGroupCommand {
     /// Create a consumer group
     Create(NameArgs),
     /// Delete a consumer group and disconnect its receivers
-    Delete(NameArgs),
+    Delete {
+        #[command(flatten)]
+        args: NameArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 #[derive(Clone, Debug, Args)]
@@ -59,8 +65,10 @@ pub async fn run(args: &ConsumerGroupArgs) -> Result<(), CommandError> {
             report_creation(&args.name, names.any(|name| name.eq_ignore_ascii_case(&args.name)));
             Ok(())
         }
-        ConsumerGroupCommand::Delete(args) => {
-            let result = args.connection.rest()?.delete_consumer_group(&args.name).await;
+        ConsumerGroupCommand::Delete { args, confirmation } => {
+            let rest = args.connection.rest()?;
+            confirmation.ask(hub::delete_consumer_group(&rest, &args.name)).await?;
+            let result = rest.delete_consumer_group(&args.name).await;
             report_deletion(&args.name, allow_missing(result)?);
             Ok(())
         }

@@ -10,6 +10,7 @@ use ironhub_client::Target;
 use ironhub_domain::registry::scope::edge_device;
 use serde_json::Value;
 
+use super::confirmation::{Confirmation, devices};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::device_log::{self, Diagnosis};
 use super::identity::{self, RenewKeyArgs, moment};
@@ -71,7 +72,7 @@ pub enum DeviceCommand {
         #[command(flatten)]
         options: RenewKeyArgs,
     },
-    /// Delete a device and all its data without confirmation
+    /// Delete a device and all its data
     #[command(after_help = DELETE_EXAMPLES)]
     Delete(DeleteArgs),
     /// Show why a device cannot connect, and which of its messages were refused
@@ -126,6 +127,8 @@ pub struct DeleteArgs {
     pub id: String,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 pub async fn run(args: &DeviceArgs) -> Result<(), CommandError> {
@@ -176,7 +179,9 @@ async fn show(ShowArgs { id, options: args }: &ShowArgs) -> Result<(), CommandEr
 }
 
 async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
-    let result = args.connection.rest()?.delete_identity(Target::device(&args.id)).await;
+    let rest = args.connection.rest()?;
+    args.confirmation.ask(devices::delete(&rest, Target::device(&args.id))).await?;
+    let result = rest.delete_identity(Target::device(&args.id)).await;
     report_deletion(&args.id, allow_missing(result)?);
     Ok(())
 }

@@ -8,6 +8,7 @@ use ironhub_client::RoutingList;
 use serde_json::{Value, json};
 
 use super::configuration::parse_pair;
+use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
 use super::duration::parse_seconds;
 use super::output::{escape, print_json, println, text};
@@ -40,9 +41,14 @@ pub enum EndpointCommand {
     /// Create or replace an endpoint
     #[command(after_help = EXAMPLES, arg_required_else_help = true)]
     Create(CreateArgs),
-    /// Delete an endpoint and its undelivered messages without confirmation
+    /// Delete an endpoint and its undelivered messages
     #[command(after_help = DELETE_EXAMPLES)]
-    Delete(NamedArgs),
+    Delete {
+        #[command(flatten)]
+        args: NamedArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 const LIST_EXAMPLES: &str = "\
@@ -157,6 +163,8 @@ pub struct WebhookArgs {
     /// Endpoint for undeliverable messages [default: drop them]
     #[arg(long, value_name = "NAME")]
     pub dead_letters: Option<String>,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -215,8 +223,9 @@ pub async fn run(args: &EndpointArgs) -> Result<(), CommandError> {
         EndpointCommand::List(args) => list(args).await,
         EndpointCommand::Show(args) => show(args).await,
         EndpointCommand::Create(args) => create(&args.kind).await,
-        EndpointCommand::Delete(args) => {
+        EndpointCommand::Delete { args, confirmation } => {
             let rest = args.connection.rest()?;
+            confirmation.ask(hub::delete_endpoint(&rest, &args.name)).await?;
             let existed = rest.delete_routing_part(RoutingList::Endpoints, &args.name).await?;
             report_deletion(&args.name, existed);
             Ok(())
@@ -277,6 +286,9 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         Kind::Storage(args) => (&args.new, storage(args), None),
     };
     let rest = new.connection.rest()?;
+    if let Kind::Webhook(WebhookArgs { secret: None, confirmation, .. }) = kind {
+        confirmation.ask(hub::replace_secret(&rest, &new.name)).await?;
+    }
     let list = RoutingList::Endpoints;
     let existed = rest.routing_part(list, &new.name).await.is_ok();
     let mut endpoint = rest.put_routing_part(list, &new.name, &body).await?;

@@ -72,7 +72,7 @@ pub struct EventsArgs {
     /// Event log to read, from `ironhub endpoint list` [default: the built-in endpoint, events]
     #[arg(long, value_name = "NAME")]
     pub endpoint: Option<String>,
-    /// Partition to read [default: all]
+    /// Event partition to read, from 0; `ironhub cluster status` counts the same partitions from 1 [default: all]
     #[arg(long, value_name = "N")]
     pub partition: Option<u32>,
     /// Consumer group
@@ -111,8 +111,8 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
     hint(&format!(
         "Reading {} of {} as {}. Press Ctrl-C to stop.",
         match args.partition {
-            Some(partition) => format!("partition {partition}"),
-            None => format!("{} partitions", partitions.len()),
+            Some(partition) => format!("event partition {partition}"),
+            None => format!("{} event partitions", partitions.len()),
         },
         hub.amqps.host,
         args.consumer_group

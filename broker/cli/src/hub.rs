@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use ironhub_domain::hub_settings::{SETTINGS, flatten, is_node_setting, value_text};
 use serde_json::{Map, Value};
 
+use super::confirmation::{Confirmation, hub as effects};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::output::{print_json, println};
 use super::{CommandError, hint, table};
@@ -60,6 +61,8 @@ pub struct SetArgs {
     pub settings: Vec<(String, String)>,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -69,6 +72,8 @@ pub struct ApplyArgs {
     pub file: PathBuf,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 pub async fn run(args: &HubArgs) -> Result<(), CommandError> {
@@ -77,7 +82,7 @@ pub async fn run(args: &HubArgs) -> Result<(), CommandError> {
         HubCommand::Set(args) => {
             let settings = args.settings.iter().cloned();
             let changes = settings.map(|(key, value)| (key, value.into())).collect();
-            change(&HubConnection::find(&args.connection)?, changes).await
+            change(&HubConnection::find(&args.connection)?, changes, args.confirmation).await
         }
         HubCommand::Apply(args) => apply(args).await,
     }
@@ -115,7 +120,7 @@ async fn apply(args: &ApplyArgs) -> Result<(), CommandError> {
         hint(&format!("skipped settings of the node: {}", skipped.join(", ")));
     }
     let hub = HubConnection::find(&args.connection)?;
-    change(&hub, changes).await?;
+    change(&hub, changes, args.confirmation).await?;
     for group in groups {
         hub.rest().put_consumer_group(group).await?;
     }
@@ -127,10 +132,17 @@ fn invalid_file(args: &ApplyArgs, error: impl std::fmt::Display) -> CommandError
 }
 
 /// Changes the settings and prints the values that differ.
-async fn change(hub: &HubConnection, changes: Map<String, Value>) -> Result<(), CommandError> {
+async fn change(
+    hub: &HubConnection,
+    changes: Map<String, Value>,
+    confirmation: Confirmation,
+) -> Result<(), CommandError> {
     let rest = hub.rest();
-    let before = values(&rest.settings().await?);
-    let after = values(&rest.change_settings(&changes.into()).await?);
+    let settings = rest.settings().await?;
+    let changes = Value::from(changes);
+    confirmation.ask(effects::change_settings(&rest, &settings, &changes)).await?;
+    let before = values(&settings);
+    let after = values(&rest.change_settings(&changes).await?);
     let changed: Vec<_> = after.iter().filter(|setting| !before.contains(setting)).collect();
     for (key, value) in &changed {
         println(&format!("{key}={value}"))?;

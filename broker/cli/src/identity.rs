@@ -9,6 +9,7 @@ use serde_json::Value;
 pub use authentication::AuthenticationArgs;
 use authentication::new_key;
 
+use super::confirmation::{Confirmation, devices};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::output::{print_json, println, text};
 use super::{CommandError, hint};
@@ -27,6 +28,8 @@ pub struct ChangeArgs {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -127,6 +130,10 @@ pub(crate) async fn update(
     change: impl Fn(&mut Value),
 ) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
+    if authentication.is_given() {
+        let change = "changes the credentials";
+        args.confirmation.ask(devices::change_credentials(&hub.rest(), target, change)).await?;
+    }
     let identity = modify(&hub.rest(), target, args.if_match.as_deref(), |identity| {
         change(identity);
         authentication.apply(&mut identity["authentication"])
@@ -145,6 +152,14 @@ pub(crate) async fn update(
 /// Renews or swaps keys, and prints the connection string with the new key.
 pub(crate) async fn renew_key(target: Target<'_>, args: &RenewKeyArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.change.connection)?;
+    if args.key != KeyChoice::Swap {
+        let change =
+            if args.key == KeyChoice::Both { "replaces both keys" } else { "replaces a key" };
+        args.change
+            .confirmation
+            .ask(devices::change_credentials(&hub.rest(), target, change))
+            .await?;
+    }
     let mut identity = modify(&hub.rest(), target, args.change.if_match.as_deref(), |identity| {
         let kind = text(&identity["authentication"]["type"]);
         if kind != "sas" {

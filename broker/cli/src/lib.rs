@@ -7,12 +7,17 @@
 
 #![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
 
+// Unlike those of `std`, these macros do not panic if the reader has closed the pipe.
+#[macro_use(eprint, eprintln, println)]
+extern crate anstream;
+
 mod blob_file;
 pub mod c2d;
 pub mod ca;
 pub mod cluster;
 mod condition_argument;
 pub mod configuration;
+mod confirmation;
 pub mod connection;
 pub mod console;
 pub mod consumer_group;

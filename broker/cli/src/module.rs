@@ -6,6 +6,7 @@ use ironhub_client::Target;
 use serde_json::{Value, json};
 
 use super::CommandError;
+use super::confirmation::{Confirmation, devices};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::identity::{self, AuthenticationArgs, ChangeArgs, RenewKeyArgs, ShowArgs, moment};
 use super::output::{escape, print_fields, print_json, println, text};
@@ -80,10 +81,12 @@ pub enum ModuleCommand {
         #[command(flatten)]
         options: RenewKeyArgs,
     },
-    /// Delete a module and its twin without confirmation
+    /// Delete a module and its twin
     Delete {
         #[command(flatten)]
         id: ModuleIdArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
         #[command(flatten)]
         connection: ConnectionArgs,
     },
@@ -130,8 +133,10 @@ pub async fn run(args: &ModuleArgs) -> Result<(), CommandError> {
             identity::update(id.target(), change, authentication, |_| ()).await
         }
         ModuleCommand::RenewKey { id, options } => identity::renew_key(id.target(), options).await,
-        ModuleCommand::Delete { id, connection } => {
-            let result = connection.rest()?.delete_identity(id.target()).await;
+        ModuleCommand::Delete { id, confirmation, connection } => {
+            let rest = connection.rest()?;
+            confirmation.ask(devices::delete(&rest, id.target())).await?;
+            let result = rest.delete_identity(id.target()).await;
             report_deletion(&id.target().to_string(), allow_missing(result)?);
             Ok(())
         }

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use ironhub_client::sas::{KeyForm, token};
 use serde_json::Value;
 
+use super::confirmation::{Confirmation, hub as effects};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::duration::{expiry, parse_lifetime};
 use super::output::{print_json, println, text};
@@ -43,7 +44,7 @@ pub enum PolicyCommand {
     /// Generate a new key for a policy
     #[command(alias = "regenerate", after_help = RENEW_KEY_EXAMPLES)]
     RenewKey(RenewKeyArgs),
-    /// Delete a policy without confirmation
+    /// Delete a policy
     Delete(DeleteArgs),
     /// Create a SAS token with the key of a policy
     Sas(SasArgs),
@@ -90,6 +91,8 @@ pub struct CreateArgs {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 /// Operation on the keys of a policy.
@@ -116,6 +119,8 @@ pub struct RenewKeyArgs {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -125,6 +130,8 @@ pub struct DeleteArgs {
     pub name: String,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -163,6 +170,9 @@ pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
         }
         PolicyCommand::Create(args) => {
             let hub = HubConnection::find(&args.connection)?;
+            args.confirmation
+                .ask(effects::change_rights(&hub.rest(), &args.name, &args.rights))
+                .await?;
             let policy = hub.rest().put_policy(&args.name, &args.rights).await?;
             show(&hub, &policy, args.json)
         }
@@ -173,6 +183,10 @@ pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
                 Key::Secondary => "secondary",
                 Key::Swap => "swap",
             };
+            if args.key != Key::Swap {
+                let old = format!("the {key} key");
+                args.confirmation.ask(effects::end_policy(&hub.rest(), &args.name, &old)).await?;
+            }
             let policy = hub.rest().regenerate_policy_key(&args.name, key).await?;
             hint("Tokens signed with the old key are no longer valid.");
             // Set in each container of a pod.
@@ -185,7 +199,9 @@ pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
             show(&hub, &policy, args.json)
         }
         PolicyCommand::Delete(args) => {
-            let result = args.connection.rest()?.delete_policy(&args.name).await;
+            let rest = args.connection.rest()?;
+            args.confirmation.ask(effects::end_policy(&rest, &args.name, "a key")).await?;
+            let result = rest.delete_policy(&args.name).await;
             report_deletion(&args.name, allow_missing(result)?);
             Ok(())
         }

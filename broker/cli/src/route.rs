@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use ironhub_client::RoutingList;
 use serde_json::{Value, json};
 
+use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
 use super::output::{print_json, println, text};
 use super::resource::{ListArgs, Listing, report_deletion};
@@ -43,7 +44,7 @@ pub enum RouteCommand {
     /// Create or replace a route
     #[command(after_help = CREATE_EXAMPLES)]
     Create(CreateArgs),
-    /// Delete a route without confirmation
+    /// Delete a route
     #[command(after_help = DELETE_EXAMPLES)]
     Delete(DeleteArgs),
     /// Test which routes a message matches
@@ -121,6 +122,8 @@ pub struct SetArgs {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -145,6 +148,8 @@ pub struct CreateArgs {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -154,6 +159,8 @@ pub struct DeleteArgs {
     pub name: String,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -197,6 +204,7 @@ pub async fn run(args: &RouteArgs) -> Result<(), CommandError> {
         RouteCommand::Create(args) => create(args).await,
         RouteCommand::Delete(args) => {
             let rest = args.connection.rest()?;
+            args.confirmation.ask(hub::end_route(&rest, &args.name)).await?;
             let existed = rest.delete_routing_part(RoutingList::Routes, &args.name).await?;
             report_deletion(&args.name, existed);
             Ok(())
@@ -236,6 +244,7 @@ async fn set(args: &SetArgs) -> Result<(), CommandError> {
     let document = read_document(&args.file).map_err(|reason| {
         CommandError::Usage(format!("cannot use {}: {reason}", args.file.display()))
     })?;
+    args.confirmation.ask(hub::replace_routing(&rest, &document)).await?;
     let stored = rest.put_routing(&document).await?;
     if args.json {
         return print_json(&stored);
@@ -264,6 +273,9 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
         "endpointNames": args.endpoints,
         "isEnabled": !args.disabled,
     });
+    if args.disabled {
+        args.confirmation.ask(hub::end_route(&rest, &args.name)).await?;
+    }
     let route = rest.put_routing_part(RoutingList::Routes, &args.name, &route).await?;
     if args.json {
         return print_json(&route);

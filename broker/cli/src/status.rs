@@ -1,9 +1,11 @@
 //! `ironhub status`: shows whether everything works.
 
 use clap::Args;
+use ironhub_client::ClientError;
+use ironhub_client::cluster::admin_status;
 use serde_json::Value;
 
-use super::connection::ConnectionArgs;
+use super::cluster::SourceArgs;
 use super::device_log::{list, note_missing_nodes};
 use super::output::{escape, print_fields, print_json, println, text};
 use super::{CommandError, table};
@@ -22,11 +24,14 @@ pub struct StatusArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub connection: ConnectionArgs,
+    pub source: SourceArgs,
 }
 
 pub async fn run(args: &StatusArgs) -> Result<(), CommandError> {
-    let status = args.connection.rest()?.status().await?;
+    let status = match args.source.connection.rest()?.status().await {
+        Err(error) => return Err(explain(error, &args.source).await),
+        Ok(status) => status,
+    };
     note_missing_nodes(&status);
     if args.json {
         print_json(&status)?
@@ -37,6 +42,38 @@ pub async fn run(args: &StatusArgs) -> Result<(), CommandError> {
         Some(problem) => Err(CommandError::Refused(escape(&text(&problem["summary"])))),
         None => Ok(()),
     }
+}
+
+/// Nodes without a majority close their ports for clients, but their admin listeners still answer.
+async fn explain(error: ClientError, source: &SourceArgs) -> CommandError {
+    let is_refused =
+        matches!(error, ClientError::Refused { status: ..500, .. } | ClientError::OtherHub { .. });
+    let admin =
+        source.connection.admin(source.admin.as_deref()).ok().flatten().filter(|_| !is_refused);
+    let cluster = match admin {
+        Some(address) => admin_status(&address).await.ok(),
+        None => None,
+    };
+    cluster.as_ref().and_then(diagnose).map_or(error.into(), CommandError::Refused)
+}
+
+/// `pages/outage.js` of the console has the same advice.
+fn diagnose(cluster: &Value) -> Option<String> {
+    let nodes = list(cluster, "nodes");
+    let down = nodes.iter().filter(|node| node["state"] == "down");
+    let down: Vec<String> = down.map(|node| node["id"].to_string()).collect();
+    if 2 * down.len() >= nodes.len() && !down.is_empty() {
+        return Some(format!(
+            "the hub accepts no messages, because {} of {} nodes are not reachable. Check the network, start node {}, and \
+             keep all data directories. `ironhub cluster status` shows the nodes",
+            down.len(),
+            nodes.len(),
+            down.join(" or ")
+        ));
+    }
+    (cluster["hub"] != "ready").then(|| {
+        "the hub is starting, or has no leader yet. If this lasts, run `ironhub cluster status` and read the logs of the nodes".into()
+    })
 }
 
 fn print_status(status: &Value) -> Result<(), CommandError> {

@@ -13,6 +13,7 @@ use ironhub_client::storage_key::{ALL, KEY_FILE, Resource, StorageKey};
 use ironhub_domain::time::UnixMs;
 use serde_json::json;
 
+use super::confirmation::{Confirmation, hub};
 use super::connection::{ConnectionArgs, ConnectionError, LocalArgs};
 use super::duration::parse_lifetime;
 use super::hub_files::HubFiles;
@@ -53,7 +54,12 @@ pub enum StorageCommand {
     Sas(SasArgs),
     /// Renew the account key of the hub's own storage
     #[command(after_help = RENEW_NOTES)]
-    RenewKey(ConnectionArgs),
+    RenewKey {
+        #[command(flatten)]
+        args: ConnectionArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 const RENEW_NOTES: &str = "\
@@ -98,7 +104,7 @@ pub async fn run(args: &StorageArgs) -> Result<(), CommandError> {
         StorageCommand::Container(command) => containers::run_container(command).await,
         StorageCommand::Blob(command) => containers::run_blob(command).await,
         StorageCommand::Sas(args) => sas(args, now()),
-        StorageCommand::RenewKey(args) => renew_key(args).await,
+        StorageCommand::RenewKey { args, confirmation } => renew_key(args, *confirmation).await,
     }
 }
 
@@ -107,8 +113,10 @@ fn now() -> UnixMs {
     UnixMs(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
 }
 
-async fn renew_key(args: &ConnectionArgs) -> Result<(), CommandError> {
-    args.rest()?.regenerate_storage_key().await?;
+async fn renew_key(args: &ConnectionArgs, confirmation: Confirmation) -> Result<(), CommandError> {
+    let rest = args.rest()?;
+    confirmation.ask(hub::renew_storage_key(&rest)).await?;
+    rest.regenerate_storage_key().await?;
     hint("The hub writes the new storage connection string to hub.env on all nodes.");
     Ok(())
 }

@@ -39,14 +39,17 @@ impl RestClient {
         self.fetch(Call::new(Method::GET, "/provisioning")).await
     }
 
-    /// Returns the newest `top` registration attempts of all nodes, or those with one registration id.
+    /// Returns the newest `top` registration attempts of all nodes, or those with one registration id or of one group.
     pub async fn provisioning_log(
         &self,
         id: Option<&str>,
+        group: Option<&str>,
         top: usize,
     ) -> Result<Value, ClientError> {
         let id = id.map(|id| format!("&registrationId={}", encode(id))).unwrap_or_default();
-        self.fetch(Call::new(Method::GET, format!("/provisioning/log?top={top}{id}"))).await
+        let group =
+            group.map(|id| format!("&enrollmentGroupId={}", encode(id))).unwrap_or_default();
+        self.fetch(Call::new(Method::GET, format!("/provisioning/log?top={top}{id}{group}"))).await
     }
 
     /// Returns a record without its keys.

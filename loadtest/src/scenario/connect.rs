@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until};
 
 use super::{ProcessMonitor, SAMPLE_INTERVAL, bar, check_files, time_bar};
+use crate::duration;
 use crate::process::Usage;
 use crate::registry;
 use crate::report::{ConnectReport, Errors, Latencies};
@@ -62,11 +63,11 @@ pub struct ConnectArgs {
     /// HTTPS port of the hub, for --create
     #[arg(long, default_value_t = 443)]
     https_port: u16,
-    /// Time to keep the connections open, in seconds
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    /// Time to keep the connections open
+    #[arg(long, default_value = "10s", value_name = "DURATION", value_parser = duration::seconds::<u64>(1..=3_600))]
     hold: u64,
-    /// Keep-alive in seconds; each connection sends PINGREQ after half of this time
-    #[arg(long, default_value_t = 240, value_parser = clap::value_parser!(u16).range(2..=1_177))]
+    /// Keep-alive; each connection sends PINGREQ after half of this time
+    #[arg(long, default_value = "240s", value_name = "DURATION", value_parser = duration::seconds::<u16>(2..=1_177))]
     keep_alive: u16,
     /// Maximum number of new connections per second
     #[arg(long, value_name = "PER_SECOND", value_parser = rate)]

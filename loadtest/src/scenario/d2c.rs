@@ -13,6 +13,7 @@ use self::controller::Counters;
 use self::pool::{Worker, WorkerPool};
 use self::worker::{Phase, WorkerConfig};
 use super::{ProcessMonitor, check_files};
+use crate::duration;
 use crate::gateway_api::GatewayLogin;
 use crate::mqtt::Qos;
 use crate::registry;
@@ -83,11 +84,11 @@ pub struct D2cArgs {
     /// Messages per second of all devices together (open loop)
     #[arg(long, value_name = "PER_SECOND", value_parser = rate)]
     rate: Option<f64>,
-    /// Duration of the measurement, in seconds
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=DURATION_SECONDS_MAX))]
+    /// Duration of the measurement
+    #[arg(long, default_value = "10s", value_name = "DURATION", value_parser = duration::seconds::<u64>(1..=DURATION_SECONDS_MAX))]
     duration: u64,
-    /// Duration of the warm-up before the measurement, in seconds [default: 1]
-    #[arg(long, conflicts_with = "messages", value_parser = clap::value_parser!(u64).range(0..=600))]
+    /// Duration of the warm-up before the measurement [default: 1s]
+    #[arg(long, conflicts_with = "messages", value_name = "DURATION", value_parser = duration::seconds::<u64>(0..=600))]
     warmup: Option<u64>,
     /// Stop after this number of messages, or after --duration; disables the warm-up
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]

@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use serde::Serialize;
 
 use super::bar;
+use crate::duration;
 use crate::report::{Latencies, LatencySummary, group_digits, row};
 
 /// Bytes per write of the latency test.
@@ -26,8 +27,8 @@ pub struct DiskArgs {
     /// Directory for the temporary file, for example the data directory of the hub
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
-    /// Duration of each of the four tests, in seconds
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=10))]
+    /// Duration of each of the four tests
+    #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = duration::seconds::<u64>(1..=10))]
     duration: u64,
     /// Print the report as JSON
     #[arg(long)]

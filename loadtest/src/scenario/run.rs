@@ -9,6 +9,7 @@ use toml::{Table, Value};
 
 use super::render::OutputArgs;
 use crate::coordinator::{self, Setup};
+use crate::duration::{parse_fraction, parse_seconds};
 use crate::plan::{Auth, Protocol, Scenario, ScenarioFile, Settlement};
 use crate::results::Results;
 
@@ -93,8 +94,8 @@ pub struct LoadArgs {
     /// Operations per second of each load (open loop)
     #[arg(long, value_name = "PER_SECOND")]
     rate: Option<f64>,
-    /// Seconds between bursts, in which all devices start one operation (open loop) [default for reconnect: 5]
-    #[arg(long, value_name = "SECONDS", conflicts_with = "rate")]
+    /// Time between bursts, in which all devices start one operation (open loop) [default for reconnect: 5s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_fraction, conflicts_with = "rate")]
     every: Option<f64>,
     /// Unanswered operations per device [default: 16 for telemetry, otherwise 1; in an open loop 1024 and 16; over
     /// https 1, and 4 in an open loop]
@@ -106,16 +107,16 @@ pub struct LoadArgs {
     /// Settlement of cloud-to-device messages; MQTT can only complete [default: complete]
     #[arg(long)]
     settle: Option<Settlement>,
-    /// Duration of the measurement, in seconds [default: 10]
-    #[arg(long, value_name = "SECONDS")]
+    /// Duration of the measurement [default: 10s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     #[serde(skip)]
     duration: Option<u32>,
-    /// Duration of the warm-up before the measurement, in seconds [default: 2]
-    #[arg(long, value_name = "SECONDS")]
+    /// Duration of the warm-up before the measurement [default: 2s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     #[serde(skip)]
     warmup: Option<u32>,
-    /// Time after which an operation counts as unanswered or unsent, in seconds [default: 10]
-    #[arg(long, value_name = "SECONDS")]
+    /// Time after which an operation counts as unanswered or unsent [default: 10s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     #[serde(skip)]
     timeout: Option<u32>,
 }

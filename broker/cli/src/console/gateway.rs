@@ -110,7 +110,8 @@ impl Gateway {
     async fn respond(&self, request: Request<Incoming>) -> Response<Bytes> {
         let (head, body) = request.into_parts();
         let path = head.uri.path();
-        let is_page = is_console(path) && !matches!(path, "/console/session" | "/console/nodes");
+        let is_page = is_console(path)
+            && !matches!(path, "/console/session" | "/console/nodes" | "/console/program");
         let mut response = match (&head.method, path) {
             // A web site can make its own name point to this machine.
             _ if !is_loopback(&head) => {
@@ -136,6 +137,7 @@ impl Gateway {
                 StatusCode::UNAUTHORIZED,
                 "the session has ended; run `ironhub console` again",
             ),
+            (&Method::GET, "/console/program") => reply(&json!({ "folder": find_folder() })),
             (&Method::GET, "/console/nodes") => reply(&self.ask_nodes().await),
             _ => self
                 .forward(&head, body)
@@ -221,6 +223,18 @@ impl Gateway {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The folder of this program, if a shell would not find it as `ironhub`.
+fn find_folder() -> Option<String> {
+    let program = std::env::current_exe().ok()?;
+    let paths = std::env::var_os("PATH").unwrap_or_default();
+    let found = std::env::split_paths(&paths).find_map(|it| it.join("ironhub").canonicalize().ok());
+    if found.as_ref() == Some(&program) {
+        None
+    } else {
+        Some(program.parent()?.to_str()?.to_owned())
     }
 }
 

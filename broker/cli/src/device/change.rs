@@ -6,6 +6,7 @@ use ironhub_client::{RestClient, Target};
 use ironhub_domain::registry::scope::edge_device;
 use serde_json::{Value, json};
 
+use crate::confirmation::devices;
 use crate::connection::{ConnectionArgs, HubConnection};
 use crate::identity::{self, AuthenticationArgs, ChangeArgs};
 use crate::output::{print_json, text};
@@ -140,6 +141,10 @@ pub(super) async fn update(args: &UpdateArgs) -> Result<(), CommandError> {
         let text = "nothing to update; see `ironhub device update --help` for the options";
         return Err(CommandError::Usage(text.into()));
     }
+    if args.no_edge {
+        let rest = args.change.connection.rest()?;
+        args.change.confirmation.ask(devices::end_gateway(&rest, &args.id)).await?;
+    }
     identity::update(Target::device(&args.id), &args.change, &args.authentication, |device| {
         if let Some(scopes) = &scopes {
             // Otherwise `deviceScope` would name the parent of a device that is no edge device. The hub keeps the scope of
@@ -157,6 +162,9 @@ pub(super) async fn update(args: &UpdateArgs) -> Result<(), CommandError> {
 /// Continues after a device that fails, so that a wrong id does not leave the remaining devices enabled.
 pub(super) async fn set_status(args: &StatusArgs, status: &str) -> Result<(), CommandError> {
     let rest = args.change.connection.rest()?;
+    if status == "disabled" {
+        args.change.confirmation.ask(devices::disable(&rest, &args.ids)).await?;
+    }
     let mut failed = 0;
     for id in &args.ids {
         let if_match = args.change.if_match.as_deref();

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::batch::{RequestArgs, create_requests};
 use super::record::IdArgs;
+use crate::confirmation::{Confirmation, devices};
 use crate::connection::ConnectionArgs;
 use crate::output::{println, text};
 use crate::resource::Listing;
@@ -47,6 +48,8 @@ pub(super) struct RevokeArgs {
     serial: Option<String>,
     #[command(flatten)]
     target: IdArgs,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 const LISTING: Listing = Listing {
@@ -67,8 +70,14 @@ pub(super) async fn run(command: &CertificateCommand) -> Result<(), CommandError
             let certificates = state["issuedCertificates"].as_array();
             LISTING.print(certificates.map_or(&[] as &[Value], Vec::as_slice), *json)
         }
-        CertificateCommand::Revoke(RevokeArgs { serial, target: IdArgs { id, connection } }) => {
-            connection.rest()?.revoke_certificates(id, serial.as_deref()).await?;
+        CertificateCommand::Revoke(RevokeArgs {
+            serial,
+            target: IdArgs { id, connection },
+            confirmation,
+        }) => {
+            let rest = connection.rest()?;
+            confirmation.ask(devices::revoke(&rest, id, serial.as_deref())).await?;
+            rest.revoke_certificates(id, serial.as_deref()).await?;
             eprintln!("revoked {} of {id}", serial.as_deref().unwrap_or("all certificates"));
             hint(
                 "The device can register for a new certificate. To prevent that: ironhub device disable ID",

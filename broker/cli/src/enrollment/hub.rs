@@ -8,6 +8,7 @@ use ironhub_domain::provisioning::linked_hub::WEIGHT_MAX;
 
 use super::batch::read_text;
 use crate::CommandError;
+use crate::confirmation::{Confirmation, hub as effects};
 use crate::connection::ConnectionArgs;
 use crate::output::text;
 use crate::resource::{ListArgs, Listing, allow_missing, report_deletion};
@@ -48,6 +49,8 @@ pub(super) struct DeleteArgs {
     host: String,
     #[command(flatten)]
     connection: ConnectionArgs,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 const LISTING: Listing = Listing {
@@ -67,7 +70,8 @@ pub(super) async fn run(command: &HubCommand) -> Result<(), CommandError> {
         HubCommand::List(args) => {
             LISTING.print(&args.connection.rest()?.linked_hubs().await?, args.json)?;
         }
-        HubCommand::Delete(DeleteArgs { host, connection }) => {
+        HubCommand::Delete(DeleteArgs { host, connection, confirmation }) => {
+            confirmation.ask(effects::unlink(&connection.rest()?, host)).await?;
             let existed = allow_missing(connection.rest()?.unlink_hub(host).await)?;
             report_deletion(&format!("the link to {host}"), existed);
         }

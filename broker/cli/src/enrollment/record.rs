@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::options::EnrollmentOptions;
 use super::print_all;
+use crate::confirmation::{Confirmation, devices};
 use crate::connection::ConnectionArgs;
 use crate::output::{print_json, println, text};
 use crate::resource::{ListArgs, Listing, allow_missing, report_deletion};
@@ -34,11 +35,21 @@ pub(super) enum RecordCommand {
     /// Change the given options of an enrollment, for later registrations
     Update(ChangeArgs),
     /// Refuse further registrations; registered devices can still connect
-    Disable(IdArgs),
+    Disable {
+        #[command(flatten)]
+        args: IdArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Accept registrations again
     Enable(IdArgs),
-    /// Delete an enrollment without confirmation; its devices stay
-    Delete(IdArgs),
+    /// Delete an enrollment; its devices stay
+    Delete {
+        #[command(flatten)]
+        args: IdArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 #[derive(Clone, Debug, Args)]
@@ -93,9 +104,15 @@ pub(super) async fn run(
         RecordCommand::Update(ChangeArgs { options, target }) => {
             update(collection, target, "updated", |record| options.apply(collection, record)).await
         }
-        RecordCommand::Disable(args) => set_status(collection, args, "disabled").await,
+        RecordCommand::Disable { args, confirmation } => {
+            confirmation
+                .ask(devices::end_enrollment(&args.connection.rest()?, collection, &args.id))
+                .await?;
+            set_status(collection, args, "disabled").await
+        }
         RecordCommand::Enable(args) => set_status(collection, args, "enabled").await,
-        RecordCommand::Delete(IdArgs { id, connection }) => {
+        RecordCommand::Delete { args: IdArgs { id, connection }, confirmation } => {
+            confirmation.ask(devices::end_enrollment(&connection.rest()?, collection, id)).await?;
             let result = connection.rest()?.delete_provisioning_record(collection, id).await;
             report_deletion(id, allow_missing(result)?);
             Ok(())

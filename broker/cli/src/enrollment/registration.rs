@@ -7,6 +7,7 @@ use ironhub_client::provisioning::Collection::Registrations;
 use super::print_all;
 use super::record::IdArgs;
 use crate::CommandError;
+use crate::confirmation::{Confirmation, devices};
 use crate::output::{print_json, text};
 use crate::resource::{self, Listing, allow_missing, report_deletion};
 
@@ -16,7 +17,7 @@ pub(super) enum RegistrationCommand {
     List(ListArgs),
     /// Show a registration as JSON
     Show(IdArgs),
-    /// Delete a registration without confirmation; the device can register again
+    /// Delete a registration; the device can register again
     Delete(DeleteArgs),
 }
 
@@ -36,6 +37,8 @@ pub(super) struct DeleteArgs {
     with_device: bool,
     #[command(flatten)]
     target: IdArgs,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 const LISTING: Listing = Listing {
@@ -76,6 +79,7 @@ pub(super) async fn run(command: &RegistrationCommand) -> Result<(), CommandErro
 async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
     let IdArgs { id, connection } = &args.target;
     let rest = connection.rest()?;
+    args.confirmation.ask(devices::delete_registration(&rest, id, args.with_device)).await?;
     let state = match rest.provisioning_record(Registrations, id).await {
         Err(error) if error.is_not_found() => Default::default(),
         state => state?,

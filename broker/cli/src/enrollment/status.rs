@@ -12,6 +12,9 @@ pub(super) struct LogArgs {
     /// Registration id [default: all]
     #[arg(value_name = "ID")]
     id: Option<String>,
+    /// Only the attempts of the devices of this enrollment group
+    #[arg(long, value_name = "ID", conflicts_with = "id")]
+    group: Option<String>,
     /// Maximum number of entries, up to 1000
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = value_parser!(u16).range(1..=1000))]
     limit: u16,
@@ -47,7 +50,8 @@ pub(super) async fn show(args: &ListArgs) -> Result<(), CommandError> {
 /// Prints the newest entry last, and the advice for it.
 pub(super) async fn log(args: &LogArgs) -> Result<(), CommandError> {
     let rest = args.list.connection.rest()?;
-    let log = rest.provisioning_log(args.id.as_deref(), args.limit.into()).await?;
+    let log =
+        rest.provisioning_log(args.id.as_deref(), args.group.as_deref(), args.limit.into()).await?;
     let entries: Vec<Value> = list(&log["entries"]).iter().rev().cloned().collect();
     LOG.print(&entries, args.list.json)?;
     if let Some(fix) = entries.last().and_then(|entry| entry["fix"].as_str()) {

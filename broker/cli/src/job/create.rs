@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::{print, wait};
 use crate::condition_argument::parse_condition;
+use crate::confirmation::{Confirmation, configurations};
 use crate::connection::{ConnectionArgs, HubConnection};
 use crate::duration::{parse_lifetime, seconds};
 use crate::json_argument::{parse_json_object, parse_json_value};
@@ -73,6 +74,8 @@ pub struct JobOptions {
     pub json: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -120,6 +123,14 @@ pub(super) async fn run(command: &CreateCommand) -> Result<(), CommandError> {
     };
     let id = options.id.clone().unwrap_or(id);
     let hub = HubConnection::find(&options.connection)?;
+    let action = match command {
+        CreateCommand::Twin(_) => "updates the twins of".into(),
+        CreateCommand::Method(args) => format!("calls {} on", args.name),
+    };
+    options
+        .confirmation
+        .ask(configurations::create_job(&hub.rest(), &options.condition, &action))
+        .await?;
     let job = hub.rest().create_job(&id, &job).await?;
     if options.wait {
         return wait(&hub, &id, options.json).await;

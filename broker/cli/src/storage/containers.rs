@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use super::parse_container;
 use crate::CommandError;
 use crate::blob_file::{self, DASH};
-use crate::connection::{ConnectionArgs, HubConnection};
+use crate::confirmation::{Confirmation, hub as effects};
+use crate::connection::{ConnectionArgs, HEADING, HubConnection};
 use crate::hub_files::STORAGE_VARIABLE;
 use crate::output::{escape, text};
 use crate::resource::{Listing, allow_missing, report_creation, report_deletion};
@@ -47,8 +48,13 @@ pub enum ContainerCommand {
         #[command(flatten)]
         account: AccountArgs,
     },
-    /// Delete a container and all its blobs without confirmation
-    Delete(ContainerArgs),
+    /// Delete a container and all its blobs
+    Delete {
+        #[command(flatten)]
+        args: ContainerArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -89,10 +95,12 @@ pub enum BlobCommand {
         #[command(flatten)]
         account: AccountArgs,
     },
-    /// Delete a blob without confirmation
+    /// Delete a blob
     Delete {
         #[command(flatten)]
         blob: BlobArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
         #[command(flatten)]
         account: AccountArgs,
     },
@@ -122,7 +130,7 @@ pub struct AccountArgs {
     #[command(flatten)]
     pub connection: ConnectionArgs,
     /// Connection string of the hub's own storage [env: IRONHUB_STORAGE_CONNECTION_STRING] [default: the one in DIR/hub.env]
-    #[arg(long, value_name = "STRING")]
+    #[arg(long, help_heading = HEADING, value_name = "STRING")]
     pub storage_connection_string: Option<String>,
 }
 
@@ -152,7 +160,12 @@ pub(super) async fn run_container(command: &ContainerCommand) -> Result<(), Comm
         ContainerCommand::List { json, account } => {
             list(account.open("").await?, "", &CONTAINERS, *json).await?;
         }
-        ContainerCommand::Delete(args) => {
+        ContainerCommand::Delete { args, confirmation } => {
+            // The hub closes a connection that is idle while the person thinks.
+            let name = args.container.as_str();
+            confirmation
+                .ask(async { effects::delete_container(&mut args.open().await?, name).await })
+                .await?;
             let result = args.open().await?.delete().await;
             report_deletion(args.container.as_str(), allow_missing(result)?);
         }
@@ -177,7 +190,12 @@ pub(super) async fn run_blob(command: &BlobCommand) -> Result<(), CommandError> 
             )
             .await
         }
-        BlobCommand::Delete { blob, account } => {
+        BlobCommand::Delete { blob, confirmation, account } => {
+            let effect = async {
+                effects::delete_blob(&mut account.open(blob.container.as_str()).await?, &blob.name)
+                    .await
+            };
+            confirmation.ask(effect).await?;
             let result = account.open(blob.container.as_str()).await?.delete_blob(&blob.name).await;
             report_deletion(&blob.name, allow_missing(result)?);
             Ok(())

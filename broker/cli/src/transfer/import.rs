@@ -1,17 +1,20 @@
 //! `ironhub import`.
 
-use std::path::PathBuf;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ironhub_client::blobs::BlobContainer;
 use ironhub_domain::job::transfer::{
     CONFIGURATION_ERRORS_BLOB, CONFIGURATIONS_BLOB, DEVICES_BLOB, ERRORS_BLOB,
 };
+use ironhub_domain::registry::{ImportItem, ImportMode};
 use serde_json::{Value, json};
 
 use super::TransferArgs;
 use super::split::DeviceLines;
 use super::watch::run_job;
+use crate::confirmation::{Confirmation, Effect, count};
 use crate::connection::HubConnection;
 use crate::output::{escape, print_json, text};
 use crate::{CommandError, blob_file, hint};
@@ -39,10 +42,13 @@ pub struct ImportArgs {
     /// Source and connection.
     #[command(flatten)]
     pub transfer: TransferArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.transfer.connection)?;
+    args.confirmation.ask(async { describe_effect(args.file.as_deref()) }).await?;
     let Some(file) = &args.file else {
         let uri = args.transfer.container_uri.as_deref().unwrap_or_default();
         let request = request(uri, &args.transfer.blob, args.include_configurations);
@@ -82,6 +88,28 @@ pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
     let job = outcome?;
     removed?;
     conclude(&job, "")
+}
+
+fn describe_effect(file: Option<&Path>) -> Effect {
+    // A pipe can be read only once.
+    let Some(file) = file.filter(|file| file.is_file()) else {
+        return Ok(Some(
+            "The import replaces or deletes the existing devices that it names.".into(),
+        ));
+    };
+    let mut deleted = 0;
+    let mut replaced = 0;
+    for line in BufReader::new(DeviceLines::new(blob_file::open(file)?.0)).split(b'\n') {
+        match ImportItem::parse(&line?).map(|item| item.mode) {
+            Ok(ImportMode::Create) | Err(_) => {}
+            Ok(ImportMode::Delete | ImportMode::DeleteIfMatch) => deleted += 1,
+            Ok(_) => replaced += 1,
+        }
+    }
+    Ok((deleted + replaced > 0).then(|| {
+        let [deleted, replaced] = [deleted, replaced].map(|number| count(number, "line"));
+        format!("The file deletes a device or module in {deleted}, and can overwrite its keys or twin in {replaced}.")
+    }))
 }
 
 fn request(uri: &str, blob: &str, include_configurations: bool) -> Value {

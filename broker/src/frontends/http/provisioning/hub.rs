@@ -3,12 +3,14 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use futures_util::{StreamExt, stream};
 use ironhub_api::requests::provisioning::{
-    CountProvisioning, DeleteLinkedHub, GetDeviceAuthority, PutLinkedHub, RegistrationAttempt,
+    CountProvisioning, DeleteLinkedHub, GetDeviceAuthority, GetRegistration, PutLinkedHub,
+    RegistrationAttempt,
 };
 use ironhub_domain::HubError;
 use ironhub_domain::provisioning::linked_hub::read_link;
-use ironhub_domain::provisioning::{LinkedHub, RegistrationId};
+use ironhub_domain::provisioning::{EnrollmentId, EnrollmentKind, LinkedHub, RegistrationId};
 use serde_json::{Value, json};
 
 use crate::client::ServiceConnectionString;
@@ -19,9 +21,15 @@ use crate::frontends::http::operation::{
 };
 use crate::frontends::http::service::devices::top;
 use crate::frontends::http::service::request::{json_reply, no_content, parameter};
+use crate::router::Router;
 
 const READER: Access = Policy(READ, Path("provisioning"));
 const ADMINISTRATOR: Access = Policy(OWNER, Path("provisioning"));
+
+/// The newest attempts, among which those of a group are searched.
+const SEARCHED_MAX: usize = 1000;
+/// Registrations that are read at the same time in this search.
+const READS_MAX: usize = 16;
 
 /// The bytes in a line of PEM, which has 64 characters (RFC 7468 2).
 const PEM_LINE_BYTES: usize = 48;
@@ -34,7 +42,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Box::pin(log(it))
     })
     .doc("List the newest registration attempts, with the reasons of refusals", OBJECT)
-    .query(&[("registrationId", "Text"), ("top", "Top")])
+    .query(&[("registrationId", "Text"), ("enrollmentGroupId", "Text"), ("top", "Top")])
     .of_provisioning(),
     Operation::new("GET", &["provisioning/authority"], "get_device_authority", READER, |it| {
         Box::pin(authority(it))
@@ -83,9 +91,33 @@ async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
     let max = top(call.head.uri.query().unwrap_or_default())?;
     let id =
         parameter(call.head, "registrationId").map(|id| RegistrationId::new(&id)).transpose()?;
-    let (attempts, missing) = call.context.router.list_attempts(id, max).await;
+    let group =
+        parameter(call.head, "enrollmentGroupId").map(|id| RegistrationId::new(&id)).transpose()?;
+    let router = &call.context.router;
+    let searched = if group.is_some() { SEARCHED_MAX } else { max };
+    let (mut attempts, missing) = router.list_attempts(id, searched).await;
+    if let Some(name) = group {
+        let group = EnrollmentId { kind: EnrollmentKind::Group, name };
+        let checks: Vec<_> =
+            attempts.into_iter().map(|it| keep_of_group(router, &group, it)).collect();
+        let found = stream::iter(checks).buffered(READS_MAX).filter_map(std::future::ready);
+        attempts = Box::pin(found).take(max).collect().await;
+    }
     let entries: Vec<Value> = attempts.iter().map(|(node, it)| attempt_json(*node, it)).collect();
     Ok(json_reply(&json!({ "entries": entries, "missingNodes": missing })))
+}
+
+/// An attempt belongs to a group if its refusal names the group, or if the group has registered the device.
+async fn keep_of_group(
+    router: &Router,
+    group: &EnrollmentId,
+    entry: (u64, RegistrationAttempt),
+) -> Option<(u64, RegistrationAttempt)> {
+    if entry.1.result.as_ref().is_err_and(|refusal| refusal.detail.contains(&group.to_string())) {
+        return Some(entry);
+    }
+    let registration = router.call(GetRegistration { id: entry.1.id.clone()? }).await.ok()?;
+    (registration.enrollment == *group).then_some(entry)
 }
 
 fn attempt_json(node: u64, attempt: &RegistrationAttempt) -> Value {

@@ -1,0 +1,149 @@
+//! The effects of configurations and jobs on twins. `pages/rollout_effects.js` of the console has the same rules.
+
+use std::collections::BTreeSet;
+
+use ironhub_client::RestClient;
+use ironhub_domain::configuration::{ConfigurationTarget, TargetCondition, TargetSource};
+use serde_json::{Map, Value};
+
+use super::{Effect, count, count_rows, join};
+use crate::output::text;
+
+const DESIRED: &str = "properties.desired";
+/// Most properties that a sentence names.
+const NAMES_MAX: usize = 8;
+
+/// The twins that a condition selects.
+struct Twins {
+    source: &'static str,
+    noun: &'static str,
+    condition: String,
+}
+
+impl Twins {
+    fn parse(text: &str, is_of_modules: bool) -> Self {
+        let target = ConfigurationTarget::parse(text);
+        let condition = match target.condition {
+            TargetCondition::Nothing => "false".into(),
+            TargetCondition::All => "true".into(),
+            TargetCondition::Where(condition) => condition,
+        };
+        if is_of_modules || target.source == TargetSource::Modules {
+            Self { source: "devices.modules", noun: "module", condition }
+        } else {
+            Self { source: "devices", noun: "device", condition }
+        }
+    }
+
+    fn of(configuration: &Value) -> Self {
+        let is_of_modules = !members(&configuration["content"]["moduleContent"]).is_empty();
+        Self::parse(&text(&configuration["targetCondition"]), is_of_modules)
+    }
+}
+
+pub(crate) async fn create_job(rest: &RestClient, condition: &str, action: &str) -> Effect {
+    let Twins { source, noun, condition } = Twins::parse(condition, false);
+    let number = count_rows(rest, source, &condition).await?;
+    Ok((number > 0).then(|| format!("This {action} {}.", count(number, noun))))
+}
+
+pub(crate) async fn delete(rest: &RestClient, id: &str) -> Effect {
+    change(rest, &rest.configuration(id).await?, &Value::Null).await
+}
+
+/// `before` is null for a new configuration, and `after` for one that is deleted.
+pub(crate) async fn change(rest: &RestClient, before: &Value, after: &Value) -> Effect {
+    let old = Twins::of(before);
+    let new = Twins::of(after);
+    let has_new_content = before["content"] != after["content"];
+    if !has_new_content && old.condition == new.condition {
+        return Ok(None);
+    }
+    let mut applied = 0;
+    let mut staying = 0;
+    if let Some(id) = before["id"].as_str() {
+        let is_applied = format!("configurations.[[{id}]].status = 'Applied'");
+        applied = count_rows(rest, old.source, &is_applied).await?;
+        if old.source == new.source {
+            // A twin for which the condition is undefined does not stay either, so NOT would miss it.
+            let stays = format!("{is_applied} AND ({})", new.condition);
+            staying = count_rows(rest, old.source, &stays).await?;
+        }
+    }
+    let leaving = applied.saturating_sub(staying);
+    let [old_names, new_names] = [before, after].map(list_properties);
+    let mut sentences = Vec::new();
+    for (names, number) in [(old_names.clone(), leaving), (&old_names - &new_names, staying)] {
+        if number > 0 && !names.is_empty() {
+            sentences.push(format!(
+                "This removes {} from {}.",
+                name(&names),
+                count(number, old.noun)
+            ));
+        }
+    }
+    if !sentences.is_empty() {
+        sentences
+            .push("Earlier values do not return, unless another configuration sets them.".into());
+    }
+    if leaving > 0 && is_base_deployment(before) {
+        let gateways = count(leaving, old.noun);
+        sentences.push(format!(
+            "The deployment ends on {gateways}. Its modules stay until another deployment applies."
+        ));
+    }
+    let targeted = count_rows(rest, new.source, &new.condition).await?;
+    let written = if has_new_content { targeted } else { targeted.saturating_sub(staying) };
+    let twins = count(written, new.noun);
+    if written > 0 && is_base_deployment(after) {
+        sentences.push(format!("This can replace the modules of {twins}."));
+    } else if written > 0 && !new_names.is_empty() {
+        sentences.push(format!("This sets {} on {twins}.", name(&new_names)));
+    }
+    Ok(join(sentences))
+}
+
+fn members(object: &Value) -> Map<String, Value> {
+    object.as_object().cloned().unwrap_or_default()
+}
+
+fn is_base_deployment(configuration: &Value) -> bool {
+    let modules = members(&configuration["content"]["modulesContent"]);
+    modules.values().any(|settings| settings.get(DESIRED).is_some())
+}
+
+/// The properties that end with a configuration. Those of a base deployment do not.
+fn list_properties(configuration: &Value) -> BTreeSet<String> {
+    let content = &configuration["content"];
+    let mut names = BTreeSet::new();
+    for (path, value) in
+        members(&content["deviceContent"]).iter().chain(&members(&content["moduleContent"]))
+    {
+        add_leaves(path.strip_prefix(DESIRED).unwrap_or(path), value, &mut names);
+    }
+    for (module, settings) in members(&content["modulesContent"]) {
+        if settings.get(DESIRED).is_none() {
+            let paths =
+                members(&settings).into_iter().map(|(path, _)| path.replacen(DESIRED, &module, 1));
+            names.extend(paths);
+        }
+    }
+    names
+}
+
+fn add_leaves(path: &str, value: &Value, names: &mut BTreeSet<String>) {
+    match value.as_object().filter(|it| !it.is_empty()) {
+        Some(object) => {
+            object.iter().for_each(|(name, it)| add_leaves(&format!("{path}.{name}"), it, names));
+        }
+        None => names.extend(path.strip_prefix('.').map(str::to_owned)),
+    }
+}
+
+fn name(properties: &BTreeSet<String>) -> String {
+    let shown: Vec<&str> = properties.iter().map(String::as_str).take(NAMES_MAX).collect();
+    match properties.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

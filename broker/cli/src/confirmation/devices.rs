@@ -1,0 +1,144 @@
+//! The effects of commands on identities, on their credentials and on their enrollments.
+
+use ironhub_client::provisioning::Collection;
+use ironhub_client::{RestClient, Target};
+use serde_json::Value;
+
+use super::{Effect, PAGES_MAX, count, count_rows};
+use crate::device_log::list;
+use crate::output::text;
+
+pub(crate) async fn delete(rest: &RestClient, target: Target<'_>) -> Effect {
+    let identity = rest.identity(target).await?;
+    if target.module.is_some() {
+        return Ok(Some(format!("This deletes the module {target} with its keys and its twin.")));
+    }
+    let modules = count(rest.modules(target.device).await?.len() as u64, "module");
+    let queued = identity["cloudToDeviceMessageCount"].as_u64().unwrap_or_default();
+    let queued = count(queued, "queued message");
+    let children = describe_children(rest, &[identity]).await?.unwrap_or_default();
+    Ok(Some(format!(
+        "This deletes the device {target} with its keys, its twin, {modules} and {queued}.{children}"
+    )))
+}
+
+pub(crate) async fn disable(rest: &RestClient, ids: &[String]) -> Effect {
+    let mut devices = Vec::new();
+    for id in ids {
+        match rest.device(id).await {
+            Err(error) if error.is_device_not_found() => {}
+            device => devices.push(device?),
+        }
+    }
+    devices.retain(|device| device["status"] != "disabled");
+    let children = describe_children(rest, &devices).await?.unwrap_or_default();
+    let number = count(devices.len() as u64, "device");
+    Ok((!devices.is_empty()).then(|| {
+        format!(
+            "This disconnects {number} with all modules, until `ironhub device enable`.{children}"
+        )
+    }))
+}
+
+/// `change` completes the sentence "This ... of dev1".
+pub(crate) async fn change_credentials(
+    rest: &RestClient,
+    target: Target<'_>,
+    change: &str,
+) -> Effect {
+    let children = describe_children(rest, &[rest.identity(target).await?]).await?;
+    Ok(Some(format!(
+        "This {change} of {target}. If it uses an old credential, it is cut off until it has the new one.{}",
+        children.unwrap_or_default()
+    )))
+}
+
+pub(crate) async fn end_gateway(rest: &RestClient, id: &str) -> Effect {
+    let children = describe_children(rest, &[rest.device(id).await?]).await?;
+    Ok(children.map(|children| format!("{id} is then no gateway.{children}")))
+}
+
+/// The sentence starts with a space.
+async fn describe_children(rest: &RestClient, devices: &[Value]) -> Effect {
+    let mut children = 0;
+    for gateway in devices.iter().filter(|it| it["capabilities"]["iotEdge"] == true) {
+        let condition = format!("ARRAY_CONTAINS(parentScopes, {})", gateway["deviceScope"]);
+        children += count_rows(rest, "devices", &condition).await?;
+    }
+    Ok((children > 0)
+        .then(|| format!(" This also cuts off {} behind it.", count(children, "device"))))
+}
+
+pub(crate) async fn purge(rest: &RestClient, id: &str) -> Effect {
+    let queued = list(&rest.list_c2d(id).await?, "messages").len() as u64;
+    Ok((queued > 0).then(|| format!("This deletes {} of {id}.", count(queued, "queued message"))))
+}
+
+/// The hub does not store which authority has issued the certificate of a device.
+pub(crate) async fn end_authority(rest: &RestClient, name: &str, verb: &str) -> Effect {
+    if !rest.certificates().await?.iter().any(|it| text(&it["name"]).eq_ignore_ascii_case(name)) {
+        return Ok(None);
+    }
+    let users = count_rows(rest, "devices", "authenticationType = 'certificateAuthority'").await?;
+    Ok(Some(format!(
+        "This {verb} the authority {name}, and cuts off the devices with its certificates: up to {}.",
+        count(users, "device")
+    )))
+}
+
+/// For an enrollment or a group that is deleted or disabled.
+pub(crate) async fn end_enrollment(rest: &RestClient, collection: Collection, id: &str) -> Effect {
+    rest.provisioning_record(collection, id).await?;
+    if collection != Collection::Groups {
+        return Ok(Some(format!(
+            "The device {id} can then no longer register. It keeps its identity."
+        )));
+    }
+    let mut registered = 0;
+    let mut next = None;
+    for _ in 0..PAGES_MAX {
+        let page =
+            rest.provisioning_page(Collection::Registrations, Some(id), next.as_deref()).await?;
+        registered += page.0.len() as u64;
+        next = page.1;
+        if next.is_none() {
+            break;
+        }
+    }
+    Ok(Some(format!(
+        "The group {id} has registered {}{}. They keep their identity, but cannot register again, which many do at each start.",
+        if next.is_some() { "at least " } else { "" },
+        count(registered, "device")
+    )))
+}
+
+pub(crate) async fn delete_registration(rest: &RestClient, id: &str, with_device: bool) -> Effect {
+    let state = rest.provisioning_record(Collection::Registrations, id).await?;
+    let mut effect = format!(
+        "This deletes the registration {id}. When the device registers again, it counts as new."
+    );
+    let device = text(&state["deviceId"]);
+    if with_device && rest.device(&device).await.is_ok() {
+        effect = format!(
+            "{effect} {}",
+            delete(rest, Target::device(&device)).await?.unwrap_or_default()
+        );
+    }
+    Ok(Some(effect))
+}
+
+pub(crate) async fn revoke(rest: &RestClient, id: &str, serial: Option<&str>) -> Effect {
+    let state = rest.provisioning_record(Collection::Registrations, id).await?;
+    let valid = list(&state, "issuedCertificates").iter().filter(|it| {
+        let is_chosen =
+            serial.is_none_or(|serial| text(&it["serialNumber"]).eq_ignore_ascii_case(serial));
+        is_chosen && (it["status"] == "active" || it["status"] == "replaced")
+    });
+    let valid = valid.count() as u64;
+    Ok((valid > 0).then(|| {
+        format!(
+            "This revokes {} of {id} for good, and closes their connections.",
+            count(valid, "certificate")
+        )
+    }))
+}

@@ -1,0 +1,207 @@
+//! The effects of commands on policies, routes, settings and the storage of the hub.
+
+use ironhub_client::blobs::BlobContainer;
+use ironhub_client::{RestClient, RoutingList};
+use ironhub_domain::hub_settings::HubSettings;
+use serde_json::{Map, Value};
+
+use super::{Effect, PAGES_MAX, count, count_rows, join};
+use crate::device_log::list;
+use crate::output::text;
+
+const DROPPED: &str = "Messages that match no other route are then acknowledged and dropped.";
+
+/// `key` completes the sentence "This disconnects all clients that use ... the policy".
+pub(crate) async fn end_policy(rest: &RestClient, name: &str, key: &str) -> Effect {
+    let rights = text(&rest.policy(name).await?["rights"]);
+    let devices = describe_devices(rest, &rights).await?.unwrap_or_default();
+    Ok(Some(format!("This disconnects all clients that use {key} of the policy {name}.{devices}")))
+}
+
+pub(crate) async fn change_rights(rest: &RestClient, name: &str, rights: &str) -> Effect {
+    let before = text(&rest.policy(name).await?["rights"]);
+    let kept = rights.to_lowercase();
+    let lost: Vec<&str> =
+        before.split(", ").filter(|it| !kept.contains(&it.to_lowercase())).collect();
+    let lost = lost.join(", ");
+    let devices = describe_devices(rest, &lost).await?.unwrap_or_default();
+    Ok((!lost.is_empty())
+        .then(|| format!("All clients of the policy {name} lose {lost}.{devices}")))
+}
+
+/// The hub does not list connections by their policy. The sentence starts with a space.
+async fn describe_devices(rest: &RestClient, rights: &str) -> Effect {
+    if !rights.contains("DeviceConnect") && !rights.contains("GatewayConnect") {
+        return Ok(None);
+    }
+    let connected = count_rows(rest, "devices", "connectionState = 'Connected'").await?;
+    Ok(Some(format!(" Devices can be among them: up to {}.", count(connected, "connected device"))))
+}
+
+pub(crate) async fn delete_consumer_group(rest: &RestClient, name: &str) -> Effect {
+    let status = rest.status().await?;
+    let own = list(&status, "destinations")
+        .iter()
+        .filter(|it| text(&it["consumerGroup"]).eq_ignore_ascii_case(name));
+    let receivers: u64 = own.filter_map(|it| it["readers"].as_u64()).sum();
+    Ok((receivers > 0).then(|| {
+        format!("This disconnects {}. No message is deleted.", count(receivers, "receiver"))
+    }))
+}
+
+pub(crate) async fn delete_endpoint(rest: &RestClient, name: &str) -> Effect {
+    let (routing, _) = rest.routing().await?;
+    let mut logs = list_names(&routing["endpoints"]["eventHubs"]);
+    let messages = if logs.any(|log| log.eq_ignore_ascii_case(name)) {
+        "all its events".into()
+    } else {
+        let health = rest.endpoint_health(name).await?;
+        count(health["backlog"].as_u64().unwrap_or_default(), "waiting message")
+    };
+    Ok(Some(format!("This deletes the endpoint {name} with {messages}.")))
+}
+
+pub(crate) async fn replace_secret(rest: &RestClient, name: &str) -> Effect {
+    rest.routing_part(RoutingList::Endpoints, name).await?;
+    let waiting = rest.endpoint_health(name).await?["backlog"].as_u64().unwrap_or_default();
+    Ok(Some(format!(
+        "This replaces the endpoint {name} and its secret. A server that checks the old secret refuses {} and all new ones. \
+         --secret keeps it.",
+        count(waiting, "waiting message")
+    )))
+}
+
+/// For a route that is deleted or disabled. The fallback route catches only telemetry.
+pub(crate) async fn end_route(rest: &RestClient, name: &str) -> Effect {
+    let (routing, _) = rest.routing().await?;
+    let fallback = &routing["fallbackRoute"];
+    let mut routes = list(&routing, "routes").iter().chain([fallback]);
+    let route =
+        routes.find(|it| text(&it["name"]).eq_ignore_ascii_case(name) && it["isEnabled"] == true);
+    Ok(route.map(|route| {
+        let endpoints: Vec<String> = list(route, "endpointNames").iter().map(text).collect();
+        let is_caught = route != fallback
+            && fallback["isEnabled"] == true
+            && route["source"] == "DeviceMessages";
+        let rest = if is_caught {
+            "Messages that match no other route then go to the event log events."
+        } else {
+            DROPPED
+        };
+        format!("The route {name} now sends messages to {}. {rest}", endpoints.join(" and "))
+    }))
+}
+
+pub(crate) async fn replace_routing(rest: &RestClient, document: &Value) -> Effect {
+    let (before, _) = rest.routing().await?;
+    // Names are case-insensitive.
+    let after: Value =
+        serde_json::from_str(&document.to_string().to_lowercase()).unwrap_or_default();
+    let mut sentences = Vec::new();
+    let kept = list_endpoints(&after);
+    for name in list_endpoints(&before).iter().filter(|it| !kept.contains(&it.to_lowercase())) {
+        sentences.extend(delete_endpoint(rest, name).await?);
+    }
+    let kept: Vec<String> = list_names(&after["routes"]).collect();
+    let routes =
+        list_names(&before["routes"]).filter(|it| !kept.contains(&it.to_lowercase())).count();
+    if routes > 0 {
+        sentences.push(format!("This deletes {}.", count(routes as u64, "route")));
+    }
+    if before["fallbackRoute"]["isEnabled"] == true && after["fallbackroute"]["isenabled"] == false
+    {
+        sentences.push(format!("This disables the fallback route. {DROPPED}"));
+    }
+    Ok(join(sentences))
+}
+
+fn list_endpoints(routing: &Value) -> Vec<String> {
+    routing["endpoints"]
+        .as_object()
+        .into_iter()
+        .flat_map(Map::values)
+        .flat_map(list_names)
+        .collect()
+}
+
+fn list_names(parts: &Value) -> impl Iterator<Item = String> {
+    parts.as_array().into_iter().flatten().map(|part| text(&part["name"]))
+}
+
+pub(crate) async fn change_settings(
+    rest: &RestClient,
+    settings: &Value,
+    changes: &Value,
+) -> Effect {
+    // The hub explains invalid changes.
+    let Ok(old) = HubSettings::parse(settings.to_string().as_bytes()) else { return Ok(None) };
+    let Ok(new) = old.with_changes(changes) else { return Ok(None) };
+    let limits = [
+        (
+            Some(old.events_retention_hours),
+            Some(new.events_retention_hours),
+            "events older than",
+            "hour",
+        ),
+        (
+            old.events_retention_bytes,
+            new.events_retention_bytes,
+            "events of each partition beyond",
+            "byte",
+        ),
+        (
+            old.upload_retention_hours,
+            new.upload_retention_hours,
+            "uploaded files older than",
+            "hour",
+        ),
+    ];
+    let lowered = limits.into_iter().filter_map(|(old, new, data, unit)| {
+        let new = new.filter(|new| old.is_none_or(|old| *new < old))?;
+        Some(format!("This deletes all {data} {}, also unread ones.", count(new, unit)))
+    });
+    let mut sentences: Vec<String> = lowered.collect();
+    if old.provisioning.id_scope != new.provisioning.id_scope {
+        let registered = rest.provisioning().await?["registrations"].as_u64().unwrap_or_default();
+        let devices = count(registered, "registered device");
+        sentences.push(format!("Devices with the old ID scope can no longer register: {devices}."));
+    }
+    Ok(join(sentences))
+}
+
+pub(crate) async fn renew_storage_key(rest: &RestClient) -> Effect {
+    let configurations = rest.configurations().await?;
+    let with_url = configurations.iter().filter(|it| it["content"].to_string().contains("sig="));
+    Ok(Some(format!(
+        "This ends the connection string of the storage and all its signed URLs. Such a URL is in {}.",
+        count(with_url.count() as u64, "configuration")
+    )))
+}
+
+pub(crate) async fn delete_container(container: &mut BlobContainer, name: &str) -> Effect {
+    let mut blobs = 0;
+    let mut marker = String::new();
+    for _ in 0..PAGES_MAX {
+        let (entries, next) = container.list("", &marker).await?;
+        blobs += entries.len() as u64;
+        marker = next;
+        if marker.is_empty() {
+            break;
+        }
+    }
+    let more = if marker.is_empty() { "" } else { "at least " };
+    Ok((blobs > 0)
+        .then(|| format!("This deletes the container {name} with {more}{}.", count(blobs, "blob"))))
+}
+
+pub(crate) async fn delete_blob(container: &mut BlobContainer, name: &str) -> Effect {
+    let (entries, _) = container.list(name, "").await?;
+    let bytes = entries.iter().find(|it| it.name == name).and_then(|it| it.bytes);
+    Ok(bytes.map(|bytes| format!("This deletes the blob {name} with {}.", count(bytes, "byte"))))
+}
+
+pub(crate) async fn unlink(rest: &RestClient, host: &str) -> Effect {
+    let is_linked =
+        rest.linked_hubs().await?.iter().any(|it| text(&it["hostName"]).eq_ignore_ascii_case(host));
+    Ok(is_linked.then(|| format!("Enrollments that permit only {host} can then register no device. Its devices stay there.")))
+}

@@ -1,0 +1,142 @@
+"""Commands that cut off devices or remove data name their effect, and ask a person first (docs/CLI.md)."""
+
+import json
+import os
+import pty
+import subprocess
+
+import routing
+from certificates import Certificate
+from enrollments import Enrollment, ironhub
+from rollouts import count_desired, create_fleet, roll_out, until_applied
+from waiting import LIMIT, until
+
+FIRMWARE = {"deviceContent": {"properties.desired.firmware": "4.3.0", "properties.desired.setpoint": -20}}
+
+
+def answer(hub, text, *arguments):
+    """Runs a command on a terminal on which a person has typed a line. Returns its exit code and its messages."""
+    terminal, its_end = pty.openpty()
+    os.write(terminal, f"{text}\n".encode())
+    command = [os.environ["IRONHUB_BIN"], *map(str, arguments), "--data-dir", hub.data]
+    status = subprocess.run(command, stdin=its_end, stdout=subprocess.DEVNULL, stderr=its_end, timeout=LIMIT, check=False).returncode
+    os.write(its_end, b"\0")
+    output = b""
+    while not output.endswith(b"\0"):
+        output += os.read(terminal, 4096)
+    os.close(its_end)
+    os.close(terminal)
+    return status, output.decode()
+
+
+def test_configuration_removes_what_its_question_names(hub):
+    devices = create_fleet(hub, "cool")
+    roll_out(hub, "cool", FIRMWARE)
+    status, said = answer(hub, "", "configuration", "update", "cool", "--desired", '{"firmware": "5"}')
+    assert status == 1 and "This removes setpoint from 5 devices." in said and "This sets firmware on 5 devices." in said, said
+
+    # The condition is undefined for the two devices that it drops.
+    status, said = answer(hub, "y", "configuration", "update", "cool", "--where", "tags.fleet = 'cool' AND tags.site = 'lyon'")
+    assert status == 0 and "This removes firmware, setpoint from 2 devices." in said, said
+    until_applied(hub, "cool", 3)
+    assert count_desired(hub, devices, "firmware") == 3
+
+    status, said = answer(hub, "", "configuration", "update", "cool", "--priority", "3")
+    assert status == 0 and "Continue?" not in said, said
+    status, said = answer(hub, "yes", "configuration", "delete", "cool")
+    assert status == 0 and "from 3 devices. Earlier values do not return" in said, said
+    until_applied(hub, "cool", 0)
+    assert count_desired(hub, devices, "setpoint") == 0
+
+
+def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, tmp_path, webhook):
+    gateway = hub.device("gw", capabilities={"iotEdge": True})
+    for name in ("child-1", "child-2"):
+        ironhub(hub, "device", "create", name, "--parent", "gw")
+    gateway.add_module("camera")
+    ironhub(hub, "c2d", "send", "gw", "hello")
+    authority = Certificate(tmp_path, "factory", ca=True).files[0]
+    ironhub(hub, "ca", "create", "factory", authority)
+    ironhub(hub, "device", "create", "signed", "--auth", "ca")
+    group = Enrollment(hub, "sensors", group=True)
+    for name in ("sn-1", "sn-2"):
+        group.device(name).register()
+    routing.put(hub, {**routing.webhook_routing(webhook(lambda number, events: 503)), "fallbackRoute": {"isEnabled": False}})
+    ironhub(hub, "device", "simulate", "child-1", "--messages", "2", "--interval", "1ms")
+    until(lambda: routing.health(hub, "hook")["backlog"] == 2, "the waiting messages")
+    (tmp_path / "devices.txt").write_text('{"id": "gw", "importMode": "delete"}\n{"id": "a"}\n{"id": "b", "importMode": "create"}\n')
+    (tmp_path / "routing.json").write_text("{}")
+    ironhub(hub, "storage", "container", "create", "images")
+    ironhub(hub, "storage", "blob", "upload", "images", tmp_path / "routing.json")
+
+    def read_state():
+        paths = ["/routing", "/policies", "/settings", "/certificates", "/enrollmentGroups/sensors", "/registrations/sn-1", "/jobs/v2/query",
+                 "/configurations", "/devices/gw", "/devices/gw/modules"]
+        return [hub.registry.request("GET", path).json for path in paths], ironhub(hub, "storage", "blob", "list", "images").stdout
+
+    before = read_state()
+    for command, effect in [
+        ("device delete gw", "3 modules and 1 queued message. This also cuts off 2 devices behind it."),
+        ("device disable gw child-1 missing", "This disconnects 2 devices"),
+        ("device renew-key gw", "replaces both keys of gw"),
+        ("device update gw --auth ca", "changes the credentials of gw"),
+        ("device update gw --no-edge", "cuts off 2 devices"),
+        ("module delete gw camera", "the module gw/camera with its keys and its twin"),
+        ("c2d purge gw", "1 queued message of gw"),
+        ("ca delete factory", "up to 1 device."),
+        (f"ca create factory {authority}", "This replaces the authority factory"),
+        ("enrollment group disable sensors", "has registered 2 devices"),
+        ("enrollment group delete sensors", "has registered 2 devices"),
+        ("enrollment registration delete sn-1 --with-device", "This deletes the device sn-1"),
+        ("policy delete device", "connected device"),
+        ("policy renew-key service --key primary", "the primary key of the policy service"),
+        ("policy create registryReadWrite --rights RegistryRead", "lose RegistryWrite."),
+        ("route delete r", "acknowledged and dropped"),
+        (f"route set {tmp_path}/routing.json", "hook with 2 waiting messages. This deletes 1 route."),
+        ("endpoint delete hook", "hook with 2 waiting messages"),
+        ("endpoint create webhook hook --url https://example.test", "refuses 2 waiting messages"),
+        ("job create method reboot --where deviceId='gw'", "This calls reboot on 1 device."),
+        ('configuration create new --where deviceId="gw" --desired {"a":{"b":1}}', "This sets a.b on 1 device."),
+        (f"import {tmp_path}/devices.txt", "in 1 line, and can overwrite its keys or twin in 1 line"),
+        ("hub set events.retention_hours=2", "events older than 2 hours"),
+        ("hub set provisioning.id_scope=0ne00000001", "2 registered devices"),
+        ("storage container delete images", "images with 1 blob."),
+        ("storage blob delete images routing.json", "with 2 bytes."),
+        ("storage renew-key", "all its signed URLs"),
+    ]:
+        status, said = answer(hub, "n", *command.split())
+        assert status == 1 and effect in said and "nothing was changed" in said, f"{command}: {said}"
+    assert read_state() == before
+
+
+def test_scripts_and_missing_resources_get_no_question(hub):
+    for name in ("first", "second"):
+        hub.device(name)
+    assert ironhub(hub, "device", "delete", "first", text="n\n").stderr == "deleted first\n"
+    for arguments in (["second", "--yes"], ["missing"]):
+        status, said = answer(hub, "n", "device", "delete", *arguments)
+        assert status == 0 and "Continue?" not in said, said
+    assert hub.registry.get("second").status == 404
+
+
+def test_commands_end_quietly_if_nobody_reads_their_messages(hub):
+    reader, writer = os.pipe()
+    os.close(reader)
+    for command, status in [("device create piped", 0), ("device disable piped", 0), ("device show nobody", 1), ("cluster status", 0)]:
+        arguments = [os.environ["IRONHUB_BIN"], *command.split(), "--data-dir", hub.data]
+        assert subprocess.run(arguments, stdout=writer, stderr=writer, timeout=LIMIT, check=False).returncode == status, command
+    os.close(writer)
+
+
+def test_log_of_a_device_has_its_refused_registration(hub):
+    group = Enrollment(hub, group=True, provisioningStatus="disabled")
+    device = group.device("sn-004")
+    device.try_to_register()
+    result = ironhub(hub, "device", "log", "sn-004", "--json")
+    [entry] = json.loads(result.stdout)
+    assert entry["event"] == "registration_refused" and f'"{group.id}" is disabled' in entry["message"], entry
+    assert "no client has used" not in result.stderr
+    assert [line.split("\t")[1] for line in ironhub(hub, "enrollment", "log", "--group", group.id).stdout.splitlines()] == ["sn-004"]
+    ironhub(hub, "enrollment", "group", "enable", group.id)
+    device.register()
+    assert json.loads(ironhub(hub, "device", "log", "sn-004", "--json").stdout) == []
