@@ -29,6 +29,7 @@ files! {
     "pages/outage.js",
     "pages/overview.js",
     "pages/provisioning.js",
+    "pages/rollout_effects.js",
     "pages/routes.js",
     "pages/settings.js",
     "pages/sign_in.js",

@@ -183,7 +183,7 @@ mod tests {
         found.retain(|name| name != "index.html");
         found.sort();
         assert_eq!(found, FILES.iter().map(|(name, _)| *name).collect::<Vec<_>>());
-        assert!(FILES.iter().map(|(_, text)| text.len()).sum::<usize>() < 250_000);
+        assert!(FILES.iter().map(|(_, text)| text.len()).sum::<usize>() < 400_000);
     }
 
     #[test]

@@ -30,7 +30,8 @@ def test_scripts_pass_the_type_checker():
 @pytest.mark.one_node("the hub is started as on a laptop")
 def test_link_of_a_new_hub_leads_to_the_first_message(tmp_path, new_person):
     terminal, its_end = pty.openpty()
-    hub = subprocess.Popen([os.environ["IRONHUB_BIN"], "serve"], cwd=tmp_path, stdin=its_end, stdout=its_end, stderr=its_end)
+    hub = subprocess.Popen([os.environ["IRONHUB_BIN"], "serve"], cwd=tmp_path, env={**os.environ, "PATH": "/nonexistent"},
+                           stdin=its_end, stdout=its_end, stderr=its_end)
     os.close(its_end)
     try:
         with open(terminal, errors="replace", closefd=False) as output:
@@ -43,7 +44,9 @@ def test_link_of_a_new_hub_leads_to_the_first_message(tmp_path, new_person):
 
         person.click("mosquitto")
         person.sees("mosquitto_pub", ".snippet")
-        recipe = 'ironhub() { "$IRONHUB_BIN" "$@"; }\n' + person.page.locator(".snippet pre").inner_text()
+        # The program is not installed, as after the first command of the README.
+        person.sees("export PATH=", ".snippet")
+        recipe = person.page.locator(".snippet pre").inner_text()
         subprocess.run(["bash", "-ec", recipe], cwd=tmp_path, check=True, timeout=LIMIT)
         person.sees("dev1 has sent:")
         person.click("Or send a test message from here")
@@ -156,7 +159,9 @@ def test_devices_are_found_and_changed_together(hub, owner):
     assert hub.registry.request("POST", "/devices", items).json["isSuccessful"]
     owner.press("g", "d")
     for text, found in [("pump-01", 10), ("*p-08", 10), ('site:"saint denis"', 45), ("pump firmware<4.10", 60), ("floor>=3 site:nice", 18),
-                        ("pump is:offline floor:0", 18), ("where tags.floor = 1 OR tags.floor = 2", 36), ("site:nice", 45)]:
+                        ("pump is:offline floor:0", 18), ("where tags.floor = 1 OR tags.floor = 2", 36), ("tags.site = 'saint denis'", 45),
+                        ("SELECT * FROM devices WHERE tags.floor = 1", 18), ("floor:1 OR floor:2", 36), ("floor:1 OR floor:2 site:nice", 18),
+                        ("pump lastActivityTime<2026-12-27", 90), ("tags.floor IN [1, 2, 3]", 54), ("site:nice", 45)]:
         owner.fill("Search devices", text)
         owner.press("Enter")
         expect(owner.page.locator(".search .box strong")).to_have_text(str(found))

@@ -51,6 +51,9 @@ def test_overview_and_trace_explain_a_failing_webhook(hub, owner, webhook):
         owner.sees("Delivered to one of two destinations. The webhook alerts is failing: HTTP status 503.", "h1")
         owner.sees('$twin.tags.ring is "stable"')
         owner.sees("The consumer group $default has read it.")
+        partition = json.loads(run(hub, "message", "trace", device.id, "m-1", "--json").stdout)["partition"]
+        [listed] = [it["id"] for it in json.loads(run(hub, "cluster", "status", "--json").stdout)["partitions"] if it.get("event_partition") == str(partition)]
+        owner.sees(f"in event partition {partition}. The cluster page calls it partition {listed}.")
         owner.check("why")
         assert "alerts\twaiting\tHTTP status 503" in run(hub, "message", "trace", device.id, "m-1").stdout
         server.answers = lambda number, events: 200
@@ -170,6 +173,7 @@ def test_rollouts_and_jobs_show_their_targets_before_they_start(hub, owner):
     owner.sees("Call blink", "Jobs")
     owner.check("jobs")
     owner.click("Delete firmware-4")
+    owner.fill("Type firmware-4 to confirm", "firmware-4")
     owner.submit("Delete")
     owner.sees("There is no rollout.")
 

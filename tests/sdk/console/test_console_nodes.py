@@ -1,8 +1,12 @@
 """The console on three nodes, while they are drained, die, and lose their majority."""
 
+import subprocess
+
 from browser import chromium, expect, local_console, new_person, sdk_device  # noqa: F401
 from chosen_nodes import ChosenNodesHub, on_node
+from enrollments import ironhub
 from three_nodes import NODES
+from waiting import until
 
 
 class HUB(ChosenNodesHub):
@@ -31,6 +35,7 @@ def test_console_follows_the_nodes_until_the_hub_has_no_leader(hub, new_person):
         for number in (1, 2, 3):
             person.click(f"Drain node {number}")
             person.sees(f"You may stop only node {number} now.", "h1")
+            person.sees(f"Node {number} is drained; undrain or restart it first", "If a node stops now")
             expect(person.page.locator("tbody tr", has_text="Drained").locator(".lead")).to_have_count(0)
             client.send_message(f"after drain {number}")
             team.page.wait_for_timeout(500)
@@ -39,12 +44,24 @@ def test_console_follows_the_nodes_until_the_hub_has_no_leader(hub, new_person):
             person.click(f"Undrain node {number}")
             person.sees("You may stop any one node now.", "h1")
 
-        hub.nodes[2].kill()
+        lost = hub.device("cool-5")
+        subscriber = ["mosquitto_sub", "-h", NODES[2], "-p", "8883", "--cafile", hub.ca, "-i", lost.id, "-u", lost.user, "-P", lost.token(), "-t", "$iothub/twin/res/#"]
+        with subprocess.Popen(subscriber, stderr=subprocess.DEVNULL) as process:
+            try:
+                lost.until_logged("connected", "mqtt")
+                until(lambda: lost.id in ironhub(hub.nodes[0], "query", "SELECT deviceId FROM devices WHERE connectionState = 'Connected'").stdout, "the stored connect")
+                hub.nodes[2].kill()
+            finally:
+                process.kill()
         person.sees("Do not stop another node now.", "h1")
         person.sees("Node 3 is down since")
         person.sees("The hub stops: partition 0 would have 1 of 3 replicas")
         expect(person.page.get_by_role("button", name="Drain node 2")).to_be_disabled()
         person.check("cluster")
+        until(lambda: "node_lost" in ironhub(hub.nodes[0], "device", "log", lost.id).stdout, "the loss in the log of the device")
+        person.open("?figures=1")
+        person.sees("Its connections were lost with it", "Recent problems of clients")
+        person.press("g", "c")
 
         hub.nodes[1].kill()
         team.sees("This page shows the state of")
@@ -54,6 +71,7 @@ def test_console_follows_the_nodes_until_the_hub_has_no_leader(hub, new_person):
         person.page.reload()
         person.sees("Start node 2 or 3.")
         person.check("no-leader")
+        assert "2 of 3 nodes are not reachable" in ironhub(hub.nodes[0], "status", status=1).stderr
 
         hub.start()
         for each in (person, team):

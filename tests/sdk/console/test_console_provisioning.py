@@ -27,6 +27,7 @@ def test_devices_are_enrolled_and_their_attempts_explained(hub, owner, tmp_path)
     issued.store(pump.register(csr=issued.csr)["issuedCertificateChain"])
     assert hub.registry.request("GET", "/twins/pump-1").json["tags"] == {"site": "lyon"}
     owner.click("Disable pumps")
+    owner.submit("Disable")
     owner.sees("Disabled", "Enrollment groups")
     pump.try_to_register()
     owner.sees("disabled", "Last attempts")

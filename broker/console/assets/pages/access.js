@@ -1,9 +1,9 @@
 // Permissions: roles for people, and shared access policies for programs.
 
-import { call, path } from "../parts/api.js";
+import { call, countRows, path } from "../parts/api.js";
 import { button, facts, head, section, snippet, table, whenLoaded } from "../parts/controls.js";
-import { confirmDeletion, openForm } from "../parts/dialog.js";
-import { command, sentence } from "../parts/format.js";
+import { confirmDeletion, openForm, questioner } from "../parts/dialog.js";
+import { command, count, sentence } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { app } from "../parts/state.js";
 
@@ -67,16 +67,24 @@ function editProvider(oidc, onDone) {
 function policyRow(policy, refresh) {
   const { keyName: name, rights } = policy;
   const remove = () => confirmDeletion({ kind: "policy", name, byName: true, text: "All connections and sessions with its keys end within two seconds.",
+    effect: (signal) => describeDevices(rights, signal),
     command: command("policy delete", [name]), run: () => call("DELETE", path`/policies/${name}`).then(refresh) });
   const isOwner = name === "iothubowner";
   return { key: name, cells: [h("code", name), h("span.wrap", rights), h("div.actions",
     !isOwner && button("Edit…", () => editPolicy(policy, [], refresh), { style: "small", name: `Edit ${name}` }),
-    button("Renew key…", () => renewKey(name), { style: "small", name: `Renew key of ${name}`, command: command("policy renew-key", [name], { key: "secondary" }) }),
+    button("Renew key…", () => renewKey(policy), { style: "small", name: `Renew key of ${name}`, command: command("policy renew-key", [name], { key: "secondary" }) }),
     !isOwner && button("Delete…", remove, { style: "small danger", name: `Delete ${name}`, command: command("policy delete", [name]) }))] };
+}
+
+/** The hub does not list connections by their policy. @param {string} rights @param {AbortSignal} signal */
+async function describeDevices(rights, signal) {
+  if (!/DeviceConnect|GatewayConnect/.test(rights)) return "";
+  return `Devices can use this policy: up to ${count(await countRows("connectionState = 'Connected'", signal), "connected device")}.`;
 }
 
 /** @param {any} policy null for a new one @param {any[]} others @param {() => void} refresh */
 function editPolicy(policy, others, refresh) {
+  const ask = questioner();
   openForm({
     title: policy ? `Edit the policy ${policy.keyName}` : "Create a policy",
     fields: [
@@ -85,9 +93,11 @@ function editPolicy(policy, others, refresh) {
     ],
     submit: "Save",
     command: ({ name, rights }) => command("policy create", [name || "NAME"], { rights: rights.join(",") || "RIGHTS" }),
-    run: async ({ name, rights }) => {
+    run: async ({ name, rights }, { signal }) => {
       if (others.some(({ keyName }) => keyName === name)) throw new Error(`The policy ${name} exists already.`);
       if (!rights.length) throw new Error("Choose at least one permission.");
+      const lost = policy?.rights.split(", ").filter((it) => !rights.includes(it)).join(", ");
+      if (lost) ask(`All clients of this policy lose ${lost}. ${await describeDevices(lost, signal)}`);
       await call("PUT", path`/policies/${name}`, { body: { rights: rights.join(", ") } });
       refresh();
       return policy ? `The policy ${name} is saved.` : [h("p", "The policy is created. This command prints its connection string:"), snippet(command("policy show", [name]), "the command")];
@@ -95,12 +105,13 @@ function editPolicy(policy, others, refresh) {
   });
 }
 
-/** @param {string} name */
-function renewKey(name) {
+/** @param {any} policy */
+function renewKey({ keyName: name, rights }) {
   const isOwn = name === app.access.session.policy;
   openForm({
     title: `Renew a key of ${name}`,
     text: `Programs that use the old key are disconnected within two seconds.${isOwn ? " Your own session may end, too." : ""}`,
+    effect: (signal) => describeDevices(rights, signal),
     fields: [{ name: "key", label: "Key", type: "select", options: ["secondary", "primary"] }],
     submit: "Renew",
     isDangerous: true,

@@ -6,6 +6,7 @@ import { openForm } from "../parts/dialog.js";
 import { command, count, number, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { oneOf } from "../parts/search.js";
+import { describeChildren } from "./device_forms.js";
 import { createJob } from "./job_forms.js";
 
 /** Browsers open six connections to a host, and the page needs some for itself. */
@@ -14,7 +15,7 @@ const FAILURES_SHOWN = 10;
 
 const ACTIONS = {
   disconnect: { verb: "Disconnect", done: "disconnected", words: "connection disconnect", text: "Devices can connect again at once." },
-  disable: { verb: "Disable", done: "disabled", words: "device disable", text: "A disabled device loses its connection, and the hub refuses it until it is enabled." },
+  disable: { verb: "Disable", done: "disabled", words: "device disable", text: "A disabled device and its modules lose their connections, and the hub refuses them until it is enabled." },
   enable: { verb: "Enable", done: "enabled", words: "device enable", text: "An enabled device can connect again." },
 };
 
@@ -39,6 +40,7 @@ export function act(name, target, onDone) {
   openForm({
     title: `${verb} ${subject}`,
     text: target.count > 1000 ? `${text} Keep this page open until all are done.` : text,
+    effect: name === "disable" && ids?.length === 1 ? (signal) => describeChildren(ids[0], signal) : undefined,
     fields: name === "disable" ? [{ name: "reason", label: "Reason", hint: "Optional. It is shown with each device." }] : [],
     submit: `${verb} ${count(target.count, "device")}`,
     isDangerous: name !== "enable",

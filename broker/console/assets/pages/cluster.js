@@ -3,7 +3,7 @@
 import { call, path } from "../parts/api.js";
 import { button, head, section, state, table, whenLoaded } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
-import { capital, clock, command, count, number } from "../parts/format.js";
+import { capital, clock, command, count } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { announce, app } from "../parts/state.js";
 import { describeEvent, nodesView } from "./nodes.js";
@@ -46,15 +46,24 @@ function describe({ nodes, partitions }) {
   const running = nodes.filter(({ state }) => state !== "down");
   const free = running.filter(({ obstacle }) => !obstacle).map(({ id }) => id);
   if (free.length === nodes.length) return ["You may stop any one node now.", "The hub survives the loss of any one node. Drain it first, and no device on another node notices it."];
+  const drained = findDrained(nodes);
+  if (drained && free.includes(drained.id)) return [`You may stop only node ${drained.id} now.`, `Node ${drained.id} is drained. Undrain or restart it before you stop another node.`];
   const reasons = nodes.filter(({ state }) => state !== "up").map(({ id, state }) => `${describeEvent({ node: id, state })}.`);
   const text = `${reasons.join(" ") || "A node is catching up."} Until this has ended, the hub does not survive the loss of another node.`;
   return [free.length ? `You may stop only node ${free.join(" or ")} now.` : "Do not stop another node now.", text];
+}
+
+/** The drained node, if all others are up. It still votes, but it may stop at any moment. @param {any[]} nodes */
+function findDrained(nodes) {
+  const [first, ...rest] = nodes.filter(({ state }) => state !== "up");
+  return first?.state === "draining" && !rest.length ? first : null;
 }
 
 /** @param {any} node @param {any} cluster */
 function effect({ state: current, obstacle, connections, leaders }, { nodes }) {
   if (current === "down") return state("off", "It is already down");
   if (nodes.length === 1) return state("warn", "Devices wait until it runs again");
+  if (obstacle?.includes("is drained")) return state("warn", capital(obstacle));
   if (obstacle) return state("bad", `The hub stops: ${obstacle}`);
   const pause = leaders ? `, and ${count(leaders, "partition")} get a new leader` : "";
   return state("good", `Safe. Its ${count(connections, "connection")} move to the others${pause}`);
@@ -83,7 +92,7 @@ function compare({ partitions }) {
     run: async (_, { signal, report }) => {
       const failures = [];
       for (const { id } of partitions) {
-        report(`Partition ${id + 1} of ${number(partitions.length)}`);
+        report(`${id} of ${count(partitions.length, "partition")} compared`);
         const { equal, reason } = await call("POST", path`/cluster/partitions/${id}/verify`, { signal, seconds: 3600 });
         if (!equal) failures.push(h("p", state("bad", `Partition ${id}: ${reason}`)));
       }

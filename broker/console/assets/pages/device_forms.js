@@ -1,10 +1,11 @@
 // The dialogs about one device.
 
-import { call, ifMatch, path } from "../parts/api.js";
+import { call, countRows, ifMatch, path } from "../parts/api.js";
 import { snippet } from "../parts/controls.js";
 import { confirmDeletion, openDialog, openForm, readJson, readLines, readProperties } from "../parts/dialog.js";
-import { command } from "../parts/format.js";
+import { command, count } from "../parts/format.js";
 import { h } from "../parts/render.js";
+import { literal } from "../parts/search.js";
 import { address, app, go } from "../parts/state.js";
 import { content, createPatch } from "../parts/twin.js";
 
@@ -61,12 +62,20 @@ export function createDevice() {
   });
 }
 
+/** The devices that connect through a gateway. @param {string} id @param {AbortSignal} signal */
+export async function describeChildren(id, signal) {
+  const { capabilities, deviceScope } = await call("GET", path`/devices/${id}`, { signal });
+  const children = capabilities?.iotEdge ? await countRows(`ARRAY_CONTAINS(parentScopes, ${literal(deviceScope)})`, signal) : 0;
+  return children ? `This also cuts off ${count(children, "device")} behind it.` : "";
+}
+
 /** Replaces both keys, as after a theft. @param {string} id */
 export function renewKeys(id) {
   const createKey = () => btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(32))));
   openForm({
     title: `Renew the keys of ${id}`,
     text: "Both keys stop working, and connections with them end. Modules keep their own keys.",
+    effect: (signal) => describeChildren(id, signal),
     submit: "Renew",
     isDangerous: true,
     command: () => command("device renew-key", [id], { key: "both" }),
@@ -83,7 +92,11 @@ export function renewKeys(id) {
 export function deleteDevice(id) {
   confirmDeletion({
     kind: "device", name: id, byName: true, command: command("device delete", [id]),
-    text: "Its keys, twin, modules and queued messages are deleted for good. To lock it out for some time, disable it instead.",
+    text: "To lock it out for some time, disable it instead.",
+    effect: async (signal) => {
+      const [modules, { messages }] = await Promise.all([path`/devices/${id}/modules`, path`/devices/${id}/commands`].map((url) => call("GET", url, { signal })));
+      return `This deletes its keys, its twin, ${count(modules.length, "module")} and ${count(messages.length, "queued message")} for good. ${await describeChildren(id, signal)}`;
+    },
     run: () => call("DELETE", path`/devices/${id}`, { headers: ifMatch("*") }).then(() => go(address("devices"))),
   });
 }
@@ -173,7 +186,7 @@ export function sendMessage(id, onDone) {
 export function purgeQueue(id, onDone) {
   openForm({
     title: `Delete all queued messages of ${id}`,
-    text: "The device will not receive them.",
+    effect: async (signal) => `The device will not receive ${count((await call("GET", path`/devices/${id}/commands`, { signal })).messages.length, "message")}.`,
     submit: "Delete",
     isDangerous: true,
     command: () => command("c2d purge", [id]),

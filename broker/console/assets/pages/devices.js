@@ -4,7 +4,7 @@ import { call, runQuery } from "../parts/api.js";
 import { button, deviceLink, facts, failure, head, state, table, waiting } from "../parts/controls.js";
 import { ago, clock, colored, command, count, number, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
-import { EXAMPLES, findPaths, isDeviceId, oneOf, parseSearch } from "../parts/search.js";
+import { EXAMPLES, findPaths, isDeviceId, oneOf, parseSearch, readQuery } from "../parts/search.js";
 import { address, app, hasRole, now, redraw } from "../parts/state.js";
 import { compareProperties, leaves, valueAt } from "../parts/twin.js";
 import { bulkButtons } from "./bulk.js";
@@ -40,7 +40,7 @@ export function devices(visit) {
     try {
       const { prefix, index } = parseSearch(text, indexedTags());
       // Half of a condition is no error.
-      return prefix !== null || index !== null || (total() <= SMALL_HUB && !/^\s*where\s/i.test(text));
+      return prefix !== null || index !== null || (total() <= SMALL_HUB && readQuery(text) === null);
     } catch {
       return false;
     }
@@ -308,7 +308,7 @@ function groupsView(visit, results) {
   };
   const { name, rows } = results.groups ?? {};
   const bar = ({ v, n }) => {
-    const q = /^where\s/i.test(results.text) ? results.text : `${results.text} ${name}:${/\s/.test(v) ? `"${v}"` : v}`.trim();
+    const q = readQuery(results.text) !== null ? results.text : `${results.text} ${name}:${/\s/.test(v) ? `"${v}"` : v}`.trim();
     return h("a", { href: address("devices", { q }), style: { "--share": n } }, h("strong", visible(String(v))), number(n));
   };
   const bars = !rows ? waiting("Counting…") : !rows.length ? h("span.quiet", `No result has ${name}.`)

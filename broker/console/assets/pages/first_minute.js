@@ -1,8 +1,8 @@
 // How do I start? Replaces the overview until the first message arrives.
 
-import { call, path } from "../parts/api.js";
+import { call, isLocal, path } from "../parts/api.js";
 import { button, deviceLink, head, segmented, snippet, waiting } from "../parts/controls.js";
-import { messageBody } from "../parts/format.js";
+import { messageBody, quote } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, app, hasRole, redraw } from "../parts/state.js";
 
@@ -46,6 +46,9 @@ export function firstMinute(visit) {
     if (first) search.abort();
   };
   if (hasRole("operator")) visit.poll(load, 0.5, search.signal);
+  // A hub that was started from a clone or an archive is not in the search path of the shell.
+  const program = isLocal ? visit.poll((signal) => call("GET", "/console/program", { signal }), 3600) : null;
+  const prepare = () => (program?.data?.folder ? `export PATH=${quote(program.data.folder)}:"$PATH"\n` : "");
   const choose = (/** @type {string} */ name) => {
     recipe = name;
     redraw();
@@ -72,7 +75,7 @@ export function firstMinute(visit) {
           h("div.actions",
             segmented("Client", Object.fromEntries(Object.keys(RECIPES).map((name) => [name, name])), recipe, choose),
             button("Or send a test message from here", sendTestMessage, { role: "owner", style: hasArrived ? "" : "primary" })),
-          snippet(RECIPES[recipe], "these commands")),
+          snippet(prepare() + RECIPES[recipe], "these commands")),
         step(3, hasArrived, "Watch its first message", h("div", { "aria-live": "polite" }, first ? messageView() : !hasArrived && waiting("Waiting for a message")))),
       h("a.link", { href: address("", { figures: 1 }) }, "Show the overview"));
   };

@@ -1,28 +1,26 @@
 // The dialogs that start jobs and rollouts.
 
-import { call, ifMatch, path, runQuery } from "../parts/api.js";
-import { openForm, readJson } from "../parts/dialog.js";
+import { call, ifMatch, path } from "../parts/api.js";
+import { openForm, questioner, readJson } from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
 import { address, go } from "../parts/state.js";
+import { describeJob, describeRollout } from "./rollout_effects.js";
 
 const WHERE = { name: "condition", label: "Devices", required: true, hint: "A condition such as tags.site = 'lyon', or * for all" };
 
-/** Counts the targets, and makes the person confirm their number before anything starts. */
-function targetCheck() {
-  let confirmed;
-  return async (/** @type {string} */ condition, /** @type {AbortSignal} */ signal) => {
-    if (condition === confirmed) return;
-    const [, name, value] = condition.match(/^\s*(?:tags\.)?(\w+):(\w+)\s*$/) ?? [];
-    if (name) throw new Error(`This field needs a condition of the query language, such as \`tags.${name} = '${value}'\`.`);
-    const { rows } = await runQuery(`SELECT COUNT() AS n FROM devices${condition.trim() === "*" ? "" : ` WHERE ${condition}`}`, { signal });
-    confirmed = condition;
-    throw Object.assign(new Error(`This applies to ${count(rows[0]?.n ?? 0, "device")} now. Press the button again to start.`), { isQuestion: true });
-  };
+/** Explains the forms of the search box, which the hub would refuse or misread. @param {string} condition */
+function checkSyntax(condition) {
+  const bare = condition.replace(/'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|\[\[.*?\]\]/g, "''");
+  const [, name, value] = bare.match(/(?:tags\.)?([\w.]+):(\S+)/) ?? [];
+  const date = bare.match(/\d{4}-\d\d-\d\d\S*/);
+  if (date) throw new Error(`Put quotes around the date: \`'${date[0]}'\`.`);
+  if (name) throw new Error(`This field needs a condition of the query language, such as \`tags.${name} = '${value}'\`.`);
+  if (/^\s*(select|where)\s/i.test(bare)) throw new Error("This field needs only the condition that follows `WHERE`.");
 }
 
 /** @param {"twin" | "method"} kind @param {{condition: string, count: number}} [target] from a search; otherwise the form asks */
 export function createJob(kind, target) {
-  const checkTargets = targetCheck();
+  const ask = questioner();
   const subject = target ? count(target.count, "device") : "many devices";
   /** @type {import("../parts/dialog.js").Field[]} */
   const fields = kind === "twin" ? [
@@ -43,7 +41,10 @@ export function createJob(kind, target) {
     run: async ({ condition = target.condition, ...values }, { signal }) => {
       const jobId = `${kind}-${new Date().toISOString().replace(/\D/g, "")}`;
       const action = kind === "twin" ? describeUpdate(values) : describeCall(values);
-      if (!target) await checkTargets(condition, signal);
+      if (!target) {
+        checkSyntax(condition);
+        ask(await describeJob(condition, signal));
+      }
       await call("PUT", path`/jobs/v2/${jobId}`, { body: { jobId, queryCondition: condition, ...action } });
       go(address("jobs", { job: jobId }));
       return "The job has started.";
@@ -66,11 +67,11 @@ function describeCall({ method, payload }) {
 
 /** The content of a rollout cannot change. @param {any} rollout null for a new one @param {() => void} onDone */
 export function editRollout(rollout, onDone) {
-  const checkTargets = targetCheck();
+  const ask = questioner();
   const isNew = () => !rollout;
   openForm({
     title: rollout ? `Edit the rollout ${rollout.id}` : "Create a rollout",
-    text: "A rollout keeps desired properties set on all devices that meet its condition, also on those that do so later.",
+    text: "A rollout keeps desired properties set on all devices that meet its condition, also on those that do so later. It removes them from a device that stops meeting it.",
     fields: [
       { name: "id", label: "Name", required: true, value: rollout?.id, hint: "Lower-case letters, digits and hyphens", when: isNew },
       { ...WHERE, value: rollout?.targetCondition },
@@ -83,8 +84,11 @@ export function editRollout(rollout, onDone) {
     run: async ({ id, condition, desired, priority }, { signal }) => {
       const properties = Object.entries(readJson("The desired properties", desired) ?? {});
       const content = rollout?.content ?? { deviceContent: Object.fromEntries(properties.map(([name, value]) => [`properties.desired.${name}`, value])) };
-      if (condition !== rollout?.targetCondition && !/^\s*from\s/i.test(condition)) await checkTargets(condition, signal);
       const body = { id, content, labels: rollout?.labels, metrics: rollout && { queries: rollout.metrics.queries }, targetCondition: condition, priority: Number(priority) };
+      if (condition !== rollout?.targetCondition) {
+        checkSyntax(condition);
+        ask(await describeRollout(rollout, body, signal));
+      }
       await call("PUT", path`/configurations/${id}`, { body, headers: ifMatch(rollout?.etag), seconds: 120 });
       onDone();
       return `The rollout ${id} is saved.`;

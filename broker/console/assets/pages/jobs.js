@@ -8,6 +8,7 @@ import { h } from "../parts/render.js";
 import { literal } from "../parts/search.js";
 import { address, go } from "../parts/state.js";
 import { createJob, editRollout } from "./job_forms.js";
+import { describeRollout } from "./rollout_effects.js";
 
 const ROWS_MAX = 50;
 const ENDED = ["completed", "failed", "cancelled"];
@@ -52,7 +53,7 @@ function progressView(done, all) {
 function rolloutRow(rollout, refresh) {
   const { id, targetCondition, content, priority, systemMetrics, metrics, etag } = rollout;
   const { appliedCount = 0, targetedCount } = systemMetrics.results;
-  const remove = () => confirmDeletion({ kind: "rollout", name: id, text: "Devices keep the properties that it has set, unless another rollout sets them.",
+  const remove = () => confirmDeletion({ kind: "rollout", name: id, byName: true, effect: (signal) => describeRollout(rollout, null, signal),
     command: command("configuration delete", [id]), run: () => call("DELETE", path`/configurations/${id}`, { headers: ifMatch(etag) }).finally(refresh) });
   const own = Object.entries(metrics.results ?? {}).map(([name, value]) => `${name}: ${number(value)}`).join(", ");
   return { key: id, cells: [h("code", id), h("code.cut", targetCondition), h("code.cut", colored(JSON.stringify(Object.values(content)[0]).slice(0, 300))), priority,

@@ -70,7 +70,7 @@ function traceView(trace) {
           h("p", message ? [bytes(message.bytes), scope && `, with ${CREDENTIALS[scope] ?? scope}`] : "The hub no longer has its content.")),
         routes.length > 0 && step("", matched ? "good" : "bad", `${capital(word(matched))} ${matched > 1 ? "routes" : "route"} matched`, routesView(routes),
           h("p.quiet", isRecorded ? "These are the routes of that moment, with the twin as it is now." : "These are the routes and the twin as they are now. The destinations below are those of that moment.")),
-        isStored ? step(storeSeconds && `+ ${duration(storeSeconds)}`, "good", "Stored and acknowledged", h("p", `It is on the disks of a majority of the nodes, in partition ${partition}.`))
+        isStored ? step(storeSeconds && `+ ${duration(storeSeconds)}`, "good", "Stored and acknowledged", h("p", `It is on the disks of a majority of the nodes, in event partition ${partition}. The cluster page calls it partition ${Number(partition) + 1}.`))
           : step("", "bad", error ? "Refused" : "Dropped", h("p", error ? "The device got an error, and can send the message again." : "The device got an acknowledgement. Enable the fallback route to keep such messages.")),
         !error && destinations.map((it) => {
           const [kind, ...content] = destinationView(it);
@@ -92,7 +92,7 @@ function destinationView(destination) {
   switch (current) {
     case "stored": {
       const groups = Object.entries(consumerGroups).map(([group, it]) => h("p", "The consumer group ", h("code", group), ` ${READING[it]}.`));
-      return ["good", h("p", `Sequence number ${sequenceNumber}.`), groups.length ? groups : h("p", "No receiver has read this partition since the start of the nodes.")];
+      return ["good", h("p", `Sequence number ${sequenceNumber}.`), groups.length ? groups : h("p", "No receiver has read this event partition since the start of the nodes.")];
     }
     case "delivered":
       return ["good", h("p", type === "storage" ? ["Written to ", h("code", detail)] : "The server has accepted it.")];

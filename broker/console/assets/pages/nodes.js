@@ -33,7 +33,7 @@ export function nodesView({ nodes, partitions }, events = []) {
     const since = event?.state === node.state ? event.time : node.resources?.startTime;
     const kinds = partitions.map((partition) => classify(node, partition));
     const counts = Object.entries(CELLS).map(([name, label]) => `${label}: ${kinds.filter((it) => it === name).length}`);
-    const cells = kinds.map((name, index) => h(`i.${name}`, { key: index, title: `Partition ${partitions[index].id}: ${CELLS[name]}` }));
+    const cells = kinds.map((name, index) => h(`i.${name}`, { key: index, title: `Partition ${partitions[index].id}${index ? ` (event partition ${index - 1})` : ""}: ${CELLS[name]}` }));
     const isCutOff = node.state !== "down" && node.unreachable?.length > 0;
     return {
       key: node.id,

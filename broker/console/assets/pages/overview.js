@@ -44,7 +44,7 @@ export function overview(visit) {
       h("div.split",
         section("Where messages go", h("a.link", { href: address("routes") }, "Routes"), destinationsView(status.destinations)),
         section("Changes", null, changesView(status.changes))),
-      section("Recent problems of clients", null, whenLoaded(refusals, refusalsView)),
+      section("Recent problems of clients", null, lossesView(status), whenLoaded(refusals, refusalsView)),
     ];
   };
   return {
@@ -115,16 +115,25 @@ function destinationState({ health, readers, waiting, delaySeconds, lastActiveTi
 /** @param {any[]} changes */
 function changesView(changes) {
   if (!changes.length) return h("p.empty", "Nobody has changed the hub since its nodes started.");
-  return h("ul.changes", changes.slice(0, 6).map(({ time, operation, ids, person, policy }) => {
+  return h("ul.changes", changes.slice(0, 6).map(({ time, operation, ids, person, subject: account, policy }) => {
     const [verb, ...subject] = operation.replace("routing_part", "route_or_endpoint").split("_");
     const text = capital([VERBS[verb] ?? verb, ...subject].join(" "));
-    return h("li", h("time", clock(time)), h("div", h("strong", text, " ", h("code", visible(ids))), h("small", person ? visible(person) : `policy ${policy}`)));
+    return h("li", h("time", clock(time)), h("div", h("strong", text, " ", h("code", visible(ids))), h("small", person ? visible(person === account ? person : `${person} (${account})`) : `policy ${policy}`)));
   }));
+}
+
+/** A node that stops cannot report the end of its connections, and its log ends with it. @param {any} status */
+function lossesView({ events, cluster }) {
+  return cluster.nodes.map(({ id, state: current }) => {
+    const event = events.find((it) => it.node === id && it.state === "down");
+    return (event || current === "down") && h("p", state(current === "down" ? "bad" : "off",
+      `Node ${id} became unreachable${event ? ` at ${clock(event.time)}` : ""}. Its connections were lost with it, and so were the problems that it had recorded.`));
+  });
 }
 
 /** @param {{entries: any[]}} log */
 function refusalsView({ entries }) {
   return table("Problems of clients", ["Last", "Client", "Problem", ">Times"], entries.toReversed().map((it) => ({
     cells: [ago(it.time), it.deviceId ? deviceLink(it.deviceId, true) : it.address, h("span.wrap", visible(it.message)), number(it.count)],
-  })), "No client was refused, and none has lost its connection.");
+  })), "The running nodes have recorded no problem of a client.");
 }

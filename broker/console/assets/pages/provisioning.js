@@ -9,19 +9,25 @@ import { address, announce, go, hasRole } from "../parts/state.js";
 import { KINDS, editEnrollment, linkHub, showKeys } from "./enrollment_forms.js";
 
 const ROWS_MAX = 25;
+/** The most registrations that are read to count those of a group. */
+const COUNTED_MAX = 20_000;
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function provisioning(visit) {
   const id = visit.params.id?.trim();
   const summary = visit.poll((signal) => call("GET", "/provisioning", { signal }), 5);
-  const log = visit.poll((signal) => call("GET", "/provisioning/log", { query: { registrationId: id, top: ROWS_MAX }, signal }), 3);
-  const [groups, enrollments, registrations] = ["enrollmentGroups", "enrollments", "registrations"].map((list) =>
-    visit.poll((signal) => (id ? readOne(list, id, signal) : readFirst(list, signal)), 5));
+  const isGroup = async (/** @type {AbortSignal} */ signal) => Boolean(id) && (await readOne("enrollmentGroups", id, signal)).rows.length > 0;
+  const log = visit.poll(async (signal) =>
+    call("GET", "/provisioning/log", { query: { [(await isGroup(signal)) ? "enrollmentGroupId" : "registrationId"]: id, top: ROWS_MAX }, signal }), 3);
+  const read = (/** @type {string} */ list, /** @type {AbortSignal} */ signal) => (id ? readOne(list, id, signal) : readFirst(`/${list}`, signal));
+  const [groups, enrollments] = ["enrollmentGroups", "enrollments"].map((list) => visit.poll((signal) => read(list, signal), 5));
+  const registrations = visit.poll(async (signal) => ((await isGroup(signal)) ? readFirst(path`/registrations/${id}`, signal) : read("registrations", signal)), 5);
+  const showsGroup = () => Boolean(id) && groups.data?.rows.length > 0;
   const hubs = hasRole("owner") && visit.poll((signal) => call("GET", "/provisioning/linkedHubs", { signal }), 10);
   const refresh = () => visit.resources.forEach((it) => it.refresh());
   const listView = (/** @type {any} */ resource, /** @type {string} */ name, /** @type {string[]} */ columns, /** @type {any} */ row, /** @type {string} */ empty) =>
     whenLoaded(resource, ({ rows, hasMore }) => [
-      table(name, columns, rows.map(row), id ? "None has this id." : empty),
+      table(name, columns, rows.map(row), id && !(resource === registrations && showsGroup()) ? "None has this id." : empty),
       hasMore && h("p.quiet", `There are more than these ${ROWS_MAX}. Find one by its id, or list all with the command line.`)]);
   const enrollmentsView = (/** @type {any} */ kind, /** @type {any} */ resource, /** @type {string} */ empty) =>
     section(kind.title, button(`Create ${kind.noun}…`, () => editEnrollment(kind, null, refresh), { role: "owner", command: `ironhub ${kind.words} create ID` }),
@@ -37,7 +43,7 @@ export function provisioning(visit) {
     whenLoaded(summary, (it) => facts("facts", [["Host name", h("code", it.hostName)], ["ID scope", h("code", it.idScope)],
       ["Enrolled", `${count(it.enrollmentGroups, "group")}, ${count(it.enrollments, "device")}`], ["Registered", count(it.registrations, "device")]])),
     section("Last attempts", null, whenLoaded(log, ({ entries, missingNodes }) => [
-      table("Last attempts", ["Time", "Registration", "Result", "Client"], entries.map(attemptRow), "No device has tried to register since the nodes started."),
+      table("Last attempts", ["Time", "Registration", "Result", "Client"], entries.map(attemptRow), `No device has tried to register${id ? ` with this ${showsGroup() ? "group" : "id"}` : ""} since the nodes started.`),
       missingNodes?.length > 0 && h("p.quiet", `Attempts at node ${missingNodes.join(" and ")} are missing, because it does not answer.`)])),
     enrollmentsView(KINDS.group, groups, "A group admits all devices of one certificate authority, or with a key that is derived from its own."),
     enrollmentsView(KINDS.individual, enrollments, "An individual enrollment admits one device."),
@@ -46,18 +52,18 @@ export function provisioning(visit) {
     hubs && section("Linked hubs", button("Link hub…", () => linkHub(refresh), { command: "ironhub enrollment hub list" }),
       whenLoaded(hubs, (list) => table("Linked hubs", ["Hub", "Policy", ">Weight", "~Actions"], list.map((/** @type {any} */ it) => hubRow(it, refresh)), "All devices are assigned to this hub."))),
   ];
-  return { title: "Provisioning", parent: id && address("provisioning"), command: () => command("enrollment log", id ? [id] : []), view };
+  return { title: "Provisioning", parent: id && address("provisioning"), command: () => (showsGroup() ? command("enrollment log", [], { group: id }) : command("enrollment log", id ? [id] : [])), view };
 }
 
-/** @param {string} list @param {AbortSignal} signal */
-async function readFirst(list, signal) {
+/** @param {string} list its path @param {AbortSignal} signal */
+async function readFirst(list, signal, max = ROWS_MAX) {
   const rows = [];
   let next = null;
   do {
-    const page = await readPage("POST", `/${list}/query`, { size: ROWS_MAX - rows.length, next, signal });
+    const page = await readPage("POST", `${list}/query`, { size: Math.min(1000, max - rows.length), next, signal });
     rows.push(...page.rows);
     next = page.next;
-  } while (next && rows.length < ROWS_MAX);
+  } while (next && rows.length < max);
   return { rows, hasMore: Boolean(next) };
 }
 
@@ -89,11 +95,18 @@ function enrollmentRow(kind, record, refresh) {
   const url = path`/${kind.list}/${id}`;
   const isEnabled = provisioningStatus !== "disabled";
   const verb = isEnabled ? "disable" : "enable";
-  const toggle = async () => {
-    await call("PUT", url, { body: { ...record, provisioningStatus: `${verb}d` }, headers: ifMatch(etag) }).finally(refresh);
-    announce(`The ${kind.noun} ${id} is ${verb}d. Devices that have registered keep their identity.`);
+  const effect = async (/** @type {AbortSignal} */ signal) => {
+    if (kind !== KINDS.group) return "The device can then no longer register. It keeps its identity.";
+    const { rows, hasMore } = await readFirst(path`/registrations/${id}`, signal, COUNTED_MAX);
+    return `The group has registered ${hasMore ? "at least " : ""}${count(rows.length, "device")}. They keep their identity, but cannot register again, which many do at each start.`;
   };
-  const remove = () => confirmDeletion({ kind: kind.noun, name: id, byName: true, text: "Its devices cannot register again. Those that have registered keep their identity.",
+  const save = async () => {
+    await call("PUT", url, { body: { ...record, provisioningStatus: `${verb}d` }, headers: ifMatch(etag) }).finally(refresh);
+    return `The ${kind.noun} ${id} is ${verb}d.`;
+  };
+  const toggle = async () => (!isEnabled ? announce(await save())
+    : openForm({ title: `Disable the ${kind.noun} ${id}`, effect, submit: "Disable", isDangerous: true, command: () => command(`${kind.words} disable`, [id]), run: save }));
+  const remove = () => confirmDeletion({ kind: kind.noun, name: id, byName: true, effect,
     command: command(`${kind.words} delete`, [id]), run: () => call("DELETE", url).then(refresh) });
   const hasKeys = attestation.type === "symmetricKey";
   const action = (/** @type {string} */ label, /** @type {() => any} */ run, /** @type {string} */ text, style = "small") =>
@@ -103,7 +116,7 @@ function enrollmentRow(kind, record, refresh) {
     h("div.actions",
       hasKeys && action("Keys", () => showKeys(kind, id), command(`${kind.words} show`, [id], { keys: true })),
       action("Edit…", () => editEnrollment(kind, record, refresh), command(`${kind.words} show`, [id])),
-      action(capital(verb), toggle, command(`${kind.words} ${verb}`, [id])),
+      action(isEnabled ? "Disable…" : "Enable", toggle, command(`${kind.words} ${verb}`, [id])),
       action("Delete…", remove, command(`${kind.words} delete`, [id]), "small danger"))] };
 }
 

@@ -2,7 +2,7 @@
 
 import { call, exchange, ifMatch, path } from "../parts/api.js";
 import { button, failure, head, needsRole, section, snippet, state, table, whenLoaded } from "../parts/controls.js";
-import { confirmDeletion, openForm, readJson, readLines, readProperties } from "../parts/dialog.js";
+import { confirmDeletion, openForm, questioner, readJson, readLines, readProperties } from "../parts/dialog.js";
 import { capital, command, count, visible, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { app, hasRole, redraw } from "../parts/state.js";
@@ -51,10 +51,16 @@ function listEndpoints({ document }) {
   return Object.entries(LISTS).flatMap(([list, type]) => document.endpoints[list].map((/** @type {any} */ it) => ({ ...it, type })));
 }
 
+/** The fate of the messages that a route no longer selects. @param {any} routing @param {any} route */
+function describeRest({ document }, { source }) {
+  const isCaught = source === "DeviceMessages" && document.fallbackRoute.isEnabled;
+  return `Those that match no other route ${isCaught ? "go to the event log events" : "are acknowledged and dropped"}.`;
+}
+
 /** @param {any} routing @param {any} route @param {() => void} refresh */
 function routeRow(routing, route, refresh) {
   const { name, source, condition, endpointNames, isEnabled } = route;
-  const remove = () => confirmDeletion({ kind: "route", name, text: "New messages no longer follow it. Stored ones are still delivered.",
+  const remove = () => confirmDeletion({ kind: "route", name, text: `New messages no longer follow it. ${describeRest(routing, route)} Stored ones are still delivered.`,
     command: command("route delete", [name]), run: () => call("DELETE", path`/routing/routes/${name}`).then(refresh) });
   return { key: name, cells: [h("code", name), SOURCES[source], h("code.wrap", visible(condition)), endpointNames.join(", "),
     isEnabled ? state("good", "Enabled") : state("off", "Disabled"),
@@ -84,6 +90,7 @@ function fallbackRow({ document, etag }, refresh) {
 
 /** @param {any} routing @param {any} route null for a new one @param {() => void} refresh */
 function editRoute(routing, route, refresh) {
+  const ask = questioner();
   openForm({
     title: route ? `Edit the route ${route.name}` : "Create a route",
     fields: [
@@ -98,17 +105,27 @@ function editRoute(routing, route, refresh) {
       command("route create", [name || "NAME"], { source: source !== "DeviceMessages" && source, condition, endpoint: endpoints, disabled: !isEnabled }),
     run: async ({ name, endpoints, ...rest }) => {
       if (!route && routing.document.routes.some((it) => it.name.toLowerCase() === name.toLowerCase())) throw new Error(`The route ${name} exists already.`);
+      const selectsOthers = route?.isEnabled && (!rest.isEnabled || rest.source !== route.source || rest.condition !== route.condition);
+      if (selectsOthers) ask(`Messages may no longer follow this route. ${describeRest(routing, route)}`);
       await call("PUT", path`/routing/routes/${name}`, { body: { ...rest, name, endpointNames: endpoints }, headers: ifMatch(routing.etag) }).finally(refresh);
       return `The route ${name} is saved.`;
     },
   });
 }
 
+/** @param {string} figure @param {(destination: any) => boolean} isChosen @param {AbortSignal} signal */
+async function sumDestinations(figure, isChosen, signal) {
+  const { destinations } = await call("GET", "/status", { signal });
+  if (!destinations) throw new Error("A part of the hub does not answer.");
+  return destinations.filter(isChosen).reduce((sum, it) => sum + it[figure], 0);
+}
+
 /** @param {any} endpoint @param {() => void} refresh */
 function endpointRow({ name, type, url, containerName, containerUri }, refresh) {
-  const waiting = app.status.data?.destinations?.find((it) => it.name === name)?.waiting;
   const remove = () => confirmDeletion({ kind: "endpoint", name, byName: true, command: command("endpoint delete", [name]),
-    text: `All messages in it are deleted for good.${waiting ? ` Now it has ${count(waiting, "message")} waiting.` : ""}`,
+    text: "All messages in it are deleted for good.",
+    effect: async (signal) => (type === "event log" ? `This disconnects ${count(await sumDestinations("readers", (it) => it.name === name, signal), "receiver")}.`
+      : `It has ${count(await sumDestinations("waiting", (it) => it.name === name, signal), "waiting message")}.`),
     run: () => call("DELETE", path`/routing/endpoints/${name}`).then(refresh) });
   return { key: name, cells: [h("code", name), type, h("code.cut.wide", url ?? containerName ?? containerUri),
     button("Delete…", remove, { style: "small danger", name: `Delete the endpoint ${name}`, command: command("endpoint delete", [name]) })] };
@@ -147,7 +164,8 @@ function createEndpoint(routing, refresh) {
 /** @param {() => void} refresh */
 function groupsView(refresh) {
   const names = (app.status.data?.destinations ?? []).filter(({ name }) => name === "events").map(({ consumerGroup }) => consumerGroup);
-  const remove = (/** @type {string} */ name) => confirmDeletion({ kind: "consumer group", name, text: "Its receivers are disconnected. No message is deleted.",
+  const remove = (/** @type {string} */ name) => confirmDeletion({ kind: "consumer group", name, text: "No message is deleted.",
+    effect: async (signal) => `This disconnects ${count(await sumDestinations("readers", (it) => it.consumerGroup === name, signal), "receiver")}.`,
     command: command("consumer-group delete", [name]), run: () => call("DELETE", path`/consumerGroups/${name}`).then(refresh) });
   return table("Consumer groups", ["Name", "~Actions"], names.map((name) => ({ key: name,
     cells: [h("code", name), name !== "$Default" && button("Delete…", () => remove(name), { style: "small danger", name: `Delete the consumer group ${name}` })] })));

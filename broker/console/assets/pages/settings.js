@@ -3,9 +3,17 @@
 import { call } from "../parts/api.js";
 import { button, head, section, table, whenLoaded } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
-import { capital, command, number } from "../parts/format.js";
+import { capital, command, count, number } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { valueAt } from "../parts/twin.js";
+
+/** The settings that delete data or cut off devices. @type {Record<string, () => string | Promise<string>>} */
+const EFFECTS = {
+  "events.retention_hours": () => "A shorter time deletes all older events for good, also unread ones.",
+  "events.retention_bytes": () => "A smaller size deletes the oldest events for good, also unread ones.",
+  "upload.retention_hours": () => "A shorter time deletes all older uploaded files for good.",
+  "provisioning.id_scope": async () => `Devices with the old ID scope can no longer register: ${count((await call("GET", "/provisioning")).registrations, "registered device")}.`,
+};
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function settings(visit) {
@@ -54,6 +62,7 @@ function change({ key, description, type, enum: choices, minimum, maximum }, cur
   const range = type === "integer" ? `At least ${number(minimum)}${maximum < Number.MAX_SAFE_INTEGER ? `, at most ${number(maximum)}` : ""}. ` : type === "array" ? "Separated by commas. " : "";
   openForm({
     title: `Change ${key}`,
+    effect: EFFECTS[key] && (async () => EFFECTS[key]()),
     fields: [{ name: "value", label: capital(description), value: toText(current), type: options ? "select" : "text", options, hint: !options && `${range}Leave it empty for the default.` }],
     submit: "Save",
     command: ({ value }) => command("hub set", [`${key}=${value.trim() || "default"}`]),

@@ -116,6 +116,11 @@ export function runQuery(query, options) {
   return readPage("POST", "/devices/query", { body: { query }, seconds: 300, ...options });
 }
 
+/** @param {string} condition @param {AbortSignal} signal @returns {Promise<number>} */
+export async function countRows(condition, signal, source = "devices") {
+  return (await runQuery(`SELECT COUNT() AS n FROM ${source}${condition === "true" ? "" : ` WHERE ${condition}`}`, { signal })).rows[0]?.n ?? 0;
+}
+
 /** Signs a SAS token in the browser. @param {string} resource @param {string} key in base64 @param {number} expiry in Unix seconds */
 export async function signToken(resource, key, expiry) {
   const bytes = Uint8Array.from(atob(key), (char) => char.charCodeAt(0));

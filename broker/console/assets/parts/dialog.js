@@ -1,6 +1,7 @@
 // Dialogs. The browser keeps the focus inside, closes them with Escape, and returns the focus afterwards.
 
 import { button, failure, snippet, waiting } from "./controls.js";
+import { sentence } from "./format.js";
 import { h, render } from "./render.js";
 import { announce, redraw } from "./state.js";
 
@@ -42,16 +43,17 @@ export function openDialog(name, view, style = "") {
  * @param {object} form
  * @param {string} form.title
  * @param {any} [form.text]
+ * @param {(signal: AbortSignal) => Promise<string>} [form.effect] counts what the form changes; it cannot be submitted before
  * @param {Field[]} [form.fields]
  * @param {string} form.submit
  * @param {boolean} [form.isDangerous]
  * @param {(values: any) => string} form.command
  * @param {(values: any, work: {signal: AbortSignal, report: (text: string) => void}) => Promise<any>} form.run
  */
-export function openForm({ title, text, fields = [], submit, isDangerous, command, run }) {
+export function openForm({ title, text, effect, fields = [], submit, isDangerous, command, run }) {
   const values = Object.fromEntries(fields.map((field) => [field.name, initialValue(field)]));
-  let progress = "", error = null, result = null;
-  return openDialog(title, ({ draw, close, signal }) => {
+  let progress = "", error = null, result = null, counted = effect ? null : "";
+  const dialog = openDialog(title, ({ draw, close, signal }) => {
     const report = (/** @type {string} */ text) => {
       progress = text;
       draw();
@@ -80,16 +82,32 @@ export function openForm({ title, text, fields = [], submit, isDangerous, comman
     };
     // With nothing to fill in, Enter must not destroy anything by accident.
     const cancel = h("button", { type: "button", onclick: close, autofocus: isDangerous && !fields.length }, progress ? "Stop" : "Cancel");
-    const confirm = h("button", { type: "submit", class: isDangerous ? "danger" : "primary", autofocus: !isDangerous && !fields.length }, submit);
+    const confirm = h("button", { type: "submit", disabled: counted === null, class: isDangerous ? "danger" : "primary", autofocus: !isDangerous && !fields.length }, submit);
     return h("form.form", { onsubmit },
       h("h2", title),
       text && h("p", text),
+      effect && h("div", { "aria-live": "polite" }, counted === null ? waiting("Counting…") : counted && h("p.question", sentence(counted))),
       fields.filter((field) => field.when?.(values) ?? true).map((field) => fieldView(field, values[field.name], change)),
-      error && (error.isQuestion ? h("p.question", { role: "alert" }, error.message) : failure(error)),
+      error && (error.isQuestion ? h("p.question", { role: "alert" }, sentence(error.message)) : failure(error)),
       progress && waiting(progress),
       h("footer", confirm, cancel),
       h("div.command", snippet(command(values), "the command")));
   });
+  effect?.(dialog.signal).catch((thrown) => `Counting the affected devices has failed: ${thrown.message}`).then((found) => {
+    counted = found;
+    dialog.draw();
+  });
+  return dialog;
+}
+
+/** Returns a function for the `run` of a form. It interrupts the form to show an effect, unless the person has just seen this one. */
+export function questioner() {
+  let seen;
+  return (/** @type {string} */ effect) => {
+    if (!effect || effect === seen) return;
+    seen = effect;
+    throw Object.assign(new Error(`${effect} Press the button again to continue.`), { isQuestion: true });
+  };
 }
 
 /** @param {Field} field */
@@ -149,12 +167,13 @@ export function readProperties(text) {
 
 /**
  * Asks before something is deleted. With `byName`, the person must type its name.
- * @param {{kind: string, name: string, text: string, byName?: boolean, command: string, run: () => Promise<any>}} deletion
+ * @param {{kind: string, name: string, text?: string, effect?: (signal: AbortSignal) => Promise<string>, byName?: boolean, command: string, run: () => Promise<any>}} deletion
  */
-export function confirmDeletion({ kind, name, text, byName, command, run }) {
+export function confirmDeletion({ kind, name, text, effect, byName, command, run }) {
   openForm({
     title: `Delete the ${kind} ${name}`,
     text,
+    effect,
     fields: byName ? [{ name: "name", label: `Type ${name} to confirm`, required: true }] : [],
     submit: "Delete",
     isDangerous: true,

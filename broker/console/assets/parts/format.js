@@ -95,7 +95,7 @@ export function messageBody({ body, bodyEncoding, isTruncated }) {
 }
 
 /** Quotes a word for a shell. Ids come from strangers, and people paste these commands. @param {string} text */
-function quote(text) {
+export function quote(text) {
   // A pasted control character could end the line in the terminal.
   const safe = text.replace(/\s*\n\s*/g, " ").replace(/\p{C}/gu, "?");
   if (/^[\w@+:,./-][\w@%+=:,./-]*$/.test(safe)) return safe;

@@ -9,6 +9,9 @@ const STATES = {
 };
 /** The states that have an index in every hub. */
 const INDEXED_STATES = ["connected", "disabled"];
+/** The hub's own properties. A tag or reported property can have the same name. */
+const OWN = /^(deviceId|status(Reason|UpdateTime)?|connectionState(UpdatedTime)?|lastActivityTime|cloudToDeviceMessageCount|authenticationType|modelId|capabilities\.iotEdge)$/i;
+const QUOTED = /"[^"]*"?|(?<=[:=<>\s])'[^']*'?/g;
 const TERM = /^([\w$.-]+)(:|!=|<=|>=|=|<|>)(.*)$/s;
 const NUMBER = /^-?\d+(\.\d+)?$/;
 
@@ -18,6 +21,8 @@ export const EXAMPLES = [
   ["is:offline", `also ${Object.keys(STATES).filter((state) => state !== "offline").join(", ")}`],
   ["site:lyon", "a tag or reported property; also tags.site, reported.site, desired.site"],
   ["firmware<4.10", "numbers and versions; also <=, >, >=, !="],
+  ["site:lyon OR site:oslo", "either of them"],
+  ["lastActivityTime<2026-12-27", "times, in UTC"],
   ["where NOT IS_DEFINED(tags.site)", "any condition of the query language"],
 ];
 
@@ -41,12 +46,24 @@ export function findPaths(name, indexedTags) {
   const [, section, rest] = name.match(/^(?:(tags|(?:properties\.)?(?:reported|desired))\.)?(.*)$/s);
   const steps = rest.split(".").map((step) => (/^[a-z_]\w*$/i.test(step) ? step : `[[${step}]]`)).join(".");
   const sections = section ? [section] : indexedTags.includes(rest) ? ["tags"] : ["tags", "reported"];
-  return sections.map((it) => `${it.replace(/^(reported|desired)/, "properties.$1")}.${steps}`);
+  const paths = sections.map((it) => `${it.replace(/^(reported|desired)/, "properties.$1")}.${steps}`);
+  return OWN.test(name) && !indexedTags.includes(name) ? [name, ...paths] : paths;
 }
 
 /** Compares texts with the numbers in them as numbers, so that 4.10 follows 4.3. @param {string} a @param {string} b */
 export function compareVersions(a, b) {
   return a.localeCompare(b, "en", { numeric: true });
+}
+
+/** The condition in a text that has the query language, or else null. It is empty for all devices. @param {string} text */
+export function readQuery(text) {
+  const bare = text.replace(QUOTED, (it) => "_".repeat(it.length));
+  const start = bare.match(/^\s*(select\s.*?\sfrom\s+devices(\s+where\s|\s*$)|where\s)/is)?.[0];
+  if (/^\s*select\s/i.test(bare) && (!start || /\sgroup\s+by\s|^\s*select\s+top\s/i.test(bare))) {
+    throw new Error("This page lists devices, so a query must have the form `SELECT * FROM devices WHERE …`. Run others with `ironhub query`.");
+  }
+  if (start) return text.slice(start.length).trim();
+  return /(^|\s)(not\s|n?in\s*\[|(is_\w+|array_contains|(starts|ends)_?with|contains)\()|\s\(|^\s*\(.*\s|<>/i.test(bare) ? text : null;
 }
 
 /**
@@ -56,17 +73,26 @@ export function compareVersions(a, b) {
  * returns the condition, which is empty for all devices.
  */
 export function parseSearch(text, indexedTags) {
-  const raw = text.match(/^\s*where\s+(.*)$/is);
-  if (raw) return { prefix: null, index: null, names: [], build: async () => raw[1] };
-  const terms = (text.match(/(?:[^\s"]+|"[^"]*"?)+/g) ?? []).map((term) => parseTerm(term, indexedTags));
-  const needsValues = terms.some((term) => term.needsValues);
+  const raw = readQuery(text);
+  if (raw !== null) return { prefix: raw ? null : "", index: null, names: [], build: async () => raw };
+  const joined = text.replace(new RegExp(`(${QUOTED.source})|\\s*(!=|<=|>=|=|<|>)\\s*`, "g"), (_, quoted, operator) =>
+    operator ?? quoted.replace(/^'(.*?)'?$/s, '"$1"'));
+  const words = joined.match(/(?:[^\s"]+|"[^"]*"?)+/g) ?? [];
+  const isOperator = (/** @type {number} */ at) => at > 0 && /^(and|or)$/i.test(words[at] ?? "");
+  if (words.some((_, at) => isOperator(at) && (at === words.length - 1 || isOperator(at + 1)))) throw new Error("`AND` and `OR` need a word on each side.");
+  const parsed = words.map((word, at) => (isOperator(at) ? null : parseTerm(word, indexedTags)));
+  const terms = parsed.filter(Boolean);
+  const hasChoice = words.some((word, at) => isOperator(at) && /^or$/i.test(word));
   return {
     prefix: terms.length === 0 ? "" : terms.length === 1 ? (terms[0].prefix ?? null) : null,
-    index: needsValues ? null : (terms.find((term) => term.index)?.index ?? null),
+    index: hasChoice || terms.some((term) => term.needsValues) ? null : (terms.find((term) => term.index)?.index ?? null),
     names: [...new Set(terms.map((term) => term.name).filter(Boolean))],
     build: async (readValues) => {
-      const conditions = await Promise.all(terms.map((term) => term.build(readValues)));
-      return conditions.join(" AND ");
+      const parts = await Promise.all(parsed.map((term, at) => term?.build(readValues) ?? words[at].toUpperCase()));
+      // Words that only stand beside each other must all match, also beside an OR.
+      const groups = [];
+      parts.forEach((part, at) => (isOperator(at) || isOperator(at - 1) ? groups.at(-1).push(part) : groups.push([part])));
+      return groups.map((group) => (group.length > 1 && groups.length > 1 ? `(${group.join(" ")})` : group.join(" "))).join(" AND ");
     },
   };
 }
@@ -94,6 +120,9 @@ function parseTerm(term, indexedTags) {
     const isIndexed = isEqual && indexedTags.includes(name.replace(/^tags\./, ""));
     return { name, index: isIndexed && paths[0], build: fixed(any(paths.map((path) => `${path} ${test}`))) };
   }
+  // Times have a fixed format, so their order is that of their letters.
+  if (/^\d{4}-\d\d-\d\d/.test(value)) return { name, build: fixed(any(paths.map((path) => `${path} ${operator} ${literal(value)}`))) };
+  if (OWN.test(name) && /time$/i.test(name)) throw new Error(`After \`${name}\` comes a time such as \`2026-12-27\` or \`2026-12-27T14:30\`.`);
   // The hub compares texts letter by letter, so the console chooses among the versions that exist.
   const isMet = (/** @type {number} */ order) => (order === 0 ? operator.includes("=") : operator.includes(order < 0 ? "<" : ">"));
   const build = async (/** @type {(path: string) => Promise<string[]>} */ readValues) => {

@@ -1,0 +1,57 @@
+// The effects of rollouts and jobs on twins (docs/CONFIGURATIONS.md). `confirmation/configurations.rs` of the command line has the same rules.
+
+import { countRows } from "../parts/api.js";
+import { count } from "../parts/format.js";
+
+const DESIRED = "properties.desired";
+/** The most properties that a sentence names. */
+const NAMES_MAX = 8;
+
+/** The twins that the condition of a rollout or job selects. @param {string} text */
+function readTarget(text, isOfModules = false) {
+  const [, from, modules, rest] = text.trim().match(/^(from\s+devices(\.modules)?(?:\s+where)?(?:\s+|$))?(.*)$/is);
+  const condition = rest === "*" || (from && !rest) ? "true" : rest || "false";
+  return modules || isOfModules ? { source: "devices.modules", noun: "module", condition } : { source: "devices", noun: "device", condition };
+}
+
+/** @param {string} text the condition of a job @param {AbortSignal} signal */
+export async function describeJob(text, signal) {
+  const { source, noun, condition } = readTarget(text);
+  return `This applies to ${count(await countRows(condition, signal, source), noun)} now.`;
+}
+
+/** @param {any} before null for a new rollout @param {any} after null if it is deleted, else with the same content @param {AbortSignal} signal */
+export async function describeRollout(before, after, signal) {
+  const { content } = before ?? after;
+  const [old, next] = [before, after].map((it) => readTarget(it?.targetCondition ?? "", Boolean(content.moduleContent)));
+  const isApplied = `configurations.[[${before?.id}]].status = 'Applied'`;
+  const [applied, staying, targeted] = await Promise.all([
+    before ? countRows(isApplied, signal, old.source) : 0,
+    // A twin for which the condition is undefined does not stay either, so NOT would miss it.
+    before && after ? countRows(`${isApplied} AND (${next.condition})`, signal, old.source) : 0,
+    after ? countRows(next.condition, signal, next.source) : 0,
+  ]);
+  const leaving = count(applied - staying, old.noun);
+  const names = listProperties(content).map((name) => `\`${name}\``);
+  const named = names.slice(0, NAMES_MAX).join(", ") + (names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : "");
+  const isBase = Object.values(content.modulesContent ?? {}).some((settings) => DESIRED in settings);
+  const isLosing = applied > staying || !after;
+  return [
+    after && `This applies to ${count(targeted, next.noun)} now.`,
+    isLosing && named && `This removes ${named} from ${leaving}. Earlier values do not return, unless another rollout sets them.`,
+    isLosing && isBase && `The deployment ends on ${leaving}. Its modules stay until another deployment applies.`,
+  ].filter(Boolean).join(" ");
+}
+
+/** The properties that end with a rollout. Those of a base deployment do not. @param {any} content */
+function listProperties({ deviceContent, moduleContent, modulesContent }) {
+  const leaves = ([name, value]) => {
+    const members = value?.constructor === Object ? Object.entries(value) : [];
+    return members.length ? members.flatMap(([member, it]) => leaves([`${name}.${member}`, it])) : [name];
+  };
+  const layers = Object.entries(modulesContent ?? {}).filter(([, settings]) => !(DESIRED in settings));
+  return [
+    ...Object.entries(deviceContent ?? moduleContent ?? {}).flatMap(leaves).map((name) => name.slice(DESIRED.length + 1)).filter(Boolean),
+    ...layers.flatMap(([module, settings]) => Object.keys(settings).map((name) => module + name.slice(DESIRED.length))),
+  ];
+}

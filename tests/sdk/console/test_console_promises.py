@@ -1,0 +1,143 @@
+"""Each dialog that cuts off devices or removes data names its effect, and the hub then does exactly that."""
+
+import routing
+from browser import chromium, expect, json_message, new_person, owner, sdk_device  # noqa: F401
+from enrollments import Enrollment, ironhub
+from rollouts import count_desired, create_fleet, roll_out, until_applied
+from waiting import until
+
+
+def delete_by_name(person, name):
+    person.fill(f"Type {name} to confirm", name)
+    person.submit("Delete")
+
+
+def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
+    devices = create_fleet(hub, "cool")
+    roll_out(hub, "cool", {"deviceContent": {"properties.desired.firmware": "4.3.0", "properties.desired.setpoint": -20}})
+    modules = [device.add_module("camera") for device in create_fleet(hub, "edge")]
+    roll_out(hub, "edge", {"modulesContent": {"camera": {"properties.desired": {"zoom": 2}}}})
+    until(lambda: count_desired(hub, modules, "zoom") == 5, "the deployment")
+    owner.open("jobs")
+    owner.click("Edit cool")
+    for condition, effect in [
+        ("tags.flete = 'cool'", "This applies to 0 devices now. This removes firmware, setpoint from 5 devices."),
+        ("fleet:cool OR site:oslo", "such as tags.fleet = 'cool'"),
+        ("lastActivityTime<2026-12-27", "Put quotes around the date"),
+        # The condition is undefined for the two devices that it drops.
+        ("tags.fleet = 'cool' AND tags.site = 'lyon'", "This applies to 3 devices now. This removes firmware, setpoint from 2 devices."),
+    ]:
+        owner.fill("Devices", condition)
+        owner.click("Save")
+        owner.sees(effect, "dialog")
+    owner.submit("Save")
+    until_applied(hub, "cool", 3)
+    assert count_desired(hub, devices, "firmware") == 3
+
+    owner.sees("tags.site = 'lyon'", "Rollouts")
+    owner.click("Delete cool")
+    owner.sees("This removes firmware, setpoint from 3 devices. Earlier values do not return", "dialog")
+    owner.check("delete-rollout")
+    delete_by_name(owner, "cool")
+    until_applied(hub, "cool", 0)
+    assert count_desired(hub, devices, "firmware") == count_desired(hub, devices, "setpoint") == 0
+
+    owner.click("Delete edge")
+    owner.sees("The deployment ends on 5 devices. Its modules stay", "dialog")
+    delete_by_name(owner, "edge")
+    until_applied(hub, "edge", 0)
+    until(lambda: not any(hub.registry.twin(module).get("configurations") for module in modules), "the end of the deployment")
+    assert count_desired(hub, modules, "zoom") == 5
+
+
+def test_dialogs_of_a_device_count_its_modules_messages_and_children(hub, owner):
+    gateway = hub.device("gw", capabilities={"iotEdge": True})
+    ironhub(hub, "device", "create", "child", "--parent", "gw")
+    camera = gateway.add_module("camera")
+    for body in ("a", "b"):
+        ironhub(hub, "c2d", "send", "gw", body)
+    owner.expected_failures = {404}
+    owner.open("device?id=gw")
+    owner.click("Purge…")
+    owner.sees("The device will not receive 2 messages.", "dialog")
+    owner.submit("Delete")
+    assert hub.registry.queued("gw") == 0
+
+    owner.click("Renew keys…")
+    owner.sees("Modules keep their own keys.This also cuts off 1 device behind it.", "dialog")
+    owner.click("Renew")
+    owner.click("Close")
+    assert camera.primary in str(hub.registry.request("GET", "/devices/gw/modules/camera").json)
+    owner.click("Delete camera")
+    delete_by_name(owner, "camera")
+    assert hub.registry.request("GET", "/twins/gw/modules/camera").status == 404
+
+    owner.click("Delete…")
+    owner.sees("2 modules and 0 queued messages for good. This also cuts off 1 device behind it.", "dialog")
+    delete_by_name(owner, "gw")
+    assert [hub.registry.request("GET", path).status for path in ("/twins/gw", "/twins/gw/modules/$edgeHub", "/devices/child")] == [404, 404, 200]
+
+
+def test_group_shows_its_devices_and_they_keep_their_identity(hub, owner):
+    group = Enrollment(hub, "sensors", group=True)
+    devices = [group.device(f"sn-{number}") for number in range(3)]
+    for device in [*devices, Enrollment(hub, "stranger").device()]:
+        device.register()
+    owner.expected_failures = {404}
+    owner.open("provisioning?id=sensors")
+    for name in ("Last attempts", "Registrations"):
+        expect(owner.page.get_by_role("region", name=name, exact=True).locator("tbody tr")).to_have_count(3)
+    owner.click("Delete the registration sn-2")
+    owner.submit("Delete")
+    owner.click("Disable sensors")
+    owner.sees("The group has registered 2 devices. They keep their identity, but cannot register again", "dialog")
+    owner.submit("Disable")
+    for device in (devices[0], group.device("sn-004")):
+        device.try_to_register()
+        assert device.log()[0]["problem"]
+    owner.sees("sn-004", "Last attempts")
+    owner.click("Delete sensors")
+    owner.sees("has registered 2 devices", "dialog")
+    delete_by_name(owner, "sensors")
+    assert [hub.registry.get(device.id).status for device in devices] == [200] * 3
+    owner.open("device?id=sn-004")
+    owner.sees("the registration was refused", "Connections and refusals")
+
+
+def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
+    server = webhook(lambda number, events: 503)
+    routing.put(hub, {**routing.webhook_routing(server, maxDeliveryCount=100, maxRetryDelayInSeconds=1), "fallbackRoute": {"isEnabled": False}})
+    device = hub.device("sender")
+    owner.open("routes")
+    with sdk_device(device) as client:
+        for body in ("1", "2"):
+            client.send_message(json_message(body))
+        owner.click("Delete the route r")
+        owner.sees("Those that match no other route are acknowledged and dropped. Stored ones are still delivered.", "dialog")
+        owner.submit("Delete")
+        client.send_message(json_message("3"))
+        device.until_logged("no_route", None)
+    owner.click("Delete the endpoint hook")
+    owner.sees("It has 2 waiting messages.", "dialog")
+    owner.click("Cancel")
+    server.answers = lambda number, events: 200
+    until(lambda: routing.health(hub, "hook")["delivered"] == 2, "the stored messages")
+
+
+def test_dialogs_of_policies_and_settings_warn_before_they_cut_off(hub, owner):
+    hub.registry.request("PUT", "/policies/tokens", {"rights": "RegistryRead, DeviceConnect"})
+    owner.open("access")
+    with sdk_device(hub.device("online")):
+        until(lambda: hub.registry.request("GET", "/status").json["devices"]["connected"] == 1, "the connection")
+        owner.click("Edit tokens")
+        owner.scope.get_by_label("DeviceConnect").uncheck()
+        owner.click("Save")
+        owner.sees("All clients of this policy lose DeviceConnect. Devices can use this policy: up to 1 connected device.", "dialog")
+        assert "DeviceConnect" in hub.registry.request("GET", "/policies/tokens").json["rights"]
+        owner.click("Cancel")
+        owner.click("Delete tokens")
+        owner.sees("up to 1 connected device.", "dialog")
+        delete_by_name(owner, "tokens")
+    owner.click("Settings", "link")
+    owner.click("Change events.retention_hours")
+    owner.sees("A shorter time deletes all older events for good", "dialog")
