@@ -1,14 +1,13 @@
 """A new user follows the README, the quick start and the READMEs of the examples, one after the other.
 
-The tests replace only the commands that install SDKs: they use those of tests/sdk, and compare the versions. The examples
-in C and .NET are not run.
+The tests replace only the build of the hub, and the commands that install SDKs: they use those of tests/sdk, and compare the
+versions. The examples in C and .NET are not run.
 """
 
 import json
 import os
-import platform
 import re
-import tarfile
+import shutil
 import tomllib
 
 import pytest
@@ -21,21 +20,22 @@ QUICKSTART = "docs/QUICKSTART.md"
 
 @pytest.fixture(scope="module")
 def first_hub(tmp_path_factory):
-    """Follows the first section of the README with an archive of the tested program. Yields the folder and the hub's terminal."""
-    downloads = tmp_path_factory.mktemp("downloads")
-    name = f"ironhub-0.1.0-{platform.machine()}-linux"
-    program = tarfile.TarInfo(f"{name}/ironhub")
-    program.type = tarfile.SYMTYPE
-    program.linkname = os.environ["IRONHUB_BIN"]
-    with tarfile.open(downloads / f"{name}.tar.gz", "w:gz") as archive:
-        archive.addfile(program)
+    """Follows the first section of the README in a clone that has built the tested program. Yields the folder and the hub's terminal."""
+    clone = tmp_path_factory.mktemp("clone")
+    (clone / "target/release").mkdir(parents=True)
+    (clone / "target/release/ironhub").symlink_to(os.environ["IRONHUB_BIN"])
+    (clone / "scripts").mkdir()
+    shutil.copy(ROOT / "scripts/run", clone / "scripts")
+    for installer in ("setup", "rocksdb"):
+        (clone / "scripts" / installer).symlink_to(shutil.which("true"))
+    (clone / "scripts/env.sh").write_text("unset CARGO_TARGET_DIR; cargo() { :; }")
     serve, first_steps, *_ = blocks("README.md")
-    with Terminals(downloads) as terminals:
+    with Terminals(clone) as terminals:
         hub = terminals.start(serve)
         hub.expect("hub is ready")
-        assert "DeviceId=dev1" in terminals.run(f"cd {name}\n{first_steps}")
-        copy_examples(downloads / name)
-        yield downloads / name, hub
+        assert "DeviceId=dev1" in terminals.run(f"PATH=/nonexistent\n{first_steps}")
+        copy_examples(clone)
+        yield clone, hub
 
 
 @pytest.fixture

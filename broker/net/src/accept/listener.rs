@@ -12,10 +12,13 @@ pub fn bind(name: &str, flag: &str, addr: SocketAddr) -> anyhow::Result<std::net
         }
         listener.set_nonblocking(true).map(|()| listener)
     });
+    // The program need not be in the search path.
+    let program = std::env::current_exe().unwrap_or_else(|_| "ironhub".into());
+    let program = program.display();
     bound.map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => anyhow::anyhow!(
             "cannot listen on {addr} for {name}: ports below 1024 require a permission. Run ironhub as root, or run \
-             `sudo setcap cap_net_bind_service=+ep $(command -v ironhub)`, or choose another address with {flag} \
+             `sudo setcap cap_net_bind_service=+ep {program}`, or choose another address with {flag} \
              (SDKs always connect to port 443, so forward this port), or disable the listener with `{flag} off`"
         ),
         io::ErrorKind::AddrInUse => anyhow::anyhow!(
