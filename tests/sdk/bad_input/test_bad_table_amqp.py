@@ -39,7 +39,7 @@ async def test_invalid_token_request_gets_an_error_and_keeps_the_connection(hub,
         ("no name", TOKEN, token, {400}),
         ("no operation", {"type": TOKEN["type"], "name": name}, token, {400}),
         ("unknown operation", {**TOKEN, "operation": "steal-token", "name": name}, token, {400}),
-        ("unknown type", {**TOKEN, "type": "jwt", "name": name}, token, {400, 401}),
+        ("JSON web token", {**TOKEN, "type": "jwt", "name": name}, "a.b.c", {400, 401}),
         ("name that is not a string", {**TOKEN, "name": ULong(1)}, token, {400}),
         ("no properties", None, token, {400}),
     ]
