@@ -28,6 +28,7 @@ impl<'a> RegistrationPath<'a> {
 /// The topic of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestTopic<'a> {
+    /// Empty if the topic has none. Azure answers such requests, and firmware relies on that.
     pub rid: &'a str,
     /// The operation that the device polls, or `None` if it registers.
     pub operation: Option<&'a str>,
@@ -37,10 +38,11 @@ impl<'a> RequestTopic<'a> {
     /// Parses `$dps/registrations/PUT/iotdps-register/?$rid={rid}` and
     /// `$dps/registrations/GET/iotdps-get-operationstatus/?$rid={rid}&operationId={operation}`.
     pub fn parse(topic: &'a str) -> Option<Self> {
-        let (path, query) = topic.strip_prefix("$dps/registrations/")?.split_once("/?")?;
+        let rest = topic.strip_prefix("$dps/registrations/")?;
+        let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let rid = query_string::find(query, "$rid").or_else(|| query_string::find(query, "%24rid"));
-        let rid = rid.filter(|rid| (1..=REQUEST_ID_BYTES_MAX).contains(&rid.len()))?;
-        let operation = match path {
+        let rid = Some(rid.unwrap_or_default()).filter(|rid| rid.len() <= REQUEST_ID_BYTES_MAX)?;
+        let operation = match path.strip_suffix('/')? {
             "PUT/iotdps-register" => None,
             "GET/iotdps-get-operationstatus" => Some(query_string::find(query, "operationId")?),
             _ => return None,
@@ -73,12 +75,15 @@ mod tests {
     }
 
     #[test]
-    fn requests_need_an_id_and_polls_an_operation() {
+    fn requests_need_no_id_but_polls_an_operation() {
         for (topic, expected) in [
             ("PUT/iotdps-register/?$rid=1", Some(("1", None))),
             ("GET/iotdps-get-operationstatus/?$rid=a-b&operationId=7", Some(("a-b", Some("7")))),
             ("GET/iotdps-get-operationstatus/?$rid=1", None),
-            ("PUT/iotdps-register/?$rid=", None),
+            ("PUT/iotdps-register/?$rid=", Some(("", None))),
+            ("PUT/iotdps-register/?rid=1", Some(("", None))),
+            ("PUT/iotdps-register/", Some(("", None))),
+            ("GET/iotdps-get-operationstatus/?rid=1&operationId=7", Some(("", Some("7")))),
             ("PUT/other/?$rid=1", None),
         ] {
             let topic = format!("$dps/registrations/{topic}");

@@ -132,11 +132,19 @@ async def test_method_response_of_another_device_is_ignored(hub, device):
         await stranger.disconnect()
 
 
-async def test_twin_requests_without_an_id_do_not_affect_later_ones(hub, device):
+async def test_twin_requests_without_an_id_are_answered_with_an_empty_one(device):
+    client = await MqttDevice.login(device)
+    await client.subscribe("$iothub/twin/res/#")
+    for version, query in enumerate(("", "?$rid=", "?rid=1", "?x=1"), 2):
+        patched = await client.twin(f"$iothub/twin/PATCH/properties/reported/{query}", b'{"a":%d}' % version, rid="")
+        assert patched[:2] == (204, f"&$version={version}")
+        assert (await client.twin(f"$iothub/twin/GET/{query}", b"", rid=""))[:2] == (200, "")
+    await client.disconnect()
+
+
+async def test_twin_requests_with_odd_topics_do_not_affect_later_ones(hub, device):
     async with bystander(hub):
-        for topic in ("$iothub/twin/GET/", "$iothub/twin/GET/?$rid=", "$iothub/twin/GET", "$iothub/twin/GET/?x=1",
-                      "$iothub/twin/PATCH/properties/reported/", "$iothub/twin/PATCH/properties/reported/?$version=1",
-                      "$iothub/twin/GET/?$rid=" + "r" * 60_000):
+        for topic in ("$iothub/twin/GET", "$iothub/twin/PATCH/properties/reported/x", "$iothub/twin/GET/?$rid=" + "r" * 60_000):
             client = await MqttDevice.login(device)
             await client.subscribe("$iothub/twin/res/#")
             client.publish(topic, b"{}", qos=0)

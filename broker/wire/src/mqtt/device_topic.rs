@@ -8,6 +8,7 @@ use super::percent;
 use crate::query_string;
 
 /// A topic below `$iothub/` to which a device publishes. `rid` is the request id, which may be any text without `/`.
+/// It is empty if the topic has none: Azure IoT Hub answers such requests, and firmware relies on that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IothubTopic<'a> {
     /// `$iothub/twin/GET/?$rid={rid}`
@@ -32,8 +33,6 @@ pub enum IothubTopic<'a> {
 pub enum IothubTopicError {
     #[error("unknown topic below $iothub/")]
     Unknown,
-    #[error("topic has no request id")]
-    NoRequestId,
 }
 
 /// Parses a topic that starts with `$iothub/`. Returns `None` for other topics.
@@ -53,7 +52,7 @@ fn below_hub(rest: &str) -> Result<IothubTopic<'_>, IothubTopicError> {
         return Ok(IothubTopic::IssueCertificate { rid: query(rest)?.rid });
     }
     if let Some(rest) = rest.strip_prefix("methods/res/") {
-        let (status, rest) = rest.split_once('/').ok_or(IothubTopicError::NoRequestId)?;
+        let (status, rest) = rest.split_once('/').unwrap_or((rest, ""));
         // An empty request id matches no call, so the response is ignored like any late response.
         let rid = query(rest).map_or("", |query| query.rid);
         return Ok(IothubTopic::MethodResponse { status: status.parse().ok(), rid });
@@ -68,17 +67,19 @@ struct Query<'a> {
 
 /// Parses `?$rid={rid}[&$version={n}]`. The order does not matter, and `$` may be percent-encoded.
 fn query(text: &str) -> Result<Query<'_>, IothubTopicError> {
-    let text = text.strip_prefix('?').ok_or(IothubTopicError::NoRequestId)?;
-    let mut rid = None;
+    if !text.is_empty() && !text.starts_with('?') {
+        return Err(IothubTopicError::Unknown);
+    }
+    let text = text.trim_start_matches('?');
+    let mut rid = "";
     let mut version = None;
     for (key, value) in query_string::pairs(text) {
         match key.strip_prefix('$').or_else(|| key.strip_prefix("%24")) {
-            Some("rid") => rid = Some(value),
+            Some("rid") => rid = value,
             Some("version") => version = Some(value),
             _ => {}
         }
     }
-    let rid = rid.filter(|rid| !rid.is_empty()).ok_or(IothubTopicError::NoRequestId)?;
     Ok(Query { rid, version })
 }
 
@@ -199,13 +200,25 @@ mod tests {
     }
 
     #[test]
-    fn rejects_unknown_topics_and_missing_request_ids() {
+    fn rejects_unknown_topics() {
         let refused = |why| Some(Err(why));
         check("$iothub/twin/PUT/?$rid=1", refused(IothubTopicError::Unknown));
         check("$iothub/", refused(IothubTopicError::Unknown));
-        check("$iothub/twin/GET/", refused(IothubTopicError::NoRequestId));
-        check("$iothub/twin/GET/?$rid=", refused(IothubTopicError::NoRequestId));
-        check("$iothub/methods/res/200", refused(IothubTopicError::NoRequestId));
+        check("$iothub/twin/GET/more", refused(IothubTopicError::Unknown));
+    }
+
+    #[test]
+    fn a_missing_request_id_is_empty() {
+        for (path, expected) in [
+            ("twin/GET", IothubTopic::TwinGet { rid: "" }),
+            ("twin/PATCH/properties/reported", IothubTopic::TwinPatch { rid: "", version: None }),
+            ("credentials/POST/issueCertificate", IothubTopic::IssueCertificate { rid: "" }),
+            ("methods/res/200", IothubTopic::MethodResponse { status: Some(200), rid: "" }),
+        ] {
+            for query in ["", "?", "?$rid=", "?rid=1"] {
+                check(&format!("$iothub/{path}/{query}"), Some(Ok(expected)));
+            }
+        }
     }
 
     #[test]
