@@ -147,6 +147,9 @@ pub struct Document {
     /// Without quotes. Changes with every update.
     pub etag: String,
     pub body: Bytes,
+    /// A partition also counts the documents of a partitioned kind that have the same label, such as the registrations of
+    /// one enrollment group. Empty for none.
+    pub label: String,
 }
 
 /// Checks whether a document can be created or updated. `count` is the number of documents of its kind.

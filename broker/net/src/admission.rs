@@ -5,11 +5,15 @@
 //! closed, unless it is younger than [`LOGIN_TIME_FAIR`]: during a reconnect storm, clients need the time to finish
 //! their logins. Young connections are not protected if their address has more pending connections than the address of
 //! the new one. Connections with a login are never closed to make room.
+//!
+//! The key of an enrollment group is valid for any number of ids. Connections for provisioning therefore count for their
+//! enrollment, have a common limit, and end after [`ENROLLED_TIME_MAX`].
 
 mod acceptance;
 mod connection_memory;
 mod expired;
 mod ledger;
+mod login;
 mod memory;
 mod probes;
 mod sharing;
@@ -24,7 +28,6 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -32,7 +35,6 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::background::Ticket;
 use crate::budget::ANONYMOUS_BYTES;
-use crate::metrics::connections;
 use acceptance::Acceptance;
 use connection_memory::ConnectionMemory;
 use ledger::{Ledger, Source};
@@ -40,6 +42,7 @@ use ledger::{Ledger, Source};
 pub use connection_memory::Held;
 pub(super) use expired::Expired;
 pub(super) use ledger::Refused;
+pub use login::Login;
 pub use memory::ClientMemory;
 pub use probes::ProbeLane;
 pub use sharing::BulkTransfer;
@@ -55,6 +58,8 @@ const LOGIN_TIME_FAIR: Duration = Duration::from_secs(2);
 const LOGIN_TIME_EXTRA: Duration = Duration::from_secs(2);
 /// HTTP requests that one connection may send before one of them is authenticated.
 const ANONYMOUS_REQUESTS_MAX: u32 = 100;
+/// Lifetime of a connection for provisioning. A throttled device can wait for its retry, which takes up to 5 minutes.
+const ENROLLED_TIME_MAX: Duration = Duration::from_secs(600);
 /// Connections of the admin listener that are not probes. Scrapers need a few.
 const ADMIN_CONNECTIONS_MAX: usize = 64;
 /// See [`Limits::protected_time`], for the admin listener.
@@ -132,6 +137,8 @@ pub enum Identity<'a> {
     Device(&'a str),
     /// A shared access policy.
     Policy(&'a str),
+    /// The devices of an enrollment group, or of all individual enrollments, while they register.
+    Enrollment(&'a str),
 }
 
 impl<'a> From<&'a IdentityId> for Identity<'a> {
@@ -180,10 +187,14 @@ impl Gate {
         let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
     }
 
-    /// The last bit tells policies from devices, and the one before it is set, so that no identity is [`PENDING`].
+    /// The last two bits are the kind of the identity. They are never 0, so that no identity is [`PENDING`].
     fn hash(&self, identity: Identity<'_>) -> u64 {
-        let is_policy = matches!(identity, Identity::Policy(_));
-        self.hasher.hash_one(identity) & !3 | 2 | u64::from(is_policy)
+        let kind = match identity {
+            Identity::Enrollment(_) => 1,
+            Identity::Device(_) => 2,
+            Identity::Policy(_) => 3,
+        };
+        self.hasher.hash_one(identity) & !3 | kind
     }
 
     /// Number of connections that exist now.
@@ -220,6 +231,7 @@ impl Gate {
             entry: Arc::new(entry),
             pending: Some(Box::new(pending)),
             closing: None,
+            lifetime: None,
             ticket: None,
         })
     }
@@ -230,7 +242,18 @@ const PENDING: u64 = 0;
 
 /// Whether this is the hash of a policy.
 fn is_policy(identity: u64) -> bool {
-    identity & 1 == 1
+    identity & 3 == 3
+}
+
+/// Whether this is the hash of an enrollment.
+fn is_enrollment(identity: u64) -> bool {
+    identity & 3 == 1
+}
+
+/// Whether a connection that counts for `current` may log in as `new`. A device can register and then send messages on one
+/// HTTP connection.
+fn may_replace(current: u64, new: Identity<'_>) -> bool {
+    current == PENDING || is_enrollment(current) && !matches!(new, Identity::Enrollment(_))
 }
 
 /// The gate's state of one connection.
@@ -270,6 +293,8 @@ pub(super) struct Slot {
     pending: Option<Box<Pending>>,
     /// Time limit for closing the connection.
     closing: Option<Pin<Box<Sleep>>>,
+    /// The end of a connection for provisioning.
+    lifetime: Option<Pin<Box<Sleep>>>,
     /// Created with the first bulk transfer.
     ticket: Option<Ticket>,
 }
@@ -292,12 +317,12 @@ impl Slot {
 
     /// Ready when the connection must close because its client has not logged in, or uses too much memory.
     pub(super) fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<Expired> {
-        let Some(pending) = &mut self.pending else { return self.poll_memory(cx) };
+        let Some(pending) = &mut self.pending else { return self.poll_logged_in(cx) };
         if let Poll::Ready(displaced) = Pin::new(&mut pending.closing).poll(cx) {
             self.pending = None;
             return match displaced {
                 Ok(()) => Poll::Ready(Expired::Displaced),
-                Err(_) => self.poll_memory(cx),
+                Err(_) => self.poll_logged_in(cx),
             };
         }
         let Some(deadline) = &mut pending.deadline else { return Poll::Pending };
@@ -311,6 +336,16 @@ impl Slot {
         }
         Poll::Pending
     }
+
+    fn poll_logged_in(&mut self, cx: &mut Context<'_>) -> Poll<Expired> {
+        if is_enrollment(self.entry.identity.load(Ordering::Relaxed)) {
+            let lifetime = self.lifetime.get_or_insert_with(|| Box::pin(sleep(ENROLLED_TIME_MAX)));
+            if lifetime.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Expired::Deadline);
+            }
+        }
+        self.poll_memory(cx)
+    }
 }
 
 impl Drop for Slot {
@@ -320,72 +355,6 @@ impl Drop for Slot {
             PENDING => ledger.close_pending(self.entry.number),
             identity => ledger.close(identity),
         }
-    }
-}
-
-/// Reports a connection's login to its gate. Cheap to clone; without a gate, as in tests, it accepts everything.
-#[derive(Clone, Debug, Default)]
-pub struct Login(Option<Arc<Entry>>);
-
-impl Login {
-    /// Counts the connection for `identity` from now on. Only the first login of a connection has an effect.
-    ///
-    /// Errors: `Busy` if the identity has reached its limit, or if this connection is being closed.
-    pub fn complete(&self, identity: Identity<'_>) -> Result<(), HubError> {
-        let Some(entry) = &self.0 else { return Ok(()) };
-        self.note_acceptance(identity);
-        if entry.identity.load(Ordering::Relaxed) != PENDING {
-            return Ok(());
-        }
-        let hash = entry.gate.hash(identity);
-        let mut ledger = entry.gate.ledger.lock();
-        // HTTP/2 requests of one connection may log in at the same time.
-        if entry.identity.load(Ordering::Relaxed) != PENDING {
-            return Ok(());
-        }
-        let is_policy = matches!(identity, Identity::Policy(_));
-        if !ledger.log_in(entry.number, hash, is_policy) {
-            connections::count_refusal("identity");
-            return Err(HubError::Busy);
-        }
-        entry.is_surplus.store(ledger.is_crowded(hash, is_policy), Ordering::Relaxed);
-        entry.identity.store(hash, Ordering::Relaxed);
-        drop(ledger);
-        // Requests that logged in at the same time may wait for a long time.
-        entry.report(entry.memory.bytes.load(Ordering::Relaxed));
-        Ok(())
-    }
-
-    /// Sets the time from accept to login, for protocols that allow more time than the gate.
-    pub fn allow(&self, time: Duration) {
-        if let Some(entry) = &self.0 {
-            let ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
-            entry.login_ms.store(ms, Ordering::Relaxed);
-        }
-    }
-
-    /// Whether HTTP should close the connection after its response. The Java SDK opens a connection for each request
-    /// and does not close it, so idle connections would soon reach the limit of a device.
-    pub fn is_surplus(&self) -> bool {
-        self.0.as_ref().is_some_and(|entry| entry.is_surplus.load(Ordering::Relaxed))
-    }
-
-    /// Counts an HTTP request. Closes the connection if it sent too many requests before its login.
-    pub fn request(&self) {
-        let Some(entry) = &self.0 else { return };
-        if entry.identity.load(Ordering::Relaxed) == PENDING
-            && entry.requests.fetch_add(1, Ordering::Relaxed) >= ANONYMOUS_REQUESTS_MAX
-        {
-            entry.gate.ledger.lock().displace(entry.number);
-        }
-    }
-
-    /// Sets the address that a load balancer named for this connection.
-    pub(super) fn set_address(&self, address: IpAddr) -> Result<(), Refused> {
-        let Some(entry) = &self.0 else { return Ok(()) };
-        let source = Source::of(address);
-        entry.source.store(entry.gate.hasher.hash_one(Some(source)), Ordering::Relaxed);
-        entry.gate.ledger.lock().set_source(entry.number, source, Instant::now())
     }
 }
 

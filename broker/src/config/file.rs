@@ -104,6 +104,7 @@ pub(super) struct Notices {
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Provisioning {
+    pub enabled: Option<bool>,
     pub id_scope: Option<String>,
     pub registrations_per_second: Option<u32>,
     pub max_registrations: Option<u64>,

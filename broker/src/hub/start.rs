@@ -126,6 +126,7 @@ impl Parts {
             network.clone(),
         );
         state.provisioning.set_outbound(config.outbound.clone());
+        state.links.limit_buffers(config.memory_max);
         Self {
             router: Router::start(state.clone(), config.cluster.isolation),
             gate: Gate::within(config.admission, condition.memory.clone()),

@@ -224,11 +224,11 @@ answers! { leader:
         Ok(())
     };
 
-    AnswerDevice { id_scope, id, credentials, action } => {
-        Ok(leader.answer_device(&AnswerDevice { id_scope, id, credentials, action }).await)
-    };
-    RenewCertificate { id, device, certificate, body } => {
-        Ok(leader.renew_certificate(&RenewCertificate { id, device, certificate, body }).await)
+    CompareEnrollment { id, etag } => leader.compare_enrollment(&id, etag.as_deref());
+    RegisterDevice { applicant, request } => Ok(leader.register_device(&applicant, &request).await);
+    GetAssignment { applicant, operation } => Ok(leader.assignment(&applicant, operation.as_deref()));
+    RenewCertificate { id, device, sha256, csr } => {
+        Ok(leader.renew_certificate(&RenewCertificate { id, device, sha256, csr }).await)
     };
     GetEnrollment { id } => leader.enrollment(&id);
     PutEnrollment { enrollment, mode } => leader.put_enrollment(enrollment, mode).await;

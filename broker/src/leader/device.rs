@@ -2,7 +2,7 @@
 
 use ironhub_domain::HubError;
 use ironhub_domain::auth::CredentialMark;
-use ironhub_domain::auth::{IdSpace, RegisteredIds, Resource, SasToken};
+use ironhub_domain::auth::{IdSpace, RegisteredIds, Resource, SasToken, authenticate_policy};
 use ironhub_domain::c2d::{Delivery, LockToken, Settlement};
 use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::{DeviceId, IdentityId};
@@ -54,7 +54,11 @@ impl Leader {
         };
         let mut path = vec!["devices", identity.device.as_str()];
         path.extend(identity.module.iter().flat_map(|module| ["modules", module.as_str()]));
-        if Resource::parse(token.resource_raw()).covers(&path, &UnknownIds).is_err() {
+        // Only after the signature, because catching up asks a quorum of every partition.
+        if Resource::parse(token.resource_raw()).covers(&path, &UnknownIds).is_err()
+            && authenticate_policy(&token, self.hub_host(), &self.policies(), crate::clock::now())
+                .is_ok()
+        {
             self.catch_up_all().await?;
         }
         Ok(())

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     fn document(id: &str, body: impl Into<Bytes>) -> Document {
-        Document { id: id.into(), etag: "e".into(), body: body.into() }
+        Document { id: id.into(), etag: "e".into(), body: body.into(), label: String::new() }
     }
 
     fn check_round_trip<T: Body + Debug + PartialEq>(body: &T) {

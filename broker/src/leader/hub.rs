@@ -40,7 +40,7 @@ impl Leader {
         mode: PutMode,
     ) -> Result<Document, HubError> {
         let etag = random_values::generate(clock::now()).etag;
-        let document = Document { id: id.to_owned(), etag, body };
+        let document = Document { id: id.to_owned(), etag, body, label: String::new() };
         let put = Command::PutDocument { kind, document, mode };
         match self.change_system(&put).await? {
             Outcome::Document(document) => Ok(document),

@@ -108,7 +108,12 @@ fn warning(Difference { setting, from, to }: &Difference) -> String {
 
 async fn put(system: &Partition, settings: &HubSettings, mode: PutMode) -> Result<(), HubError> {
     let etag = format!("{:016x}", rand::random::<u64>());
-    let document = Document { id: ID.into(), etag, body: settings.to_json().to_string().into() };
+    let document = Document {
+        id: ID.into(),
+        etag,
+        body: settings.to_json().to_string().into(),
+        label: String::new(),
+    };
     let put = Command::PutDocument { kind: DocumentKind::Settings, document, mode };
     system.change(&put).await.map(drop)
 }

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use ironhub_api::Request;
+use ironhub_api::requests::device::{Authenticate, AuthenticateClient};
+use ironhub_api::requests::edge::LogInEdgeDevice;
+use ironhub_api::requests::provisioning::{CompareEnrollment, GetAssignment, RegisterDevice};
 use ironhub_api::session::{Control, SessionReply, SessionRequest};
 use ironhub_api::wire::{self, Member};
 use ironhub_domain::HubError;
@@ -12,6 +16,16 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{Attach, Outbox, SessionPort, Terms, ToCaller, ToLeader};
+
+/// The calls that clients can cause without a session, and so without its budgets. They yield to the frames of sessions.
+const YIELDING: [u32; 6] = [
+    Authenticate::KIND,
+    AuthenticateClient::KIND,
+    LogInEdgeDevice::KIND,
+    CompareEnrollment::KIND,
+    RegisterDevice::KIND,
+    GetAssignment::KIND,
+];
 
 /// The outcome of sending a request once.
 pub(crate) enum Attempt<T> {
@@ -32,6 +46,10 @@ pub(crate) struct Link {
 }
 
 impl Link {
+    pub(super) fn new(outbox: Outbox) -> Self {
+        Self { outbox, ..Self::default() }
+    }
+
     pub(crate) fn outbox(&self) -> &Outbox {
         &self.outbox
     }
@@ -43,6 +61,9 @@ impl Link {
         terms: Terms,
         request: Bytes,
     ) -> Attempt<T> {
+        if YIELDING.contains(&kind) && !self.outbox.wait_for_room(request.len()).await {
+            return Attempt::Refused;
+        }
         let number = self.next_number();
         let _cancel = Cancellation { link: self, number };
         self.ask(number, ToLeader::Call { number, kind, terms, request }).await
@@ -132,6 +153,13 @@ pub(crate) struct RemoteSession {
 
 impl RemoteSession {
     pub(crate) async fn attach(&self, term: u64, request: Attach) -> Attempt<SessionReply> {
+        // The credentials of a login are not checked yet.
+        if let Attach::Open(login) = &request {
+            let bytes = wire::encode(&**login).len();
+            if !self.link.outbox.wait_for_room(bytes).await {
+                return Attempt::Refused;
+            }
+        }
         self.link.ask(self.number, ToLeader::Attach { number: self.number, term, request }).await
     }
 

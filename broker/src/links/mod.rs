@@ -15,7 +15,7 @@ mod stream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use actix_rt::ArbiterHandle;
@@ -34,6 +34,9 @@ pub(crate) use stream::{Outbox, exchange};
 
 /// Interval between checks for new nodes, and between attempts to open a link.
 const CONNECT_EVERY: Duration = Duration::from_millis(200);
+
+/// Bytes that may wait for a link on a node with little memory.
+const WAITING_BYTES_MIN: usize = 64 << 20;
 
 /// The other nodes of the hub.
 pub(crate) trait Network: Send + Sync + 'static {
@@ -81,6 +84,8 @@ pub(crate) struct Links {
     /// The newest link that each other node has opened, by node and lane.
     served: Mutex<BTreeMap<(u64, u16), Arc<Outbox>>>,
     is_closed: AtomicBool,
+    /// Most bytes that wait for a link.
+    waiting_bytes_max: AtomicUsize,
 }
 
 impl Links {
@@ -93,7 +98,19 @@ impl Links {
             nodes: Mutex::default(),
             served: Mutex::default(),
             is_closed: false.into(),
+            waiting_bytes_max: stream::BYTES_MAX.into(),
         })
+    }
+
+    /// Lets each new link buffer an eighth of the node's memory limit, which is in bytes.
+    pub(crate) fn limit_buffers(&self, memory_max: u64) {
+        let bytes = usize::try_from(memory_max / 8).unwrap_or(usize::MAX);
+        let bytes = bytes.clamp(WAITING_BYTES_MIN, stream::BYTES_MAX);
+        self.waiting_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
+    fn create_outbox(&self) -> Outbox {
+        Outbox::new(self.waiting_bytes_max.load(Ordering::Relaxed))
     }
 
     /// Whether leaders can be on other nodes.
@@ -113,7 +130,7 @@ impl Links {
 
     /// Returns the outbox for a link that another node has opened, and ends the link that it replaces.
     pub(crate) fn accept(&self, node: u64, lane: Lane) -> Arc<Outbox> {
-        let outbox = Arc::<Outbox>::default();
+        let outbox = Arc::new(self.create_outbox());
         if let Some(former) = self.served.lock().insert((node, lane.number), outbox.clone()) {
             former.close();
         }
@@ -153,7 +170,7 @@ impl Links {
     }
 
     async fn run(&self, node: u64, lane: Lane, stream: Box<dyn Stream>) -> io::Error {
-        let link = Arc::new(Link::default());
+        let link = Arc::new(Link::new(self.create_outbox()));
         if lane.number == 0 {
             self.nodes.lock().insert(node, link.clone());
         }

@@ -241,6 +241,7 @@ pub(super) async fn store_membership(
         id: DOCUMENT.into(),
         etag: format!("{:016x}", rand::random::<u64>()),
         body: body.into(),
+        label: String::new(),
     };
     let mode = match etag {
         Some(etag) => PutMode::Update(IfMatch::Tags(vec![etag])),

@@ -144,8 +144,12 @@ impl SharedFiles {
             else {
                 continue;
             };
-            let document =
-                Document { id: name.to_owned(), etag: String::new(), body: content.clone() };
+            let document = Document {
+                id: name.to_owned(),
+                etag: String::new(),
+                body: content.clone(),
+                label: String::new(),
+            };
             let mode = PutMode::CreateOrUpdate(IfMatch::Any);
             let command = Command::PutDocument { kind: DocumentKind::SharedFile, document, mode };
             system.change(&command).await.with_context(|| format!("storing {name}"))?;

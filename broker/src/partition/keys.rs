@@ -145,9 +145,9 @@ pub(super) fn documents_after(group: GroupId, kind: DocumentKind, after: Option<
     (after.map_or(first, |id| document(group, kind, id).successor()), end)
 }
 
-/// The number of documents of a partitioned kind.
-pub(super) fn document_count(group: GroupId, kind: DocumentKind) -> Key<u64> {
-    Key::new(key(group, DOCUMENT_COUNT, &[kind.number()]))
+/// The number of documents of a partitioned kind that have a label, or of all if it is empty.
+pub(super) fn document_count(group: GroupId, kind: DocumentKind, label: &str) -> Key<u64> {
+    Key::new(key(group, DOCUMENT_COUNT, &[&[kind.number()][..], label.as_bytes()].concat()))
 }
 
 pub(super) fn presence(group: GroupId, identity: &IdentityId) -> Key<Presence> {

@@ -130,16 +130,18 @@ impl Records for Transaction<'_, '_> {
         self.tx.read(&keys::document(self.group, kind, id))
     }
 
-    fn count_documents(&self, kind: DocumentKind) -> Result<usize, StorageError> {
+    fn count_documents(&self, kind: DocumentKind, label: &str) -> Result<usize, StorageError> {
         if kind.is_partitioned() {
-            return Ok(self.tx.read(&keys::document_count(self.group, kind))?.unwrap_or(0) as usize);
+            return Ok(
+                self.tx.read(&keys::document_count(self.group, kind, label))?.unwrap_or(0) as usize
+            );
         }
         let range = keys::documents(self.group, kind);
         Ok(self.tx.list(&range, usize::MAX, |_, _| Ok(Some(())))?.len())
     }
 
-    fn put_document_count(&mut self, kind: DocumentKind, count: usize) {
-        self.put(keys::document_count(self.group, kind), &(count as u64));
+    fn put_document_count(&mut self, kind: DocumentKind, label: &str, count: usize) {
+        self.put(keys::document_count(self.group, kind, label), &(count as u64));
     }
 
     fn put_document(&mut self, kind: DocumentKind, document: &Document) {

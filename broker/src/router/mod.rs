@@ -21,6 +21,7 @@ mod requests;
 mod route;
 mod session;
 mod state;
+mod waiting_room;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,11 +37,13 @@ use tokio::sync::watch;
 
 use self::request::{ConnectRequest, EdgeDeviceLogin};
 use self::route::Route;
+use self::waiting_room::WaitingRoom;
 use crate::config::LiveSettings;
 use crate::device_log::Report;
 pub use crate::leader::HubState;
 use crate::leader::{Answer, Leader};
 use crate::net::gradual_close::GradualClose;
+pub(crate) use provisioning::Admission;
 pub use session::DeviceSession;
 
 /// The router. It is cheap to clone, and each frontend has one.
@@ -49,6 +52,7 @@ pub struct Router {
     leader: Leader,
     /// One for each device partition.
     routes: Arc<Vec<Arc<Route>>>,
+    waiting_room: Arc<WaitingRoom>,
     #[cfg(test)]
     pub(crate) probe: Option<probe::Probe>,
 }
@@ -64,6 +68,7 @@ impl Router {
         });
         Self {
             routes: Arc::new(routes.collect()),
+            waiting_room: Arc::new(WaitingRoom::new(leader.partitions())),
             leader,
             #[cfg(test)]
             probe: None,

@@ -1,19 +1,23 @@
 //! The provisioning endpoint for devices, as all frontends use it.
+//!
+//! [`Router::admit`] checks the credentials without the body of a request. [`Router::provision`] then parses the body, and
+//! passes the request to its leader. Both run in the task of the connection, and end with it.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ironhub_api::requests::provisioning::{
-    AnswerDevice, ListAttempts, RegistrationAttempt, RenewCertificate,
+    Applicant, CompareEnrollment, GetAssignment, ListAttempts, RegisterDevice, RegistrationAttempt,
+    RenewCertificate, select_attempts,
 };
-use ironhub_domain::HubError;
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::device_log::Client;
 use ironhub_domain::ids::DeviceId;
-use ironhub_domain::provisioning::device_api::{DeviceAction, DeviceResponse, disabled_state};
+use ironhub_domain::provisioning::device_api::{
+    DeviceAction, DeviceResponse, RegisterRequest, read_renewal,
+};
 use ironhub_domain::provisioning::{Refusal, RefusalCause, RegistrationId};
 use ironhub_wire::provisioning::RegistrationPath;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -36,48 +40,147 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Time limit for the log of another node.
 const LOG_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// The result of the check of a device's credentials.
+pub(crate) struct Admission {
+    /// The earliest time for the response.
+    earliest: Instant,
+    /// `None` if the id is not valid.
+    id: Option<RegistrationId>,
+    client: Option<Client>,
+    result: Result<Applicant, Refusal>,
+}
+
+impl Admission {
+    /// Whether an enabled enrollment accepts the device.
+    pub(crate) fn is_granted(&self) -> bool {
+        self.result.is_ok()
+    }
+}
+
 impl Router {
-    /// Answers a request of a device, and writes its result to the log of registrations. If the credentials are valid, the
-    /// connection has logged in.
-    pub async fn provision(
+    /// Checks the credentials of a device. If an enabled enrollment accepts them, the connection has logged in.
+    pub(crate) async fn admit(
         &self,
         path: RegistrationPath<'_>,
-        credentials: Credentials,
-        action: DeviceAction,
+        credentials: &Credentials,
         login: &Login,
-    ) -> DeviceResponse {
-        let began = Instant::now();
-        let client = credentials.client;
-        let id = match RegistrationId::new(path.id) {
-            Ok(id) => id,
-            Err(error) => return self.refuse(None, client, error.into(), &action),
+    ) -> Admission {
+        let id = RegistrationId::new(path.id);
+        let earliest = Instant::now() + if id.is_ok() { RESPONSE_TIME_MIN } else { Duration::ZERO };
+        let result = match &id {
+            Ok(id) => self.repeat(|_| self.check(path.id_scope, id, credentials, false)).await,
+            Err(error) => Err(error.clone().into()),
         };
-        let request = AnswerDevice {
-            id_scope: path.id_scope.to_owned(),
-            id: id.clone(),
-            credentials,
-            action,
-        };
-        let result = self.repeat(|| self.call(request.clone())).await;
-        sleep_until(began + RESPONSE_TIME_MIN).await;
-        let action = &request.action;
-        let response = match result {
-            Ok((operation, state)) => {
-                if matches!(action, DeviceAction::Register { .. }) {
-                    let text =
-                        format!("device {} in hub {}", state["deviceId"], state["assignedHub"]);
-                    self.record_success(&id, client, "assigned", text);
-                }
-                DeviceResponse::with_state(action, &operation, state)
+        match &result {
+            // Above the limit, the connection keeps the deadline and the limits of one without a login.
+            Ok(applicant) => {
+                drop(login.complete(Identity::Enrollment(applicant.enrollment.share())))
             }
-            Err(refusal) => self.refuse(Some(id.clone()), client, refusal, action),
-        };
-        if response.is_authenticated {
-            // Not the id alone, which may be that of another device. Above the limit, the connection keeps the deadline and
-            // the limits of one without a login.
-            let _ = login.complete(Identity::Device(&format!("registrations/{}", id.key())));
+            Err(_) => sleep_until(earliest).await,
         }
+        Admission { earliest, id: id.ok(), client: credentials.client, result }
+    }
+
+    /// Writes a refusal to the log of registrations, for a device that has sent no request.
+    pub(crate) fn record_admission(&self, admission: Admission) {
+        if let Err(refusal) = admission.result {
+            self.record_refusal(admission.id, admission.client, refusal);
+        }
+    }
+
+    /// Answers a request of a device, and writes its result to the log of registrations. `action` is not read unless the
+    /// admission is granted.
+    pub(crate) async fn provision(
+        &self,
+        admission: Admission,
+        action: DeviceAction,
+    ) -> DeviceResponse {
+        let Admission { earliest, id, client, result } = admission;
+        let result = match result {
+            Ok(applicant) => Box::pin(self.execute(&applicant, &action)).await,
+            Err(refusal) => Err(refusal),
+        };
+        let response = result.unwrap_or_else(|refusal| self.refuse(id, client, refusal, &action));
+        sleep_until(earliest).await;
         response
+    }
+
+    /// Uses the replica on this node, unless the result `must_be_current`. It may lag, so the leader confirms a success with the
+    /// request, and a refusal here. Devices with valid credentials therefore do not wait behind strangers.
+    async fn check(
+        &self,
+        id_scope: &str,
+        id: &RegistrationId,
+        credentials: &Credentials,
+        must_be_current: bool,
+    ) -> Result<Applicant, Refusal> {
+        self.wait_for_facts().await?;
+        if !self.live_settings().load().provisioning.is_enabled {
+            return Err(RefusalCause::TurnedOff.because("provisioning.enabled is false"));
+        }
+        let guess = self.leader.guess_enrollment(id);
+        let result = self.leader.check_applicant(id_scope, id, credentials, guess.as_ref());
+        if result.is_ok() && !must_be_current {
+            return result;
+        }
+        let compare = CompareEnrollment { id: id.clone(), etag: guess.map(|it| it.etag) };
+        let partition = self.leader.state().partition_of(id.key());
+        let lookups = &self.waiting_room.lookups[partition as usize];
+        let why = "too many requests without valid credentials wait for the leader";
+        let turn = if result.is_ok() {
+            None
+        } else {
+            Some(timeout(RETRY_TIME_MAX, lookups.acquire()).await)
+        };
+        let _turn = turn.transpose().map_err(|_| RefusalCause::Unavailable.because(why))?;
+        match self.call(compare).await? {
+            (true, _) => result,
+            (false, current) => {
+                self.leader.check_applicant(id_scope, id, credentials, current.as_ref())
+            }
+        }
+    }
+
+    async fn execute(
+        &self,
+        admitted: &Applicant,
+        action: &DeviceAction,
+    ) -> Result<DeviceResponse, Refusal> {
+        let Applicant { id_scope, id, credentials, enrollment, .. } = admitted;
+        let operation = action.operation()?;
+        let request = match action {
+            DeviceAction::Register { body } => Some(RegisterRequest::parse(body)?),
+            DeviceAction::Poll { .. } | DeviceAction::Lookup => None,
+        };
+        let request = request.as_ref();
+        let chain = credentials.certificate.iter().flat_map(|certificate| &certificate.chain);
+        let bytes = chain.map(Bytes::len).sum::<usize>()
+            + credentials.token.as_ref().map_or(0, String::len)
+            + request.map_or(0, RegisterRequest::bytes);
+        let _visit = self.waiting_room.try_enter(enrollment.share(), bytes).ok_or_else(|| {
+            RefusalCause::Throttled.because(format!("too many requests of {enrollment} wait"))
+        })?;
+        self.repeat(|is_first| async move {
+            let applicant = if is_first {
+                admitted.clone()
+            } else {
+                self.check(id_scope, id, credentials, true).await?
+            };
+            if let Some(RegisterRequest { payload, csr }) = request {
+                let payload = payload.as_ref().filter(|_| applicant.has_webhook).cloned();
+                let request = RegisterRequest { payload, csr: csr.clone() };
+                let (operation, text) = self.call(RegisterDevice { applicant, request }).await??;
+                self.record_success(id, credentials.client, "assigned", text);
+                return Ok(DeviceResponse::accept(&operation));
+            }
+            let get = GetAssignment { applicant, operation: operation.map(str::to_owned) };
+            Ok::<_, Refusal>(DeviceResponse::with_state(
+                operation,
+                "assigned",
+                self.call(get).await??,
+            ))
+        })
+        .await
     }
 
     /// Whether the hub's authority for devices is the issuer that a certificate names.
@@ -94,11 +197,18 @@ impl Router {
         body: Bytes,
     ) -> Result<Vec<Bytes>, Refusal> {
         let id = RegistrationId::new(certificate.common_name.as_deref().unwrap_or_default())?;
-        let request = RenewCertificate { id: id.clone(), device, certificate, body };
-        let result = self.repeat(|| self.call(request.clone())).await;
+        let result = match read_renewal(&device, &body) {
+            Ok(csr) => {
+                let sha256 = certificate.sha256.clone();
+                let request =
+                    &RenewCertificate { id: id.clone(), device: device.clone(), sha256, csr };
+                self.repeat(|_| async move { self.call(request.clone()).await? }).await
+            }
+            Err(error) => Err(error.into()),
+        };
         match &result {
             Ok(_) => {
-                let text = format!("device {:?} got its next certificate", request.device);
+                let text = format!("device {device:?} got its next certificate");
                 self.record_success(&id, Some(client), "renewed", text);
             }
             Err(refusal) => self.record_refusal(Some(id), Some(client), refusal.clone()),
@@ -126,23 +236,24 @@ impl Router {
                 _ => missing.push(node),
             }
         }
-        entries.sort_by_key(|(_, attempt)| Reverse(attempt.time));
-        entries.truncate(max);
+        select_attempts(&mut entries, max, |(_, attempt)| attempt);
         (entries, missing)
     }
 
-    async fn repeat<T, F>(&self, call: impl Fn() -> F) -> Result<T, Refusal>
+    /// `call` learns whether it is the first attempt.
+    async fn repeat<T, F>(&self, call: impl Fn(bool) -> F) -> Result<T, Refusal>
     where
-        F: Future<Output = Result<Result<T, Refusal>, HubError>>,
+        F: Future<Output = Result<T, Refusal>>,
     {
         if !self.leader.has_provisioning() {
             let why = "a node of the hub has a version without provisioning";
             return Err(RefusalCause::Unavailable.because(why));
         }
         let end = Instant::now() + RETRY_TIME_MAX;
+        let mut is_first = true;
         loop {
             let next = Instant::now() + RETRY_PAUSE;
-            let result = call().await.unwrap_or_else(|error| Err(error.into()));
+            let result = call(std::mem::take(&mut is_first)).await;
             let is_interrupted =
                 result.as_ref().is_err_and(|refusal| refusal.cause == RefusalCause::Unavailable);
             if !is_interrupted || next.max(Instant::now()) > end {
@@ -169,11 +280,16 @@ impl Router {
         tracing::debug!(tracking_id, ?id, refusal.detail, "registration refused");
         let response = match &id {
             Some(id) if refusal.cause == RefusalCause::EnrollmentDisabled => {
-                DeviceResponse::with_state(action, &tracking_id, disabled_state(id))
+                DeviceResponse::report_disabled(id, action, &tracking_id)
             }
             _ => DeviceResponse::error(&refusal, &tracking_id, clock::now()),
         };
-        self.record_refusal(id, client, refusal);
+        // This poll belongs to a registration that is in the log already.
+        let is_repeated = refusal.cause == RefusalCause::EnrollmentDisabled
+            && matches!(action, DeviceAction::Poll { .. });
+        if !is_repeated {
+            self.record_refusal(id, client, refusal);
+        }
         response
     }
 

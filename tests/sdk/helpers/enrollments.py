@@ -137,12 +137,17 @@ class Applicant:
             connection.close()
 
     def try_to_register(self, **body):
-        return self.request("PUT", "/register", {"registrationId": self.id, **body})
+        """Returns the refusal of a registration, or else the response to its poll."""
+        answer = self.request("PUT", "/register", {"registrationId": self.id, **body})
+        if answer.status != 202:
+            return answer
+        assert (answer.json["status"], answer.headers["Retry-After"]) == ("assigning", "1"), answer
+        return self.request("GET", f"/operations/{answer.json['operationId']}")
 
     def register(self, **body):
         """Registers over HTTPS, and returns the registration state."""
         answer = self.try_to_register(**body)
-        assert (answer.status, answer.json.get("status")) == (202, "assigned"), f"{answer}\n{self.log()}"
+        assert (answer.status, answer.json.get("status")) == (200, "assigned"), f"{answer}\n{self.log()}"
         return answer.json["registrationState"]
 
     def expect_refusal(self, code, cause, **body):
@@ -155,11 +160,11 @@ class Applicant:
     def log(self):
         return self.hub.registry.request("GET", f"/provisioning/log?registrationId={self.id}").json["entries"]
 
-    async def connect(self, context=None):
+    async def connect(self, context=None, **options):
         """Opens an MQTT connection for provisioning."""
         client = await Requester.open_with(self.hub.hostname, context or self.context)
         user = f"{self.resource}/api-version=2019-03-31"
-        client.send_connect(self.id, user, self.key and sas.token(self.resource, self.key))
+        client.send_connect(self.id, user, self.key and sas.token(self.resource, self.key), **options)
         assert await client.return_code() == 0
         assert await client.subscribe("$dps/registrations/res/#") == [1]
         return client
@@ -190,6 +195,10 @@ class Requester(Mqtt):
 
     async def ask_to_register(self, **body):
         return await self.ask("$dps/registrations/PUT/iotdps-register/?$rid=1", body)
+
+    async def poll(self, accepted, query="$rid=2"):
+        """`accepted` is the response to the registration."""
+        return await self.ask(f"$dps/registrations/GET/iotdps-get-operationstatus/?{query}&operationId={accepted['operationId']}", {})
 
 
 @contextlib.asynccontextmanager

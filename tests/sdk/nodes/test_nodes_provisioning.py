@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 
 from chosen_nodes import NUMBERS, ChosenNodesHub
-from enrollments import Applicant, Enrollment, IssuedCertificate, Requester
+from enrollments import Applicant, Enrollment, IssuedCertificate, Requester, new_id, new_key
 from waiting import until
 
 HUB = ChosenNodesHub
@@ -34,6 +34,35 @@ async def test_certificate_from_one_node_is_revoked_on_the_others(hub, tmp_path)
         await client.until_closed()
 
 
+async def test_operation_is_polled_on_another_node_after_its_leader_has_changed(hub):
+    device = Enrollment(hub.at(1)).device()
+    partitions = range(1, 5)
+    for partition in partitions:
+        hub.transfer(partition, 1)
+    client = await device.connect()
+    _, accepted = await client.ask_to_register()
+    for partition in partitions:
+        hub.transfer(partition, 2)
+    _, result = await client.poll(accepted)
+    assert result["registrationState"]["deviceId"] == device.id
+    assert device.at(hub.at(3)).request("GET", f"/operations/{accepted['operationId']}").json == result
+    await client.disconnect()
+
+
+def test_bodies_of_strangers_stay_on_their_node(hub):
+    def count_sent():
+        lines = hub.nodes[0].admin("/metrics")[1].splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith("ironhub_link_bytes_total"))
+
+    before = count_sent()
+    strangers = [Applicant(hub.at(1), new_id(), new_key()) for _ in range(64)]
+    for partition in range(1, 5):
+        hub.transfer(partition, 2)
+    with ThreadPoolExecutor(8) as pool:
+        assert {answer.status for answer in pool.map(lambda it: it.try_to_register(payload="x" * 60_000), strangers)} == {401}
+    assert 0 < count_sent() - before < 1_000_000
+
+
 def test_assignments_survive_the_loss_of_a_node(hub):
     group = Enrollment(hub.at(2), group=True)
     devices = [group.device() for _ in range(60)]
@@ -42,7 +71,7 @@ def test_assignments_survive_the_loss_of_a_node(hub):
     def register(device):
         def attempt():
             answer = device.try_to_register()
-            assert answer.status == 202 or "Retry-After" in answer.headers, answer
+            assert answer.status == 200 or "Retry-After" in answer.headers, answer
             return answer.json.get("registrationState")
 
         state = until(attempt, f"the registration of {device.id}")

@@ -134,7 +134,7 @@ async def test_device_gets_no_certificate_for_another_name(hub, group, tmp_path)
 def test_device_that_asks_in_a_loop_is_throttled(group, tmp_path):
     device = group.device()
     csr = IssuedCertificate(tmp_path, device.id).csr
-    assert [device.try_to_register(csr=csr).status for _ in range(6)] == [202] * 5 + [429]
+    assert [device.try_to_register(csr=csr).status for _ in range(6)] == [200] * 5 + [429]
 
 
 def test_command_line_creates_requests_for_a_batch(hub, group, tmp_path):

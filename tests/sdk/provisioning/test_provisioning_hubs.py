@@ -140,11 +140,11 @@ def test_revocation_and_disabling_do_not_wait_for_the_webhook(hub, allocator, tm
 def test_webhook_that_hangs_does_not_block_another_one(hub, allocator):
     allocator.response = 200, {"iotHubHostName": OWN}
     device = Enrollment(hub, group=True, **allocator.fields).device()
-    with ThreadPoolExecutor(129) as pool, socket.create_server((OWN, 0), backlog=256) as silent:
+    with ThreadPoolExecutor(87) as pool, socket.create_server((OWN, 0), backlog=256) as silent:
         webhook = {"webhookUrl": f"http://{OWN}:{silent.getsockname()[1]}/", "apiVersion": "2021-10-01"}
         group = Enrollment(hub, group=True, allocationPolicy="custom", customAllocationDefinition=webhook)
-        answered, _ = wait([pool.submit(group.device().try_to_register) for _ in range(129)], return_when=FIRST_COMPLETED)
-        assert [request.result().status for request in answered] == [429]
+        answered, _ = wait([pool.submit(group.device().try_to_register) for _ in range(87)], return_when=FIRST_COMPLETED)
+        assert {request.result().json["errorCode"] for request in answered} == {503002}
         device.register()
 
 

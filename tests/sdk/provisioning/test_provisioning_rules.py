@@ -176,8 +176,8 @@ async def test_disabled_enrollment_also_refuses_waiting_registrations(hub):
     device = group.device()
     async with fill_queue(device) as requests:
         group.update(provisioningStatus="disabled")
-        responses = await asyncio.gather(*requests)
-    assert "disabled" in [body.get("status") for _, body in responses]
+        await asyncio.gather(*requests)
+    assert "enrollment_disabled" in [entry["result"] for entry in device.log()]
 
 
 @pytest.mark.one_node("each node has its own log")
@@ -229,7 +229,7 @@ async def test_throttled_devices_learn_different_times_to_retry(hub):
         topics = [topic for topic, _ in await asyncio.gather(*(client.ask_to_register() for client in clients))]
     finally:
         ironhub(hub, "hub", "set", "provisioning.registrations_per_second=default")
-    refused = [topic for topic in topics if topic != "$dps/registrations/res/200/?$rid=1"]
+    refused = [topic for topic in topics if topic != "$dps/registrations/res/202/?$rid=1&retry-after=1"]
     times = {re.fullmatch(r"\$dps/registrations/res/429/\?\$rid=1&retry-after=(\d+)", topic)[1] for topic in refused}
     assert len(times) > 2 and len(refused) < len(topics)
     await asyncio.gather(*(client.disconnect() for client in clients))
@@ -238,12 +238,22 @@ async def test_throttled_devices_learn_different_times_to_retry(hub):
 async def test_mqtt_acknowledges_before_it_responds_and_answers_polls(hub):
     client = await Enrollment(hub).device().connect()
     assert await client.subscribe("devices/other/#") == [0x80]
-    _, first = await client.ask_to_register()
+    topic, accepted = await client.ask_to_register()
+    assert (topic, accepted["status"]) == ("$dps/registrations/res/202/?$rid=1&retry-after=1", "assigning")
     assert client.acked_before_response
-    topic = f"$dps/registrations/GET/iotdps-get-operationstatus/?$rid=a-b&operationId={first['operationId']}"
-    assert await client.ask(topic, {}) == ("$dps/registrations/res/200/?$rid=a-b", first)
+    topic, result = await client.poll(accepted, "$rid=a-b")
+    assert (topic, result["operationId"]) == ("$dps/registrations/res/200/?$rid=a-b", accepted["operationId"])
+    assert result["status"] == result["registrationState"]["status"] == "assigned"
     client.publish("devices/other/messages/events/", "no session", qos=0)
     await client.until_closed()
+
+
+async def test_requests_without_an_id_are_answered_with_an_empty_one(hub):
+    client = await Enrollment(hub).device().connect()
+    topic, accepted = await client.ask("$dps/registrations/PUT/iotdps-register/?rid=1", {})
+    assert topic == "$dps/registrations/res/202/?$rid=&retry-after=1"
+    assert (await client.poll(accepted, "rid=2"))[0] == "$dps/registrations/res/200/?$rid="
+    await client.disconnect()
 
 
 async def test_device_of_the_hub_may_be_named_registrations(hub):

@@ -1,15 +1,15 @@
 //! Requests about enrollments, registrations and linked hubs. The records with one registration id are in the partition of a
 //! device with that id in lower case.
 
-use std::sync::Arc;
+use std::cmp::Reverse;
 
 use bytes::Bytes;
-use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::device_log::Client;
 use ironhub_domain::ids::DeviceId;
-use ironhub_domain::provisioning::device_api::DeviceAction;
+use ironhub_domain::provisioning::device_api::RegisterRequest;
 use ironhub_domain::provisioning::{
-    Enrollment, EnrollmentId, EnrollmentKind, LinkedHub, Refusal, Registration, RegistrationId,
+    Enrollment, EnrollmentId, EnrollmentKind, JsonText, LinkedHub, Refusal, Registration,
+    RegistrationId,
 };
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
@@ -43,6 +43,23 @@ pub struct RegistrationAttempt {
 
 message!(RegistrationAttempt { 1 time, 2 id, 3 client, 4 result });
 
+/// Keeps the newest `max` entries, the newest one first. Clients without valid credentials displace other entries from at most
+/// a fifth of these places.
+pub fn select_attempts<T>(
+    entries: &mut Vec<T>,
+    max: usize,
+    attempt: impl Fn(&T) -> &RegistrationAttempt,
+) {
+    let is_proved = |entry: &T| {
+        !attempt(entry).result.as_ref().is_err_and(|refusal| !refusal.cause.is_authenticated())
+    };
+    let proved = entries.iter().filter(|it| is_proved(it)).count();
+    let mut places = 0..max.saturating_sub(proved).max(max.div_ceil(5));
+    entries.sort_by_key(|entry| Reverse(attempt(entry).time));
+    entries.retain(|entry| is_proved(entry) || places.next().is_some());
+    entries.truncate(max);
+}
+
 /// The numbers of records, from the replicas of one node.
 #[derive(Clone, Copy, Debug)]
 pub struct ProvisioningCounts {
@@ -56,25 +73,49 @@ pub struct ProvisioningCounts {
 
 message!(ProvisioningCounts { 1 enrollments, 2 groups, 3 registrations });
 
+/// A device whose credentials an enrollment has accepted, on the node of its connection.
+#[derive(Clone, Debug)]
+pub struct Applicant {
+    /// The spelling that the device has sent.
+    pub id_scope: String,
+    /// The registration id.
+    pub id: RegistrationId,
+    /// The token or the certificate.
+    pub credentials: Credentials,
+    /// The enrollment or group that has accepted them.
+    pub enrollment: EnrollmentId,
+    /// Its ETag at that time. The leader refuses the request if it has another one.
+    pub etag: String,
+    /// Whether a webhook decides about the device. Otherwise nothing needs its payload.
+    pub has_webhook: bool,
+}
+
+message!(Applicant { 1 id_scope, 2 id, 3 credentials, 4 enrollment, 5 etag, 6 has_webhook });
+
 request! {
-    /// Authenticates a device with the enrollments, and executes its request. Returns the id of the operation, and the
-    /// registration state for the device.
-    200 AnswerDevice {
-        1 id_scope: String,
-        2 id: RegistrationId,
-        3 credentials: Credentials,
-        4 action: DeviceAction,
-    } -> Result<(String, serde_json::Value), Refusal>, Repeatable at |it| Place::Device(it.id.key());
+    /// Returns whether the individual enrollment with this id still has the ETag, or still does not exist, and otherwise
+    /// the current one.
+    230 CompareEnrollment { 1 id: RegistrationId, 2 etag: Option<String> } -> (bool, Option<Enrollment>),
+        Repeatable at |it| Place::Device(it.id.key());
+
+    /// Registers a device. Returns the id of the operation, and a description of the assignment.
+    231 RegisterDevice { 1 applicant: Applicant, 2 request: RegisterRequest } -> Result<(String, String), Refusal>,
+        Repeatable at |it| Place::Device(it.applicant.id.key());
+
+    /// Returns the registration state for a device, with the certificate that the operation has issued. It needs no
+    /// quorum, so that polls cannot fill the queue of reads of a partition.
+    232 GetAssignment { 1 applicant: Applicant, 2 operation: Option<String> } -> Result<JsonText, Refusal>,
+        Repeatable at |it| Place::Device(it.applicant.id.key());
 
     /// Issues the next certificate of a connected device. Returns the chain in DER, with the device's certificate first.
-    201 RenewCertificate {
-        /// The common name of `certificate`.
+    233 RenewCertificate {
+        /// The common name of the certificate of the connection.
         1 id: RegistrationId,
         2 device: DeviceId,
-        /// The certificate of the connection.
-        3 certificate: Arc<PeerCertificate>,
-        /// The request of the device.
-        4 body: Bytes,
+        /// The thumbprint of this certificate.
+        3 sha256: String,
+        /// The certificate request in DER.
+        4 csr: Bytes,
     } -> Result<Vec<Bytes>, Refusal>, Repeatable at |it| Place::Device(it.id.key());
 
     /// Reads an enrollment or a group.

@@ -28,4 +28,4 @@ through!(DocumentKind, u8, |kind| kind.number(), |number| {
     let kind = DocumentKind::from_number(number);
     kind.ok_or_else(|| Malformed::new(format!("documents of kind {number}")))
 });
-message!(Document { 1 id, 2 etag, 3 body });
+message!(Document { 1 id, 2 etag, 3 body, 4 label });

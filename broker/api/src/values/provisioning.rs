@@ -1,16 +1,18 @@
 //! Enrollments, registrations and linked hubs.
 
-use ironhub_domain::provisioning::device_api::DeviceAction;
+use ironhub_domain::provisioning::device_api::RegisterRequest;
 use ironhub_domain::provisioning::{
     AllocationPolicy, AllocationWebhook, Assignment, Attestation, CertificateStatus,
     DeviceAuthority, EnrolledCertificate, Enrollment, EnrollmentId, EnrollmentKind, HubName,
-    IssuedCertificate, LinkedHub, Placement, Refusal, RefusalCause, Registration, RegistrationId,
-    Stray, Substatus,
+    IssuedCertificate, JsonText, LinkedHub, Placement, Refusal, RefusalCause, Registration,
+    RegistrationId, Stray, Substatus,
 };
 
 use crate::wire::Malformed;
 
 text!(RegistrationId, RegistrationId::as_str, RegistrationId::new);
+
+through!(JsonText, String, |json| json.0.clone(), |text| Ok(JsonText(text)));
 
 names!(EnrollmentKind { 1 Individual, 2 Group });
 message!(EnrollmentId { 1 kind, 2 name });
@@ -24,7 +26,8 @@ choice!(Attestation {
 });
 message!(Enrollment {
     1 id, 2 device_id, 3 attestation, 4 is_disabled, 5 iot_edge, 6 initial_twin, 7 updates_hub, 8 migrates_data, 9 allocation,
-    10 hubs, 11 hub, 12 webhook, 13 device_information, 14 certificate_policy, 15 etag, 16 created, 17 updated
+    10 hubs, 11 hub, 12 webhook, 13 device_information, 14 certificate_policy, 15 etag, 16 created, 17 updated,
+    20 devices_max
 });
 
 choice!(HubName { 1 Own, 2 Linked(host) });
@@ -41,7 +44,7 @@ message!(Registration {
 message!(LinkedHub { 1 host, 2 port, 3 policy, 4 key, 5 weight });
 message!(DeviceAuthority { 1 certificate, 2 key });
 
-choice!(DeviceAction { 1 Register { 1 body }, 2 Poll { 1 operation }, 3 Lookup });
+message!(RegisterRequest { 1 payload, 2 csr });
 // A cause of a newer node is a temporary one for this node.
 text!(RefusalCause, |cause: &RefusalCause| cause.label(), |label: &str| {
     let cause = RefusalCause::ALL.iter().find(|cause| cause.label() == label);

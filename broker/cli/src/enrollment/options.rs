@@ -50,6 +50,9 @@ pub(super) struct EnrollmentOptions {
     /// Id of the device in its hub; not for groups [default: the registration id]
     #[arg(long, value_name = "ID")]
     device_id: Option<String>,
+    /// Maximum number of devices that register through a group, or `default` [default: 90 % of provisioning.max_registrations]
+    #[arg(long, value_name = "N", value_parser = parse_limit)]
+    max_devices: Option<Value>,
     /// Tags of a new device
     #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     tags: Option<Value>,
@@ -90,6 +93,9 @@ impl EnrollmentOptions {
         if !is_group && self.ca.is_some() {
             return Err(CommandError::Usage("--ca is valid only for groups".into()));
         }
+        if !is_group && self.max_devices.is_some() {
+            return Err(CommandError::Usage("--max-devices is valid only for groups".into()));
+        }
         self.apply_credentials(is_group, &mut record["attestation"])?;
         let allocation = self.allocation.map(|policy| match policy {
             Allocation::Hashed => "hashed",
@@ -108,6 +114,7 @@ impl EnrollmentOptions {
         });
         for (path, value) in [
             ("deviceId", self.device_id.as_deref().map(Value::from)),
+            ("maxDevices", self.max_devices.clone()),
             ("initialTwin/tags", self.tags.clone()),
             ("initialTwin/properties/desired", self.desired.clone()),
             ("capabilities/iotEdge", self.edge.map(Value::from)),
@@ -157,6 +164,13 @@ impl EnrollmentOptions {
                 json!({ "type": "x509", "x509": { "caReferences": { "primary": name } } });
         }
         Ok(())
+    }
+}
+
+fn parse_limit(text: &str) -> Result<Value, &'static str> {
+    match text {
+        "default" => Ok(Value::Null),
+        _ => text.parse::<u64>().map(Value::from).or(Err("the limit must be a number, or default")),
     }
 }
 

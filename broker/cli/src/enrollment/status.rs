@@ -38,6 +38,7 @@ pub(super) async fn show(args: &ListArgs) -> Result<(), CommandError> {
     }
     let linked: Vec<String> = list(&status["linkedHubs"]).iter().map(text).collect();
     print_fields(&[
+        ("enabled", status["enabled"].to_string()),
         ("host name", text(&status["hostName"])),
         ("ID scope", text(&status["idScope"])),
         ("enrollments", status["enrollments"].to_string()),

@@ -30,6 +30,7 @@ export function editEnrollment(kind, record, refresh) {
     { name: "desired", label: "Desired properties of a new device", hint: "JSON", value: json(record?.initialTwin?.properties?.desired) },
     { name: "edge", label: "Devices run IoT Edge", type: "checkbox", value: Boolean(record?.capabilities?.iotEdge) },
     { name: "issue-certificates", label: "The hub signs their certificate requests", type: "checkbox", value: Boolean(record?.credentialPolicyName) },
+    ...(isGroup ? [{ name: "max-devices", label: "Maximum number of devices", hint: "A number, or default: 90 % of the registrations that the hub permits", value: String(record?.maxDevices ?? "default") }] : []),
     { name: "hub", label: "Permitted hubs", hint: "Host names, separated by commas. Empty permits all.", value: record?.iotHubs?.join(",") || (record?.iotHubHostName ?? "") },
     { name: "webhook", label: "Webhook that decides about each device", hint: "A URL, or empty", value: record?.allocationPolicy === "custom" ? record.customAllocationDefinition.webhookUrl : "" },
     { name: "reprovision", label: "A device that gets another hub", type: "select", options: REPROVISIONING, value: updateHubAssignment ? (migrateDeviceData ? "migrate" : "reset") : "never" },
@@ -62,6 +63,7 @@ function createRecord(kind, record, values) {
     ...(record ?? { [kind.idField]: id, attestation: proof === "key" ? { type: "symmetricKey", symmetricKey: {} } : { type: "x509", x509 } }),
     initialTwin: { tags: readJson("The tags", tags), properties: { desired: readJson("The desired properties", desired) } },
     capabilities: { iotEdge: edge },
+    maxDevices: readLimit(values["max-devices"]),
     iotHubHostName: undefined,
     credentialPolicyName: values["issue-certificates"] ? (record?.credentialPolicyName ?? "default") : undefined,
     iotHubs: hub.split(",").map((/** @type {string} */ host) => host.trim()).filter(Boolean),
@@ -69,6 +71,13 @@ function createRecord(kind, record, values) {
     customAllocationDefinition: webhook ? { apiVersion: "2021-10-01", ...record?.customAllocationDefinition, webhookUrl: webhook } : undefined,
     reprovisionPolicy: { updateHubAssignment: reprovision !== "never", migrateDeviceData: reprovision === "migrate" },
   };
+}
+
+/** @param {string} [text] */
+function readLimit(text = "") {
+  if (["", "default"].includes(text.trim())) return undefined;
+  if (!/^\s*\d+\s*$/.test(text)) throw new Error("The maximum number of devices must be a number, or default.");
+  return Number(text);
 }
 
 /** The key of a group stands for all its devices, so it never reaches a browser. @param {any} kind @param {string} id */

@@ -40,7 +40,7 @@ export function provisioning(visit) {
     head("Provisioning", "Devices that share one firmware ask here for their identity and their hub.",
       h("form.actions", { onsubmit }, h("input", { name: "registration", "aria-label": "Registration id or group", placeholder: "Registration id or group", value: id ?? "" }),
         h("button", { type: "submit" }, "Find"))),
-    whenLoaded(summary, (it) => facts("facts", [["Host name", h("code", it.hostName)], ["ID scope", h("code", it.idScope)],
+    whenLoaded(summary, (it) => facts("facts", [["State", it.enabled ? state("good", "On") : state("off", "Turned off by provisioning.enabled")], ["Host name", h("code", it.hostName)], ["ID scope", h("code", it.idScope)],
       ["Enrolled", `${count(it.enrollmentGroups, "group")}, ${count(it.enrollments, "device")}`], ["Registered", count(it.registrations, "device")]])),
     section("Last attempts", null, whenLoaded(log, ({ entries, missingNodes }) => [
       table("Last attempts", ["Time", "Registration", "Result", "Client"], entries.map(attemptRow), `No device has tried to register${id ? ` with this ${showsGroup() ? "group" : "id"}` : ""} since the nodes started.`),

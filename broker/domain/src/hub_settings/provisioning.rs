@@ -2,6 +2,8 @@
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProvisioningSettings {
+    /// Whether devices may register. Services can manage enrollments in any case.
+    pub is_enabled: bool,
     /// The text with which devices name the provisioning service. It is not a secret.
     pub id_scope: String,
     /// The limit of each node, for the registrations in the partitions that it leads.
@@ -15,6 +17,7 @@ pub struct ProvisioningSettings {
 impl Default for ProvisioningSettings {
     fn default() -> Self {
         Self {
+            is_enabled: true,
             id_scope: "0ne00000000".into(),
             registrations_per_second: 200,
             registrations_max: 1_000_000,

@@ -155,6 +155,7 @@ pub const SETTINGS: &[Setting] = &[
         Rule::Flag,
         "send file notifications to services"
     ),
+    setting!("provisioning.enabled", provisioning.is_enabled, Rule::Flag, "let devices register"),
     setting!(
         "provisioning.id_scope",
         provisioning.id_scope,

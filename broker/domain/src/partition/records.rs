@@ -45,9 +45,10 @@ pub trait Records {
     fn set_indexed_tags(&mut self, paths: &[String]) -> Result<(), Self::Error>;
 
     fn document(&self, kind: DocumentKind, id: &str) -> Result<Option<Document>, Self::Error>;
-    fn count_documents(&self, kind: DocumentKind) -> Result<usize, Self::Error>;
+    /// Counts the documents with a [label](Document::label), or all if it is empty.
+    fn count_documents(&self, kind: DocumentKind, label: &str) -> Result<usize, Self::Error>;
     /// Stores the number of documents of a partitioned kind, which are too many to count them.
-    fn put_document_count(&mut self, kind: DocumentKind, count: usize);
+    fn put_document_count(&mut self, kind: DocumentKind, label: &str, count: usize);
 
     fn put_document(&mut self, kind: DocumentKind, document: &Document);
     fn delete_document(&mut self, kind: DocumentKind, id: &str);

@@ -1,9 +1,10 @@
 //! Chooses the hub of a device.
 
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::{AllocationPolicy, Enrollment, LinkedHub, Refusal, RefusalCause, RegistrationId};
+use super::{
+    AllocationPolicy, Enrollment, JsonText, LinkedHub, Refusal, RefusalCause, RegistrationId,
+};
 use crate::auth::is_same_host;
 use crate::ids::DeviceId;
 use crate::twin::TwinUpdate;
@@ -32,7 +33,7 @@ pub struct Allocation {
     pub hub: HubName,
     pub initial_twin: TwinUpdate,
     /// The data of a webhook for the device.
-    pub payload: Option<Value>,
+    pub payload: Option<JsonText>,
 }
 
 /// The hubs to which devices can be assigned.

@@ -176,9 +176,9 @@ fn find_key_group<'a>(
 }
 
 fn read_certificate(claim: Claim<'_>) -> Result<&PeerCertificate, Refusal> {
-    let certificate = claim
-        .certificate
-        .ok_or_else(|| InvalidCredentials.because("the device sent no client certificate"))?;
+    let certificate = claim.certificate.ok_or_else(|| {
+        InvalidCredentials.because("the device sent no client certificate; a TPM is not supported")
+    })?;
     let name = certificate.common_name.as_deref().unwrap_or_default();
     if !claim.id.matches(name) {
         let name = truncate(name, ECHO_CHARS_MAX);

@@ -4,66 +4,101 @@ use base64::Engine as _;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::field::{Field, omit_nulls, parse};
+use super::field::omit_nulls;
+use super::json_text::split_object;
 use super::{
-    Credential, Hubs, MESSAGE_BYTES_MAX, Refusal, RefusalCause, Registration, RegistrationId,
-    Substatus,
+    Credential, Hubs, JsonText, Refusal, RefusalCause, Registration, RegistrationId, Substatus,
 };
 use crate::auth::symmetric_keys::BASE64;
-use crate::error::{HubError, refuse};
+use crate::error::{HubError, invalid, refuse};
 use crate::ids::DeviceId;
+use crate::json::Members;
 use crate::time::UnixMs;
+
+/// The longest id of an operation. Responses repeat it.
+const OPERATION_BYTES_MAX: usize = 128;
+
+/// The longest certificate request in DER. One with an RSA key of 8192 bits has about 2 KB.
+const CSR_BYTES_MAX: usize = 16 * 1024;
+
+/// Seconds until a device should poll. The result exists already, but some SDKs take 0 for a missing value.
+const POLL_SECONDS: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeviceAction {
-    /// Registers the device. The hub answers with the final result.
+    /// Registers the device. The response has the id of an operation.
     Register { body: Bytes },
-    /// Asks for that result again. Some clients always do.
+    /// Asks for the result of this operation.
     Poll { operation: String },
     /// Asks for the registration state.
     Lookup,
 }
 
+impl DeviceAction {
+    /// The operation that the device polls.
+    pub fn operation(&self) -> Result<Option<&str>, HubError> {
+        match self {
+            Self::Poll { operation } if operation.len() > OPERATION_BYTES_MAX => {
+                refuse(format!("operationId must have at most {OPERATION_BYTES_MAX} characters"))
+            }
+            Self::Poll { operation } => Ok(Some(operation)),
+            Self::Register { .. } | Self::Lookup => Ok(None),
+        }
+    }
+}
+
 /// The body of a registration. The id in it is ignored, because only that of the credentials is proved.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterRequest {
     /// Data for the allocation webhook.
-    pub payload: Option<Value>,
+    pub payload: Option<JsonText>,
     /// A certificate request of PKCS #10 in DER.
-    pub csr: Option<Vec<u8>>,
+    pub csr: Option<Bytes>,
 }
 
 impl RegisterRequest {
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
-        let json = parse(body, MESSAGE_BYTES_MAX)?;
-        let root = Field::root(&json);
-        if root.get("tpm")?.get("endorsementKey")?.text()?.is_some() {
+        let members = split_object(body)?;
+        let tpm = members.get("tpm").map(|tpm| split_object(tpm.as_bytes())).transpose();
+        if let Some(tpm) = tpm.map_err(|_| invalid("tpm must be an object"))?
+            && read_text(&tpm, "endorsementKey")?.is_some()
+        {
             return refuse("TPM attestation is not supported");
         }
-        let csr = root.get("csr")?;
-        Ok(Self {
-            payload: root.get("payload")?.value().cloned(),
-            csr: csr.text()?.map(|_| read_csr(csr)).transpose()?,
-        })
+        Ok(Self { payload: JsonText::read_payload(&members), csr: read_csr(&members)? })
+    }
+
+    /// The size of the content.
+    pub fn bytes(&self) -> usize {
+        self.payload.as_ref().map_or(0, |it| it.0.len()) + self.csr.as_ref().map_or(0, Bytes::len)
     }
 }
 
 /// Reads the request of a connected device for its next certificate. Returns the certificate request in DER.
-pub fn read_renewal(device: &DeviceId, body: &[u8]) -> Result<Vec<u8>, HubError> {
-    let json = parse(body, MESSAGE_BYTES_MAX)?;
-    let root = Field::root(&json);
-    let id = root.get("id")?;
-    if id.text()?.is_some_and(|id| id != device.as_str()) {
-        return Err(id.error("the id of the connected device"));
+pub fn read_renewal(device: &DeviceId, body: &[u8]) -> Result<Bytes, HubError> {
+    let members = split_object(body)?;
+    if read_text(&members, "id")?.is_some_and(|id| id != device.as_str()) {
+        return refuse("id must be the id of the connected device");
     }
-    read_csr(root.get("csr")?)
+    read_csr(&members)?.ok_or_else(|| invalid("csr is required"))
+}
+
+/// An empty text is absent, because the Java SDK sends it for missing values.
+fn read_text(members: &Members, name: &str) -> Result<Option<String>, HubError> {
+    Ok(members.text(name)?.filter(|text| !text.is_empty()))
 }
 
 /// Accepts base64, also with the lines of PEM around it.
-fn read_csr(field: Field<'_>) -> Result<Vec<u8>, HubError> {
-    let lines = field.required_text()?.lines().filter(|line| !line.starts_with("-----"));
+fn read_csr(members: &Members) -> Result<Option<Bytes>, HubError> {
+    let Some(text) = read_text(members, "csr")? else { return Ok(None) };
+    let lines = text.lines().filter(|line| !line.starts_with("-----"));
     let text: String = lines.flat_map(str::split_ascii_whitespace).collect();
-    BASE64.decode(text).map_err(|_| field.error("a certificate request in base64"))
+    match BASE64.decode(text) {
+        Ok(der) if der.len() <= CSR_BYTES_MAX => Ok(Some(der.into())),
+        _ => refuse(format!(
+            "csr must be a certificate request of at most {CSR_BYTES_MAX} bytes, in base64"
+        )),
+    }
 }
 
 /// The certificates of a response, from the device's own to the root.
@@ -72,7 +107,12 @@ pub fn chain_json(chain: &[Bytes]) -> Value {
 }
 
 impl Registration {
-    /// The members that devices and services see.
+    /// The data of the webhook for the device.
+    pub(super) fn payload(&self) -> Option<&JsonText> {
+        self.assignment.as_ref()?.payload.as_ref()
+    }
+
+    /// The members that devices and services see, except the payload.
     pub(super) fn state_json(&self, hubs: Hubs<'_>) -> Value {
         let assignment = self.assignment.as_ref();
         let substatus = assignment.map(|assignment| match assignment.substatus {
@@ -86,7 +126,6 @@ impl Registration {
             "substatus": substatus,
             "assignedHub": assignment.map(|it| hubs.host(&it.placement.hub)),
             "deviceId": assignment.map(|it| it.placement.device.as_str()),
-            "payload": assignment.and_then(|it| it.payload.as_ref()),
             "etag": self.etag,
             "createdDateTimeUtc": self.created.iso8601(),
             "lastUpdatedDateTimeUtc": self.updated.iso8601(),
@@ -99,17 +138,18 @@ impl Registration {
         &self,
         hubs: Hubs<'_>,
         credential: &Credential<'_>,
-        operation: &str,
+        operation: Option<&str>,
         authority: Option<&Bytes>,
-    ) -> Value {
+    ) -> JsonText {
         let mut state = self.state_json(hubs);
         let kind = if matches!(credential, Credential::Key(_)) { "symmetricKey" } else { "x509" };
         state[kind] = omit_nulls(json!({ "enrollmentGroupId": self.enrollment.group() }));
-        let issued = self.certificates.first().filter(|newest| newest.serial == operation);
+        let issued =
+            self.certificates.first().filter(|newest| Some(newest.serial.as_str()) == operation);
         if let Some((issued, authority)) = issued.zip(authority) {
             state["issuedCertificateChain"] = chain_json(&[issued.der.clone(), authority.clone()]);
         }
-        state
+        JsonText::extend(&state, "payload", self.payload())
     }
 }
 
@@ -121,26 +161,41 @@ pub struct DeviceResponse {
     pub retry_seconds: Option<u32>,
     /// JSON.
     pub body: String,
-    /// Whether the device has proved its identity.
-    pub is_authenticated: bool,
 }
 
 impl DeviceResponse {
-    pub fn success(status: u16, body: &Value) -> Self {
-        Self { status, retry_seconds: None, body: body.to_string(), is_authenticated: true }
+    /// The response to a registration. Firmware takes the id of the operation only from this status, and then polls.
+    pub fn accept(operation: &str) -> Self {
+        let body = json!({ "operationId": operation, "status": "assigning" }).to_string();
+        Self { status: 202, retry_seconds: Some(POLL_SECONDS), body }
     }
 
-    /// The response with a registration state, which is the whole body of a lookup.
-    pub fn with_state(action: &DeviceAction, operation: &str, state: Value) -> Self {
-        if *action == DeviceAction::Lookup {
-            return Self::success(200, &state);
+    /// The response to the poll of an `operation`, or else to a lookup.
+    pub fn with_state(operation: Option<&str>, status: &str, state: JsonText) -> Self {
+        let JsonText(body) = match operation {
+            Some(operation) => {
+                let outer = json!({ "operationId": operation, "status": status });
+                JsonText::extend(&outer, "registrationState", Some(&state))
+            }
+            None => state,
+        };
+        Self { status: 200, retry_seconds: None, body }
+    }
+
+    /// The response to a device whose enrollment is disabled. SDKs expect a registration state instead of an error.
+    pub fn report_disabled(id: &RegistrationId, action: &DeviceAction, tracking_id: &str) -> Self {
+        if matches!(action, DeviceAction::Register { .. }) {
+            return Self::accept(tracking_id);
         }
-        let body = json!({
-            "operationId": operation,
-            "status": state["status"],
-            "registrationState": state,
+        let cause = RefusalCause::EnrollmentDisabled;
+        let state = json!({
+            "registrationId": id.as_str(),
+            "status": "disabled",
+            "errorCode": cause.code(),
+            "errorMessage": cause.summary(),
         });
-        Self::success(200, &body)
+        let operation = action.operation().unwrap_or(Some(tracking_id));
+        Self::with_state(operation, "disabled", JsonText(state.to_string()))
     }
 
     /// `tracking_id` identifies the request in the log.
@@ -150,20 +205,8 @@ impl DeviceResponse {
             status: (code / 1000) as u16,
             retry_seconds: refusal.retry_seconds,
             body: error_json(code, &refusal.device_message(), tracking_id, now).to_string(),
-            is_authenticated: refusal.cause.is_authenticated(),
         }
     }
-}
-
-/// The registration state of a device whose enrollment is disabled. SDKs expect this instead of an error.
-pub fn disabled_state(id: &RegistrationId) -> Value {
-    let cause = RefusalCause::EnrollmentDisabled;
-    json!({
-        "registrationId": id.as_str(),
-        "status": "disabled",
-        "errorCode": cause.code(),
-        "errorMessage": cause.summary(),
-    })
 }
 
 /// The body of an error, for devices and services.

@@ -48,6 +48,12 @@ impl EnrollmentId {
     pub fn group(&self) -> Option<&str> {
         (self.kind == EnrollmentKind::Group).then(|| self.name.as_str())
     }
+
+    /// The name under which its devices share limits. Each group has one, and all individual enrollments have the empty
+    /// one: a key of these admits only one device.
+    pub fn share(&self) -> &str {
+        self.group().map_or("", |_| self.name.key().as_str())
+    }
 }
 
 impl fmt::Display for EnrollmentId {
@@ -62,6 +68,8 @@ pub struct Enrollment {
     pub id: EnrollmentId,
     /// Only for individual enrollments. By default, the device id is the registration id.
     pub device_id: Option<DeviceId>,
+    /// Only for groups: the maximum number of their registrations.
+    pub devices_max: Option<u64>,
     pub attestation: Attestation,
     pub is_disabled: bool,
     pub iot_edge: bool,
@@ -194,6 +202,12 @@ impl Enrollment {
             updated: fresh.now,
             ..self
         }
+    }
+
+    /// The maximum number of registrations of a group, in a hub that permits `hub_max`. By default, a tenth remains for
+    /// other enrollments, so that a stolen key cannot lock them out.
+    pub fn registrations_max(&self, hub_max: u64) -> u64 {
+        self.devices_max.unwrap_or(hub_max - hub_max / 10)
     }
 
     /// The webhook, if it decides about the devices of this enrollment.

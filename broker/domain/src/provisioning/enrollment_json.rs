@@ -43,12 +43,17 @@ impl Enrollment {
         let root = Field::root(json);
         let id = read_id(kind, path_id, root)?;
         let device_id = root.get("deviceId")?.text()?.filter(|_| id.group().is_none());
+        let devices_max = root.get("maxDevices")?.number()?;
+        if devices_max.is_some() && id.group().is_none() {
+            return refuse("maxDevices is valid only for enrollment groups");
+        }
         let statuses = [("enabled", false), ("disabled", true)];
         let reprovisioning = root.get("reprovisionPolicy")?;
         let policy = root.get("credentialPolicyName")?.text()?;
         let enrollment = Self {
             id,
             device_id: device_id.map(DeviceId::new).transpose()?,
+            devices_max,
             attestation: read_attestation(kind, root.get("attestation")?, parse_certificate)?,
             is_disabled: root.get("provisioningStatus")?.one_of(&statuses)?.unwrap_or(false),
             iot_edge: root.get("capabilities")?.get("iotEdge")?.flag()?.unwrap_or(false),
@@ -83,6 +88,7 @@ impl Enrollment {
         omit_nulls(json!({
             self.id.kind.id_member(): self.id.name.as_str(),
             "deviceId": self.device_id.as_ref().map(DeviceId::as_str),
+            "maxDevices": self.devices_max,
             "attestation": self.attestation_json(secrets),
             "provisioningStatus": if self.is_disabled { "disabled" } else { "enabled" },
             "capabilities": { "iotEdge": self.iot_edge },

@@ -11,6 +11,7 @@ mod enrollment;
 mod enrollment_json;
 mod field;
 mod id;
+mod json_text;
 pub mod linked_hub;
 mod refusal;
 mod registration;
@@ -28,6 +29,7 @@ pub use enrollment::{
 };
 pub use enrollment_json::{CertificateParser, Secrets};
 pub use id::RegistrationId;
+pub use json_text::JsonText;
 pub use linked_hub::LinkedHub;
 pub use refusal::{Refusal, RefusalCause};
 pub use registration::{

@@ -47,6 +47,8 @@ causes! {
         "Check the key or certificate of the device, and its clock.";
     NotEnrolled: "not_enrolled", 401_002, "Unauthorized",
         "Create an enrollment. A device of a group needs its derived key, or must send its intermediate certificates.";
+    TurnedOff: "turned_off", 403_203, "Provisioning is turned off",
+        "To let devices register, run: ironhub hub set provisioning.enabled=true";
     InvalidRequest: "invalid_request", 400_004, "The request is not valid",
         "Correct the request of the device.";
     EnrollmentDisabled: "enrollment_disabled", 403_201, "The enrollment is disabled",
@@ -66,11 +68,11 @@ causes! {
     LinkedHubRefused: "linked_hub_refused", 400_209, "The linked hub refused the device",
         "Link the hub again with a policy that has RegistryRead, RegistryWrite and ServiceConnect.";
     RegistrationLimit: "registration_limit", 403_002, "The maximum number of registrations is reached",
-        "Delete registrations, or raise provisioning.max_registrations.";
+        "Delete registrations, or raise provisioning.max_registrations or --max-devices of the group.";
     Throttled: "throttled", 429_001, "Too many registrations, retry later",
-        "The device retries. To register devices faster, raise provisioning.registrations_per_second.";
+        "The device retries. If the limit is the number per second, raise provisioning.registrations_per_second.";
     ServerUnreachable: "server_unreachable", 503_002, "A webhook or linked hub is unavailable, retry later",
-        "Check that the server runs, and that outbound.allow and outbound.ca_file permit it.";
+        "Check that the server answers in time, and that outbound.allow and outbound.ca_file permit it.";
     Unavailable: "unavailable", 503_001, "The service is unavailable, retry later",
         "The device retries. If this continues, run: ironhub cluster status";
 }
@@ -83,6 +85,7 @@ impl RefusalCause {
             Self::WrongIdScope
                 | Self::InvalidCredentials
                 | Self::NotEnrolled
+                | Self::TurnedOff
                 | Self::InvalidRequest
                 | Self::Unavailable
         )

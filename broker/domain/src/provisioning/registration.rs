@@ -7,11 +7,12 @@
 use std::fmt;
 
 use bytes::Bytes;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::attestation::thumbprints;
-use super::{Attested, Credential, EnrollmentId, Placement, Refusal, RefusalCause, RegistrationId};
+use super::{
+    Attested, Credential, EnrollmentId, JsonText, Placement, Refusal, RefusalCause, RegistrationId,
+};
 use crate::device::DeviceStatus;
 use crate::registry::{AuthenticationRequest, DeviceRequest};
 use crate::time::UnixMs;
@@ -51,7 +52,7 @@ pub struct Assignment {
     pub placement: Placement,
     pub substatus: Substatus,
     /// The data of the webhook, for devices that poll the result.
-    pub payload: Option<Value>,
+    pub payload: Option<JsonText>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

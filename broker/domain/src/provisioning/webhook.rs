@@ -1,24 +1,25 @@
 //! The request to an allocation webhook, and its response (learn.microsoft.com, "Understand custom allocation policies").
 
 use base64::Engine as _;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::enrollment_json::read_initial_twin;
 use super::field::{Field, omit_nulls, parse};
+use super::json_text::split_object;
 use super::{
-    Allocation, Attested, Credential, Enrollment, HubName, Hubs, MESSAGE_BYTES_MAX, Placement,
-    Refusal, RefusalCause, RegistrationId, Secrets,
+    Allocation, Attested, Credential, Enrollment, HubName, Hubs, JsonText, MESSAGE_BYTES_MAX,
+    Placement, Refusal, RefusalCause, RegistrationId, Secrets,
 };
 use crate::HubError;
 use crate::auth::symmetric_keys::BASE64;
-use crate::error::truncate;
+use crate::error::{invalid, truncate};
 
 /// The data of one call.
 pub struct WebhookCall<'a> {
     pub id: &'a RegistrationId,
     pub attested: &'a Attested<'a>,
     /// The data of the device for the webhook.
-    pub payload: Option<&'a Value>,
+    pub payload: Option<&'a JsonText>,
     pub current: Option<&'a Placement>,
     pub hubs: Hubs<'a>,
     pub candidates: &'a [(HubName, u32)],
@@ -26,7 +27,7 @@ pub struct WebhookCall<'a> {
 
 impl WebhookCall<'_> {
     /// The body of the request. It contains no keys.
-    pub fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> JsonText {
         let Attested { enrollment, credential, .. } = self.attested;
         let (kind, details) = match credential {
             Credential::Key(_) => ("symmetricKey", json!({})),
@@ -39,17 +40,14 @@ impl WebhookCall<'_> {
             "registrationId": self.id.as_str(),
             "currentIotHubHostName": self.current.map(|it| self.hubs.host(&it.hub)),
             "currentDeviceId": self.current.map(|it| it.device.as_str()),
-            "payload": self.payload,
             kind: details,
         }));
         let hubs: Vec<&str> = self.candidates.iter().map(|(hub, _)| self.hubs.host(hub)).collect();
         let is_group = enrollment.id.group().is_some();
         let member = if is_group { "enrollmentGroup" } else { "individualEnrollment" };
-        json!({
-            member: enrollment.to_json(Secrets::Omit),
-            "deviceRuntimeContext": context,
-            "linkedHubs": hubs,
-        })
+        let context = JsonText::extend(&context, "payload", self.payload);
+        let request = json!({ member: enrollment.to_json(Secrets::Omit), "linkedHubs": hubs });
+        JsonText::extend(&request, "deviceRuntimeContext", Some(&context))
     }
 
     /// Reads the body of a successful response.
@@ -69,14 +67,13 @@ impl WebhookCall<'_> {
 
 /// Returns the chosen host name, and the rest of the decision.
 fn read(body: &[u8], enrollment: &Enrollment) -> Result<(String, Allocation), HubError> {
-    let json = parse(body, MESSAGE_BYTES_MAX)?;
-    let root = Field::root(&json);
-    let twin = root.get("initialTwin")?;
-    let initial_twin = match twin.value() {
-        Some(_) => read_initial_twin(twin)?,
+    let members = split_object(body)?;
+    let initial_twin = match members.get("initialTwin") {
+        Some(twin) => read_initial_twin(Field::root(&parse(twin.as_bytes(), MESSAGE_BYTES_MAX)?))?,
         None => enrollment.initial_twin.clone(),
     };
-    let payload = root.get("payload")?.value().cloned();
-    let host = root.get("iotHubHostName")?.required_text()?.to_owned();
+    let payload = JsonText::read_payload(&members);
+    let host = members.text("iotHubHostName")?.filter(|host| !host.is_empty());
+    let host = host.ok_or_else(|| invalid("iotHubHostName is required"))?;
     Ok((host, Allocation { hub: HubName::Own, initial_twin, payload }))
 }

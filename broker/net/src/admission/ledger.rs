@@ -8,7 +8,7 @@ use ironhub_domain::device_log::Cause;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::Limits;
+use super::{Limits, PENDING, is_enrollment, is_policy};
 
 /// Most connections that were told to close but still exist. They close as soon as their worker runs. Above this
 /// number, new connections are refused until then.
@@ -91,6 +91,8 @@ pub(super) struct Ledger {
     largest: BTreeSet<(usize, Source)>,
     /// Number of connections by the hash of their identity.
     identities: HashMap<u64, usize>,
+    /// The connections of all enrollments.
+    enrolled: usize,
 }
 
 impl Ledger {
@@ -104,6 +106,7 @@ impl Ledger {
             by_source: HashMap::new(),
             largest: BTreeSet::new(),
             identities: HashMap::new(),
+            enrolled: 0,
         }
     }
 
@@ -201,24 +204,39 @@ impl Ledger {
         }
     }
 
-    /// Counts a pending connection for an identity. Returns false if the identity has reached its limit, or if the
+    /// Counts a connection for `identity` instead of `former`. Returns false if the identity has reached its limit, or if the
     /// connection is being closed.
-    pub(super) fn log_in(&mut self, number: u64, identity: u64, is_policy: bool) -> bool {
+    pub(super) fn log_in(&mut self, number: u64, former: u64, identity: u64) -> bool {
         let held = self.identities.get(&identity).copied().unwrap_or(0);
-        if held >= self.most(is_policy) || self.remove_pending(number).is_none() {
+        if held >= self.most(identity) {
+            return false;
+        }
+        if former != PENDING {
+            self.log_out(former);
+        } else if self.remove_pending(number).is_none() {
             return false;
         }
         self.identities.insert(identity, held + 1);
+        self.enrolled += usize::from(is_enrollment(identity));
         true
     }
 
-    /// Returns whether an identity has more than half of its permitted connections.
-    pub(super) fn is_crowded(&self, identity: u64, is_policy: bool) -> bool {
-        self.identities.get(&identity).is_some_and(|held| *held > self.most(is_policy) / 2)
+    /// Returns whether a device or policy has more than half of its permitted connections.
+    pub(super) fn is_crowded(&self, identity: u64) -> bool {
+        !is_enrollment(identity)
+            && self.identities.get(&identity).is_some_and(|held| *held > self.most(identity) / 2)
     }
 
-    fn most(&self, is_policy: bool) -> usize {
-        if is_policy { self.limits.per_policy } else { self.limits.per_device }
+    fn most(&self, identity: u64) -> usize {
+        if is_enrollment(identity) {
+            // These connections need as much memory as pending ones. An enrollment gets at most as many places as remain
+            // free, so that it leaves room for the others.
+            (self.limits.pending / 2).saturating_sub(self.enrolled)
+        } else if is_policy(identity) {
+            self.limits.per_policy
+        } else {
+            self.limits.per_device
+        }
     }
 
     /// Removes a connection that ended without a login.
@@ -232,6 +250,11 @@ impl Ledger {
     /// Removes a connection of an identity that ended.
     pub(super) fn close(&mut self, identity: u64) {
         self.open -= 1;
+        self.log_out(identity);
+    }
+
+    fn log_out(&mut self, identity: u64) {
+        self.enrolled -= usize::from(is_enrollment(identity));
         if let Some(held) = self.identities.get_mut(&identity) {
             *held -= 1;
             if *held == 0 {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
+use tokio::task::JoinHandle;
+
 use super::{Entry, Login, PENDING, Slot, is_policy};
 use crate::background::note_device_turn;
 use crate::turns::{self, Group};
@@ -71,6 +73,18 @@ impl Login {
         let entry = self.0.clone()?;
         entry.bulk_transfers.fetch_add(1, Ordering::Relaxed);
         Some(BulkTransfer(entry))
+    }
+
+    /// Starts a further task of this connection, which runs in the time of its identity.
+    pub fn spawn<F>(&self, task: F) -> JoinHandle<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        match self.0 {
+            Some(_) => actix_rt::spawn(self.clone().share_time(Box::pin(task))),
+            // Only the connections of a gate run on a worker thread.
+            None => tokio::spawn(task),
+        }
     }
 
     /// Runs a further task of this connection in the time of its identity.

@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 
+use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, ModuleId};
 use tokio::time::{advance, timeout};
 
@@ -227,4 +228,28 @@ async fn a_client_without_a_login_can_send_little() {
     let mut known = admit(&gate, "192.0.2.1").unwrap();
     log_in(&known, "d").unwrap();
     assert!(!(0..10).any(|_| receive(&mut known)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn enrollments_share_a_quarter_of_the_places_for_a_limited_time() {
+    let gate = gate(64, 64, 64);
+    let fill = |group| {
+        let slots = std::iter::repeat_with(|| admit(&gate, "192.0.2.1").unwrap());
+        let slots = slots.take_while(|it| it.login().complete(Identity::Enrollment(group)).is_ok());
+        slots.collect::<Vec<_>>()
+    };
+    let mut slots = ["a", "b", "c", "d", "e", "f"].map(fill);
+    assert_eq!(slots.each_ref().map(Vec::len), [8, 4, 2, 1, 1, 0]);
+    let start = Instant::now();
+    assert_eq!(expired(&mut slots[0][0]).await, Some(Expired::Deadline));
+    assert_eq!(start.elapsed(), ENROLLED_TIME_MAX);
+
+    let device = &mut slots[1][0];
+    assert!(!device.login().is_complete());
+    log_in(device, "d").unwrap();
+    assert!(device.login().is_complete());
+    assert_eq!(expired(device).await, None);
+    assert_eq!(fill("f").len(), 1);
+    drop(slots);
+    assert_eq!(fill("f").len(), 8);
 }

@@ -25,7 +25,7 @@ use super::address::{self, Address};
 use super::connection::ClientConnection;
 use super::links::address_of;
 use super::listener::CloseCause;
-use crate::net::budget;
+use crate::net::{budget, turns};
 use crate::router::request::Credentials;
 
 /// Time for the next request, in addition to a time that the device was told to wait.
@@ -88,6 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             {
                 self.on_provisioning_event(event, &mut applicant).await;
                 self.send_responses(&mut applicant);
+                turns::pause().await;
                 continue;
             }
             let is_over = Instant::now() >= applicant.deadline || *draining.borrow_and_update();
@@ -186,8 +187,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let path = applicant.address.as_deref().and_then(RegistrationPath::parse);
         let path = path.ok_or_else(|| Error::new(condition::NOT_FOUND, "address not found"))?;
         let router = &self.context.options.router;
-        let response =
-            router.provision(path, applicant.credentials.clone(), action, &self.login).await;
+        let admission = router.admit(path, &applicant.credentials, &self.login).await;
+        let response = router.provision(admission, action).await;
         let wait = Duration::from_secs(response.retry_seconds.unwrap_or(0).into());
         applicant.deadline = Instant::now() + wait + IDLE_TIME;
         if response.status >= 300 {
@@ -198,6 +199,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         // The Java and C SDKs read the section without checking that it exists.
         let message = message.application_properties(|map| {
             map.text("status").value(&Value::Int(response.status.into()));
+            // The SDKs differ in the spelling.
+            if let Some(seconds) = response.retry_seconds {
+                for name in ["retry-after", "Retry-After"] {
+                    map.text(name).value(&Value::String(seconds.to_string().into()));
+                }
+            }
         });
         Ok(message.data(response.body.as_bytes()).finish())
     }
@@ -221,8 +228,9 @@ fn read_request(message: &Bytes) -> Result<(DeviceAction, Option<MessageId>), Er
         (Some("iotdps-get-operationstatus"), Some(operation)) => {
             DeviceAction::Poll { operation: operation.to_owned() }
         }
+        (Some("iotdps-get-registration"), _) => DeviceAction::Lookup,
         _ => {
-            let text = "iotdps-operation-type must be iotdps-register, or iotdps-get-operationstatus \
+            let text = "iotdps-operation-type must be iotdps-register, iotdps-get-registration, or iotdps-get-operationstatus \
                 with iotdps-operation-id";
             return Err(Error::new(condition::ARGUMENT_ERROR, text));
         }

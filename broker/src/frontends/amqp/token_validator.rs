@@ -80,6 +80,15 @@ struct Validation {
     inbox: Arc<DeviceInbox>,
 }
 
+/// A client without a login must not leave work behind when it disconnects.
+impl Drop for TokenValidator {
+    fn drop(&mut self) {
+        if let Some(current) = &self.current {
+            current.task.abort();
+        }
+    }
+}
+
 impl TokenValidator {
     pub(super) fn new(router: Router, wake_queue: Arc<WakeQueue>) -> Self {
         Self { router, wake_queue, waiting: VecDeque::new(), current: None }

@@ -32,7 +32,7 @@ pub(super) enum Access {
     Identity,
     /// The credentials of the module in the path, which is `$edgeHub`.
     EdgeHub,
-    /// The credentials of an enrollment. The operation checks them itself, because it needs the body for its refusal.
+    /// The credentials of an enrollment. The operation checks them itself, because its refusals are those of provisioning.
     Enrolled,
 }
 

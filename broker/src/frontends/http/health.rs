@@ -95,7 +95,7 @@ where
             Ok::<_, Infallible>(reply)
         }
     });
-    let builder = builder();
+    let builder = builder(crate::net::Login::default());
     let io = TokioIo::new(TimeoutStream::new(stream, HEAD_TIME_MAX));
     let mut connection = std::pin::pin!(builder.serve_connection(io, service));
     let outcome = tokio::select! {

@@ -11,10 +11,11 @@ use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderValue};
+use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response, StatusCode, Version};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::conn::auto::upgrade::downcast;
 use ironhub_domain::HubError;
@@ -27,7 +28,7 @@ use crate::blob;
 use crate::clock;
 use crate::device_log::{self, Cause, Protocol};
 use crate::net::header_case::{HEAD_BYTES_MAX, HeaderCase, HeaderCaseStream};
-use crate::net::{Abort, Peer};
+use crate::net::{Abort, Login, Peer};
 
 use super::body::BodyTurn;
 use super::client_watch::WatchedStream;
@@ -144,7 +145,7 @@ where
             Ok::<_, Infallible>(reply.map(|body| Sent::new(body, login)))
         }
     });
-    let builder = builder();
+    let builder = builder(peer.login.clone());
     let io = TokioIo::new(stream);
     let mut connection = std::pin::pin!(builder.serve_connection_with_upgrades(io, service));
     let ended = async {
@@ -275,13 +276,20 @@ async fn answer(
 ) -> Reply {
     match context.upgrade.as_ref().filter(|handler| handler.wants(&request)) {
         None if outlives_client(&request) => {
+            let login = &context.login;
             let context = Arc::clone(context);
             let request = request.map(|body| Received::new(body, &context.login));
             // While the request waits here, it ends with its stream. The semaphore is never closed.
             let permit = detached.acquire_owned().await;
-            let task = tokio::spawn(async move {
+            let task = login.spawn(async move {
                 let _permit = permit;
                 handle(request, &context).await
+            });
+            // Otherwise strangers could leave work behind that no limit counts, by connecting again and again.
+            let _abort = scopeguard::guard(task.abort_handle(), |task| {
+                if !login.is_complete() {
+                    task.abort();
+                }
             });
             task.await.unwrap_or_else(|error| {
                 let error = HttpError::from(HubError::Internal(error.to_string()));
@@ -307,9 +315,19 @@ fn outlives_client(request: &Request<Incoming>) -> bool {
             .is_ok_and(|matched| !matched.operation.ends_with_client)
 }
 
+/// Runs the requests of an HTTP/2 connection in the time of its client.
+#[derive(Clone)]
+pub(super) struct ClientExecutor(Login);
+
+impl<F: Future<Output: Send> + Send + 'static> Executor<F> for ClientExecutor {
+    fn execute(&self, task: F) {
+        self.0.spawn(task);
+    }
+}
+
 /// Settings for both HTTP versions, with limits for memory and time.
-pub(super) fn builder() -> Builder<TokioExecutor> {
-    let mut builder = Builder::new(TokioExecutor::new());
+pub(super) fn builder(login: Login) -> Builder<ClientExecutor> {
+    let mut builder = Builder::new(ClientExecutor(login));
     builder
         .http1()
         .timer(TokioTimer::new())

@@ -1,7 +1,8 @@
 //! The connection of a device that registers itself. It has no session, and one request at a time.
 //!
 //! Every CONNECT is accepted and each request is authenticated, because a CONNACK cannot say why a device is refused or when
-//! it should retry. Until a request has valid credentials, the limits of connections without a login apply.
+//! it should retry. If the CONNECT has valid credentials, the connection follows its keep alive, within the lifetime that its
+//! gate permits. Otherwise the limits of connections without a login apply.
 
 use std::future::poll_fn;
 use std::io;
@@ -17,16 +18,15 @@ use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, Parsed, next_frame};
 use ironhub_wire::mqtt::packet::{Delivery, Packet, PacketId, Publish, QoS};
 use ironhub_wire::provisioning::{RegistrationPath, RequestTopic};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use super::MqttContext;
 use super::connect::is_hub_host;
+use super::deadlines::silence;
 use super::read_buffer::ReadBuffer;
-use crate::net::Peer;
+use crate::net::{Peer, turns};
+use crate::router::Admission;
 use crate::router::request::Credentials;
-
-/// Time for the next request, in addition to a time that the device was told to wait.
-const IDLE_TIME: Duration = Duration::from_secs(60);
 
 /// Time limit for writing a response.
 const WRITE_TIME: Duration = Duration::from_secs(10);
@@ -36,6 +36,8 @@ pub(super) struct Applicant {
     id_scope: String,
     id: String,
     credentials: Credentials,
+    /// Maximum time without a packet.
+    silence: Duration,
 }
 
 impl Applicant {
@@ -50,7 +52,12 @@ impl Applicant {
             certificate: peer.certificate.clone(),
             client: Some(peer.client()),
         };
-        Some(Self { id_scope: path.id_scope.to_owned(), id: path.id.to_owned(), credentials })
+        Some(Self {
+            id_scope: path.id_scope.to_owned(),
+            id: path.id.to_owned(),
+            credentials,
+            silence: silence(connect.keep_alive),
+        })
     }
 }
 
@@ -63,7 +70,19 @@ struct ProvisioningConnection<'a, S> {
     /// The QoS of the subscription for responses.
     subscription: Option<QoS>,
     next_packet: PacketId,
-    deadline: Instant,
+    /// Time in addition to the keep alive, because some firmware sends nothing while it waits as it was told.
+    wait: Duration,
+    /// The check of the CONNECT, until the device sends a request.
+    admission: Option<Admission>,
+}
+
+/// Without a request, nothing else would tell the operator why the connection was closed.
+impl<S> Drop for ProvisioningConnection<'_, S> {
+    fn drop(&mut self) {
+        if let Some(admission) = self.admission.take() {
+            self.context.router.record_admission(admission);
+        }
+    }
 }
 
 /// Serves the connection after its CONNECT, until it ends.
@@ -82,7 +101,8 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
         output: Vec::new(),
         subscription: None,
         next_packet: NonZeroU16::MIN,
-        deadline: Instant::now() + IDLE_TIME,
+        wait: Duration::ZERO,
+        admission: None,
     };
     if let Err(reason) = connection.run(read_buffer).await {
         tracing::debug!(%peer, %reason, "MQTT connection for provisioning closed");
@@ -93,13 +113,14 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
 impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
     async fn run(&mut self, mut read_buffer: ReadBuffer) -> io::Result<()> {
         let mut draining = self.context.draining.clone();
+        self.admission = Some(self.admit().await);
         // The C# SDK fails if a session is present.
         encode::connack(&mut self.output, ConnackCode::Accepted, false);
         loop {
             self.flush().await?;
             let read = poll_fn(|cx| read_buffer.poll_read(&mut self.stream, cx));
             let mut input = tokio::select! {
-                input = timeout_at(self.deadline, read) => input??,
+                input = timeout(self.applicant.silence + self.wait, read) => input??,
                 Ok(_) = draining.wait_for(|draining| *draining) => return Ok(()),
             };
             if input.is_empty() {
@@ -114,9 +135,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
                     Packet::Disconnect => return Ok(()),
                     packet => self.handle(packet).await?,
                 }
+                turns::pause().await;
             }
             read_buffer.keep(&input, CONNECT_BYTES_MAX);
         }
+    }
+
+    async fn admit(&self) -> Admission {
+        let Applicant { id_scope, id, credentials, .. } = &self.applicant;
+        let path = RegistrationPath { id_scope, id };
+        self.context.router.admit(path, credentials, &self.peer.login).await
     }
 
     async fn handle(&mut self, packet: Packet<'_>) -> io::Result<()> {
@@ -157,12 +185,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
             Some(operation) => DeviceAction::Poll { operation: operation.to_owned() },
             None => DeviceAction::Register { body: publish.payload },
         };
-        let Applicant { id_scope, id, credentials } = &self.applicant;
-        let path = RegistrationPath { id_scope, id };
-        let router = &self.context.router;
-        let response = router.provision(path, credentials.clone(), action, &self.peer.login).await;
-        let wait = Duration::from_secs(response.retry_seconds.unwrap_or(0).into());
-        self.deadline = Instant::now() + wait + IDLE_TIME;
+        self.admission = None;
+        let response = self.context.router.provision(self.admit().await, action).await;
+        self.wait = Duration::from_secs(response.retry_seconds.unwrap_or(0).into());
         let delivery = match self.subscription {
             None => return Ok(()),
             Some(QoS::AtMostOnce) => Delivery::AtMostOnce,

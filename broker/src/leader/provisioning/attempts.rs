@@ -1,10 +1,9 @@
 //! The recent registrations that this node has received, and their results.
 
-use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::net::IpAddr;
 
-use ironhub_api::requests::provisioning::RegistrationAttempt;
+use ironhub_api::requests::provisioning::{RegistrationAttempt, select_attempts};
 use ironhub_domain::provisioning::{RefusalCause, RegistrationId};
 use parking_lot::Mutex;
 
@@ -43,14 +42,14 @@ impl AttemptLog {
         queue.push_front(attempt);
     }
 
-    /// The newest entries first.
+    /// The entries that [`select_attempts`] keeps.
     pub(super) fn list(&self, id: Option<&RegistrationId>, max: usize) -> Vec<RegistrationAttempt> {
         let queues = self.0.lock();
         let entries = queues.iter().flatten();
         let mut entries: Vec<_> =
             entries.filter(|it| id.is_none() || it.id.as_ref() == id).collect();
-        entries.sort_by_key(|entry| Reverse(entry.time));
-        entries.into_iter().take(max).cloned().collect()
+        select_attempts(&mut entries, max, |entry| *entry);
+        entries.into_iter().cloned().collect()
     }
 }
 

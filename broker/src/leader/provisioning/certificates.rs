@@ -11,7 +11,6 @@ use ironhub_api::wire;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::DeviceId;
-use ironhub_domain::provisioning::device_api::read_renewal;
 use ironhub_domain::provisioning::{
     HubName, IssuedCertificate, Placement, Refusal, RefusalCause, Registration, RegistrationId,
 };
@@ -75,9 +74,13 @@ impl Leader {
         &self,
         request: &RenewCertificate,
     ) -> Result<Vec<Bytes>, Refusal> {
-        let RenewCertificate { id, device, certificate, body } = request;
-        let csr = read_renewal(device, body)?;
-        let _lock = self.wait_for_turn(id).await?;
+        let RenewCertificate { id, device, sha256, csr } = request;
+        let refuse = || {
+            RefusalCause::CertificateRefused
+                .because("the device has no registration with this certificate; register again")
+        };
+        let before: Option<Registration> = self.load(DocumentKind::Registration, id)?;
+        let _lock = self.wait_for_turn(id, &before.ok_or_else(refuse)?.enrollment).await?;
         let placement = Placement { hub: HubName::Own, device: device.clone() };
         let registration =
             self.load(DocumentKind::Registration, id)?.filter(|it: &Registration| {
@@ -85,17 +88,12 @@ impl Leader {
             });
         let registry = Registry::Own(self);
         let found = registration.zip(registry.read(device).await?);
-        let found =
-            found.filter(|(it, identity)| it.may_renew(&certificate.sha256, &identity.device));
-        let (mut registration, Identity { device: identity, etag }) = found.ok_or_else(|| {
-            RefusalCause::CertificateRefused
-                .because("the device has no registration with this certificate; register again")
-        })?;
-        let issued = self.issue(&registration, device, &csr).await?;
+        let found = found.filter(|(it, identity)| it.may_renew(sha256, &identity.device));
+        let (mut registration, Identity { device: identity, etag }) = found.ok_or_else(refuse)?;
+        let issued = self.issue(&registration, device, csr).await?;
         let chain = vec![issued.der.clone(), self.wait_for_issuer().await?.certificate().clone()];
         let current = Some(&identity.authentication);
-        let authentication =
-            registration.add_certificate(issued, current, Some(&certificate.sha256));
+        let authentication = registration.add_certificate(issued, current, Some(sha256));
         self.store_registration(&mut registration).await?;
         registry.write(DeviceRequest { authentication, ..identity }, Some(&etag), None).await?;
         // Fails if another leader has revoked the certificate before the identity had it.

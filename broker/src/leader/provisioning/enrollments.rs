@@ -62,7 +62,7 @@ impl Leader {
             let fresh = random_values::generate(clock::now());
             let enrollment = request.clone().complete(existing.as_ref(), &fresh);
             let before = document.as_ref().map(|document| document.etag.as_str());
-            match self.store(kind, id, &enrollment, &fresh.etag, before).await {
+            match self.store(kind, id, &enrollment, "", &fresh.etag, before).await {
                 Err(
                     HubError::PreconditionFailed { .. }
                     | HubError::ProvisioningAlreadyExists(_)
@@ -151,9 +151,9 @@ impl Leader {
 
     pub(in crate::leader) fn count_provisioning(&self) -> Result<ProvisioningCounts, HubError> {
         Ok(ProvisioningCounts {
-            enrollments: self.count_documents(DocumentKind::Enrollment)?,
+            enrollments: self.count_documents(DocumentKind::Enrollment, "")?,
             groups: self.facts().provisioning.groups.load().len() as u64,
-            registrations: self.count_documents(DocumentKind::Registration)?,
+            registrations: self.count_documents(DocumentKind::Registration, "")?,
         })
     }
 

@@ -28,8 +28,15 @@ const REQUESTS_MAX: usize = 256;
 pub(super) struct HttpClient {
     outbound: Outbound,
     tls: OnceCell<Connector>,
-    /// The host and port of each running request.
-    running: Mutex<Vec<Weak<str>>>,
+    running: Mutex<Vec<Weak<Destination>>>,
+}
+
+/// The destination of a running request.
+struct Destination {
+    /// With its port.
+    host: String,
+    /// The linked hub, or the webhook of one enrollment.
+    server: String,
 }
 
 impl HttpClient {
@@ -37,14 +44,15 @@ impl HttpClient {
         Self { outbound, tls: OnceCell::new(), running: Mutex::default() }
     }
 
-    /// Counts a request until the result is dropped. A host gets at most as many places as remain free, so that slow
-    /// hosts leave room for the others.
-    fn try_acquire(&self, host: &str) -> Option<Arc<str>> {
+    /// Counts a request until the result is dropped. A host gets fewer places than remain free, so that slow hosts leave room
+    /// for the others. Those of the same `server` count twice, so that one group leaves room at a webhook that others share.
+    fn try_acquire(&self, host: &str, server: &str) -> Option<Arc<Destination>> {
         let mut running = self.running.lock();
         running.retain(|request| request.strong_count() > 0);
-        let own = running.iter().filter_map(Weak::upgrade).filter(|it| **it == *host).count();
+        let same_host = running.iter().filter_map(Weak::upgrade).filter(|it| it.host == host);
+        let own: usize = same_host.map(|it| 1 + usize::from(it.server == server)).sum();
         (own < REQUESTS_MAX - running.len()).then(|| {
-            let permit = Arc::from(host);
+            let permit = Arc::new(Destination { host: host.to_owned(), server: server.to_owned() });
             running.push(Arc::downgrade(&permit));
             permit
         })
@@ -60,8 +68,8 @@ impl HttpClient {
         response_bytes_max: usize,
     ) -> Result<(StatusCode, Bytes), Refusal> {
         let host = request.uri_ref().and_then(Uri::authority).map_or("", |it| it.as_str());
-        let _permit = self.try_acquire(host).ok_or_else(|| {
-            RefusalCause::Throttled
+        let _permit = self.try_acquire(host, server).ok_or_else(|| {
+            RefusalCause::ServerUnreachable
                 .because(format!("{server}: too many requests wait for a response"))
         })?;
         let why = match timeout(TIME_LIMIT, self.exchange(request, body, response_bytes_max)).await
@@ -121,10 +129,14 @@ mod tests {
     #[test]
     fn slow_hosts_leave_room_for_others_within_the_limit() {
         let client = HttpClient::new(Outbound::default());
-        let fill = |host| std::iter::from_fn(|| client.try_acquire(host)).collect::<Vec<_>>();
-        let permits = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"].map(fill);
-        assert_eq!(permits.each_ref().map(Vec::len), [128, 64, 32, 16, 8, 4, 2, 1, 1, 0]);
+        let fill = |host: &str, server: &str| {
+            std::iter::from_fn(|| client.try_acquire(host, server)).collect::<Vec<_>>()
+        };
+        let permits: Vec<_> = (0..20).map(|host| fill(&host.to_string(), "a")).collect();
+        let counts: Vec<usize> = permits.iter().map(Vec::len).collect();
+        assert_eq!(counts[..3], [86, 57, 38]);
+        assert_eq!(counts.iter().sum::<usize>(), REQUESTS_MAX);
         drop(permits);
-        assert_eq!(fill("j").len(), 128);
+        assert_eq!(["a", "b"].map(|server| fill("0", server)).map(|it| it.len()), [86, 28]);
     }
 }

@@ -1,8 +1,10 @@
 //! Device provisioning. `ironhub_domain::provisioning` has the rules; this module reads and writes their records.
 //!
-//! The leader of a registration's partition executes its requests one after the other ([`register`], [`certificates`]). It
-//! reaches the identity through [`registry`], in this hub or in a linked one. [`enrollments`] answers services.
+//! The node of a device checks its credentials ([`applicants`]). The leader of a registration's partition executes its requests
+//! one after the other ([`register`], [`certificates`]). It reaches the identity through [`registry`], in this hub or in a
+//! linked one. [`enrollments`] answers services.
 
+mod applicants;
 mod attempts;
 mod certificates;
 mod enrollments;
@@ -17,14 +19,13 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
-use ironhub_api::requests::provisioning::{AnswerDevice, RegistrationAttempt};
+use ironhub_api::requests::provisioning::RegistrationAttempt;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::connection_host;
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::provisioning::device_api::{DeviceAction, RegisterRequest};
 use ironhub_domain::provisioning::{
-    Claim, DeviceAuthority, Enrollment, Enrollments, Hubs, LinkedHub, Refusal, RefusalCause,
-    Registration, RegistrationId, Throttle, attest,
+    DeviceAuthority, Enrollment, EnrollmentId, Hubs, LinkedHub, Refusal, RefusalCause,
+    RegistrationId, Throttle,
 };
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -33,8 +34,6 @@ use self::attempts::AttemptLog;
 use self::http_client::HttpClient;
 use self::locks::{RegistrationLock, RegistrationLocks};
 use super::{HubState, Leader, internal_error};
-use crate::clock;
-use crate::net::authorities::find_issuer;
 use crate::net::certificates::devices::DeviceIssuer;
 use crate::outbound::Outbound;
 use crate::partition::reader::hub_error;
@@ -120,62 +119,6 @@ impl Leader {
         self.state.provisioning.attempts.list(id, max)
     }
 
-    /// Authenticates a device and executes its request. Returns the id of the operation and the registration state.
-    pub(super) async fn answer_device(
-        &self,
-        request: &AnswerDevice,
-    ) -> Result<(String, Value), Refusal> {
-        let AnswerDevice { id_scope, id, credentials, action } = request;
-        // Before the credentials, so that a device with a TPM learns why it cannot register.
-        let body = match action {
-            DeviceAction::Register { body } => Some(RegisterRequest::parse(body)?),
-            DeviceAction::Poll { .. } | DeviceAction::Lookup => None,
-        };
-        let facts = self.facts();
-        let settings = facts.settings.load_full();
-        let groups = facts.provisioning.groups.load_full();
-        let authorities = facts.authorities.load_full();
-        let individual: Option<Enrollment> = self.load(DocumentKind::Enrollment, id)?;
-        let claim = Claim {
-            id_scope,
-            id,
-            token: credentials.token.as_deref().filter(|token| !token.is_empty()),
-            certificate: credentials.certificate.as_deref(),
-        };
-        let enrollments = Enrollments {
-            id_scope: &settings.provisioning.id_scope,
-            individual: individual.as_ref(),
-            groups: &groups,
-            authorities: &authorities,
-            find_issuer,
-        };
-        let attested = attest(claim, enrollments, clock::now())?;
-        let enrollment = &attested.enrollment.id;
-        if attested.enrollment.is_disabled {
-            let why = format!("{enrollment} is disabled");
-            return Err(RefusalCause::EnrollmentDisabled.because(why));
-        }
-        let (registration, serial) = match &body {
-            Some(body) => Box::pin(self.register(id, &attested, body)).await?,
-            None => {
-                let found: Option<Registration> = self.load(DocumentKind::Registration, id)?;
-                let found =
-                    found.filter(|it| it.enrollment == *enrollment && it.assignment.is_some());
-                let why = format!("{enrollment} has not registered this device");
-                (found.ok_or_else(|| RefusalCause::NotRegistered.because(why))?, None)
-            }
-        };
-        let operation = match action {
-            DeviceAction::Poll { operation } => operation.clone(),
-            _ => serial.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>())),
-        };
-        let issuer = self.device_issuer();
-        let authority = issuer.as_deref().map(DeviceIssuer::certificate);
-        let hubs = self.hubs(&[]);
-        let state = registration.device_json(hubs, &attested.credential, &operation, authority);
-        Ok((operation, state))
-    }
-
     /// This hub, and these linked ones.
     pub(crate) fn hubs<'a>(&'a self, linked: &'a [LinkedHub]) -> Hubs<'a> {
         Hubs { own: connection_host(self.hub_host()), linked }
@@ -183,13 +126,17 @@ impl Leader {
 
     /// Waits until earlier requests with this id are complete, and the rate of registrations permits another one. A device
     /// therefore has only one turn at a time, and cannot take those of others.
-    async fn wait_for_turn(&self, id: &RegistrationId) -> Result<RegistrationLock<'_>, Refusal> {
+    async fn wait_for_turn(
+        &self,
+        id: &RegistrationId,
+        enrollment: &EnrollmentId,
+    ) -> Result<RegistrationLock<'_>, Refusal> {
         let state = &self.state.provisioning;
         let mut lock = state.locks.lock(id).await?;
         let rate = self.facts().settings.load().provisioning.registrations_per_second;
-        let turn = state.throttle.lock().admit(state.started.elapsed(), rate);
+        let turn = state.throttle.lock().admit(enrollment.share(), state.started.elapsed(), rate);
         let wait = turn.map_err(|seconds| {
-            let why = format!("more than {rate} registrations per second");
+            let why = format!("{enrollment} has used its share of {rate} registrations per second");
             Refusal { retry_seconds: Some(seconds), ..RefusalCause::Throttled.because(why) }
         })?;
         if !wait.is_zero() {
@@ -207,10 +154,10 @@ impl Leader {
         } else {
             self.load(DocumentKind::Enrollment, &enrollment.id.name)?.as_ref().is_some_and(is_same)
         };
-        if is_unchanged {
-            return Ok(());
-        }
-        let why = format!("{} was changed while the registration waited", enrollment.id);
-        Err(RefusalCause::Unavailable.because(why))
+        if is_unchanged { Ok(()) } else { Err(refuse_changed(&enrollment.id)) }
     }
+}
+
+fn refuse_changed(enrollment: &EnrollmentId) -> Refusal {
+    RefusalCause::Unavailable.because(format!("{enrollment} was changed while the request waited"))
 }

@@ -24,7 +24,7 @@ pub(super) fn decode_all<T: Value>(documents: &[Document]) -> Result<Arc<Vec<T>>
 }
 
 impl Leader {
-    /// Reads a document from the replica on this node, which must lead its partition.
+    /// Reads a document from the replica on this node, which is current only if it leads its partition.
     pub(super) fn load_document(
         &self,
         kind: DocumentKind,
@@ -49,11 +49,17 @@ impl Leader {
         kind: DocumentKind,
         id: &RegistrationId,
         body: &impl Value,
+        label: &str,
         etag: &str,
         before: Option<&str>,
     ) -> Result<(), HubError> {
         let body = wire::encode(body).into();
-        let document = Document { id: id.key().to_string(), etag: etag.to_owned(), body };
+        let document = Document {
+            id: id.key().to_string(),
+            etag: etag.to_owned(),
+            body,
+            label: label.to_owned(),
+        };
         let mode = before
             .map_or(PutMode::Create, |etag| PutMode::Update(IfMatch::Tags(vec![etag.to_owned()])));
         self.change_document(kind, id, Command::PutDocument { kind, document, mode }).await
@@ -78,14 +84,16 @@ impl Leader {
         let before = std::mem::replace(&mut registration.etag, fresh.etag);
         registration.updated = fresh.now;
         let before = Some(before.as_str()).filter(|etag| !etag.is_empty());
-        let Registration { id, etag, .. } = &*registration;
-        self.store(DocumentKind::Registration, id, &*registration, etag, before).await
+        let Registration { id, etag, enrollment, .. } = &*registration;
+        self.store(DocumentKind::Registration, id, &*registration, enrollment.share(), etag, before)
+            .await
     }
 
-    /// The number of documents in all device partitions. The replicas on this node may lag.
-    pub(super) fn count_documents(&self, kind: DocumentKind) -> Result<u64, HubError> {
+    /// The number of documents in all device partitions: those with a label, or all if it is empty. The replicas on this node may lag.
+    pub(super) fn count_documents(&self, kind: DocumentKind, label: &str) -> Result<u64, HubError> {
         let groups = (1..=self.facts().partitions).map(GroupId);
-        let counts = groups.map(|group| records::count_documents(self.state.store(), group, kind));
+        let counts =
+            groups.map(|group| records::count_documents(self.state.store(), group, kind, label));
         counts.sum::<Result<u64, _>>().map_err(hub_error)
     }
 

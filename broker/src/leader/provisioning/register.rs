@@ -8,8 +8,8 @@ use ironhub_domain::document::DocumentKind;
 use ironhub_domain::provisioning::device_api::RegisterRequest;
 use ironhub_domain::provisioning::webhook::WebhookCall;
 use ironhub_domain::provisioning::{
-    Allocation, Assignment, Attested, Credential, HubName, Hubs, MESSAGE_BYTES_MAX, Placement,
-    Refusal, RefusalCause, Registration, RegistrationId, Stray, Substatus,
+    Allocation, Assignment, Attested, Credential, Enrollment, HubName, Hubs, MESSAGE_BYTES_MAX,
+    Placement, Refusal, RefusalCause, Registration, RegistrationId, Stray, Substatus,
 };
 use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, IfMatch, TwinImport};
 use ironhub_domain::twin::{Object, SectionChange, TwinUpdate};
@@ -43,14 +43,10 @@ impl Leader {
             let why = format!("{enrollment} does not issue certificates");
             return Err(RefusalCause::CertificateRefused.because(why));
         }
-        let mut lock = self.wait_for_turn(id).await?;
+        let mut lock = self.wait_for_turn(id, enrollment).await?;
         self.check_unchanged(attested.enrollment)?;
         let stored: Option<Registration> = self.load(DocumentKind::Registration, id)?;
-        let max = self.facts().settings.load().provisioning.registrations_max;
-        if stored.is_none() && self.count_documents(DocumentKind::Registration)? >= max {
-            let why = format!("the hub has {max} registrations");
-            return Err(RefusalCause::RegistrationLimit.because(why));
-        }
+        self.check_room(attested.enrollment, stored.as_ref())?;
         let linked = self.linked_hubs();
         let registration = stored
             .clone()
@@ -64,6 +60,28 @@ impl Leader {
         let issued = registration.certificates.first().filter(|_| request.csr.is_some());
         let serial = issued.map(|certificate| certificate.serial.clone());
         Ok((registration, serial))
+    }
+
+    /// Checks that the hub and the group have room for a device. Registrations that run at the same time can exceed the limits
+    /// by their number.
+    fn check_room(
+        &self,
+        enrollment: &Enrollment,
+        stored: Option<&Registration>,
+    ) -> Result<(), Refusal> {
+        let count = |label: &str| self.count_documents(DocumentKind::Registration, label);
+        let hub_max = self.facts().settings.load().provisioning.registrations_max;
+        let group_max = enrollment.registrations_max(hub_max);
+        let id = &enrollment.id;
+        let joins_group = id.group().is_some() && stored.is_none_or(|it| it.enrollment != *id);
+        let why = if stored.is_none() && count("")? >= hub_max {
+            format!("the hub has {hub_max} registrations")
+        } else if joins_group && count(id.share())? >= group_max {
+            format!("{id} has {group_max} registrations")
+        } else {
+            return Ok(());
+        };
+        Err(RefusalCause::RegistrationLimit.because(why))
     }
 }
 
@@ -185,7 +203,7 @@ impl Registrar<'_> {
         let server = format!("the webhook of {}", enrollment.id);
         let request = Request::post(&webhook.url);
         let http = self.leader.state.provisioning.http.load_full();
-        let body = call.to_json().to_string();
+        let body = call.to_json().0;
         // A slow webhook must delay neither a revocation nor the end of the enrollment.
         lock.unlock_records();
         let (status, body) = http.send(&server, request, body, MESSAGE_BYTES_MAX).await?;

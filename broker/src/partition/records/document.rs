@@ -41,13 +41,14 @@ pub fn visit_documents(
     store.try_scan(&keys::documents_after(group, kind, after), |_, value| Ok(visit(decode(value)?)))
 }
 
-/// Returns the number of documents of a partitioned kind in one partition.
+/// Returns the number of documents of a partitioned kind in one partition: those with a label, or all if it is empty.
 pub fn count_documents(
     store: &dyn StateStore,
     group: GroupId,
     kind: DocumentKind,
+    label: &str,
 ) -> Result<u64, StorageError> {
-    Ok(store.read(&keys::document_count(group, kind))?.unwrap_or(0))
+    Ok(store.read(&keys::document_count(group, kind, label))?.unwrap_or(0))
 }
 
 /// Returns all documents of a kind, in the order of their ids. There are at most [`DocumentKind::max`].

@@ -176,7 +176,8 @@ fn presence_records_can_be_read_and_commands_decoded() {
     let presence = records::presence(&*rig.store, GROUP, &identity("a")).unwrap().unwrap();
     assert_eq!((presence.sequence, presence.last_activity), (9, UnixMs(4)));
     assert_eq!(presence.model_id.as_deref(), Some("dtmi:m;1"));
-    let document = Document { id: "c".into(), etag: "e".into(), body: "{}".into() };
+    let document =
+        Document { id: "c".into(), etag: "e".into(), body: "{}".into(), label: String::new() };
     let policy = Policy {
         name: "p".into(),
         keys: SymmetricKeys { primary: "a".into(), secondary: "b".into() },

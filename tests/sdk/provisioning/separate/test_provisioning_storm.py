@@ -37,6 +37,8 @@ class Storm:
         try:
             client = await device.connect(self.context)
             topic, body = await client.ask_to_register()
+            if body.get("status") == "assigning":
+                topic, body = await client.poll(body)
         except (OSError, AssertionError):
             self.retries["connection lost"] += 1
             return 1

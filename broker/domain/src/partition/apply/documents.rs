@@ -1,5 +1,7 @@
 //! Documents of the hub.
 
+use std::collections::BTreeSet;
+
 use crate::HubError;
 use crate::document::{Document, DocumentKind, check_delete, check_put};
 use crate::limits::{DOCUMENT_BYTES_MAX, DOCUMENT_ID_CHARS_MAX};
@@ -24,13 +26,11 @@ pub(in crate::partition) fn put<R: Records + ?Sized>(
         return Ok(Outcome::Refused(HubError::MessageTooLarge { size, max }));
     }
     let existing = records.document(kind, &document.id)?;
-    let count = records.count_documents(kind)?;
+    let count = records.count_documents(kind, "")?;
     Ok(match check_put(kind, &document.id, existing.as_ref(), mode, count) {
         Ok(()) => {
             records.put_document(kind, &document);
-            if kind.is_partitioned() && existing.is_none() {
-                records.put_document_count(kind, count + 1);
-            }
+            update_counts(kind, existing.as_ref(), Some(&document), records)?;
             Outcome::Document(document)
         }
         Err(refusal) => Outcome::Refused(refusal),
@@ -46,13 +46,30 @@ pub(in crate::partition) fn delete<R: Records + ?Sized>(
     let existing = records.document(kind, id)?;
     Ok(match check_delete(kind, id, existing.as_ref(), if_match) {
         Ok(()) => {
-            if kind.is_partitioned() {
-                let count = records.count_documents(kind)?;
-                records.put_document_count(kind, count.saturating_sub(1));
-            }
+            update_counts(kind, existing.as_ref(), None, records)?;
             records.delete_document(kind, id);
             Outcome::Deleted
         }
         Err(refusal) => Outcome::Refused(refusal),
     })
+}
+
+/// Updates the number of all documents of a partitioned kind, and the numbers of the labels.
+fn update_counts<R: Records + ?Sized>(
+    kind: DocumentKind,
+    before: Option<&Document>,
+    after: Option<&Document>,
+    records: &mut R,
+) -> Result<(), R::Error> {
+    if !kind.is_partitioned() {
+        return Ok(());
+    }
+    let [before, after] =
+        [before, after].map(|it| it.map_or(BTreeSet::new(), |it| ["", it.label.as_str()].into()));
+    for label in before.symmetric_difference(&after) {
+        let count = records.count_documents(kind, label)?;
+        let count = if after.contains(label) { count + 1 } else { count.saturating_sub(1) };
+        records.put_document_count(kind, label, count);
+    }
+    Ok(())
 }

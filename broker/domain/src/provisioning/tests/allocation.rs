@@ -54,17 +54,38 @@ fn an_enrollment_without_a_linked_hub_is_refused() {
 #[test]
 fn devices_that_retry_as_told_are_refused_only_once() {
     let mut throttle = Throttle::default();
-    let turns: Vec<_> = (0..5000).map(|_| throttle.admit(Duration::ZERO, 100)).collect();
+    let turns: Vec<_> = (0..5000).map(|_| throttle.admit("g", Duration::ZERO, 100)).collect();
     assert_eq!(turns.iter().flatten().count(), 201);
     for seconds in turns.into_iter().filter_map(Result::err) {
-        assert!(throttle.admit(Duration::from_secs(seconds.into()), 100).is_ok(), "{seconds}");
+        assert!(throttle.admit("g", Duration::from_secs(seconds.into()), 100).is_ok(), "{seconds}");
     }
 }
 
 #[test]
 fn retries_stay_within_the_range_of_the_sdks() {
     let mut throttle = Throttle::default();
-    let retries = (0..10_000).filter_map(|_| throttle.admit(Duration::ZERO, 10).err());
+    let retries = (0..10_000).filter_map(|_| throttle.admit("g", Duration::ZERO, 10).err());
     let retries: Vec<u32> = retries.collect();
     assert_eq!((retries.iter().min(), retries.iter().max()), (Some(&3), Some(&300)));
+}
+
+#[test]
+fn a_flood_of_one_group_leaves_half_of_the_rate_to_another() {
+    let mut throttle = Throttle::default();
+    let mut admitted = 0;
+    for now in (0..60_000).map(Duration::from_millis) {
+        admitted += usize::from(throttle.admit("flood", now, 100).is_ok());
+        if now.as_millis() % 20 == 0 {
+            assert_eq!(throttle.admit("other", now, 100), Ok(Duration::ZERO), "{now:?}");
+        }
+    }
+    assert!((3000..3200).contains(&admitted), "{admitted}");
+}
+
+#[test]
+fn a_group_without_a_limit_leaves_registrations_for_others() {
+    for (json, expected) in [(json!({}), 900), (json!({"maxDevices": 1000}), 1000)] {
+        let group = with_keys(EnrollmentKind::Group, "g", 1, json);
+        assert_eq!(group.registrations_max(1000), expected);
+    }
 }

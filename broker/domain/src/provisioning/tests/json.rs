@@ -85,6 +85,13 @@ fn the_body_of_a_registration_is_optional() {
     }
 }
 
+#[test]
+fn the_payload_of_a_registration_stays_text() {
+    let payload = r#"{"b": {"":{}}, "a": 1e400}"#;
+    let request = RegisterRequest::parse(format!(r#"{{"Payload": {payload}}}"#).as_bytes());
+    assert_eq!(request.unwrap().payload, Some(JsonText(payload.to_owned())));
+}
+
 /// JSON objects whose names and texts are mostly those that the decoders look for.
 fn documents() -> impl Strategy<Value = Value> {
     const WORDS: &str = "attestation type x509 symmetricKey primaryKey clientCertificates signingCertificates caReferences \

@@ -27,6 +27,7 @@ fn enrollment() -> Value {
     }));
     let properties = json!({
         "registrationId": text(), "enrollmentGroupId": text(), "deviceId": text(),
+        "maxDevices": {"type": "integer", "minimum": 0},
         "attestation": attestation,
         "provisioningStatus": one_of(&["enabled", "disabled"]),
         "capabilities": object(json!({"iotEdge": flag})),

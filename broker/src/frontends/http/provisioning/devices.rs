@@ -1,17 +1,20 @@
 //! The requests of devices that register themselves.
 
+use bytes::Bytes;
+use http::request::Parts;
 use hyper::StatusCode;
-use hyper::header::{HeaderValue, RETRY_AFTER};
+use hyper::header::RETRY_AFTER;
 use ironhub_domain::provisioning::MESSAGE_BYTES_MAX;
 use ironhub_domain::provisioning::device_api::DeviceAction;
 use ironhub_wire::provisioning::RegistrationPath;
 
 use crate::frontends::http::authorize::read_credentials;
-use crate::frontends::http::body;
 use crate::frontends::http::device::reports;
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::operation::{Access, Call, Json, OBJECT, Operation};
+use crate::frontends::http::operation::{Access, Call, Json, Matched, OBJECT, Operation};
 use crate::frontends::http::service::request::json_text;
+use crate::frontends::http::{HttpContext, body};
+use crate::router::Admission;
 use crate::router::request::Credentials;
 
 /// Their paths start with the ID scope, so they must follow all others in the routing table.
@@ -19,9 +22,10 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("PUT", &["{}/registrations/{}/register"], "register", Access::Enrolled, |it| {
         Box::pin(register(it))
     })
-    .doc("Register a device, and return its hub", &[(202, Json("Object"))])
+    .doc("Register a device, and return the id of the operation", &[(202, Json("Object"))])
     .body(Json("Object"))
     .errors(&[409])
+    .ends_with_client()
     .of_provisioning(),
     Operation::new(
         "GET",
@@ -33,7 +37,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             Box::pin(answer(it, action))
         },
     )
-    .doc("Get the result of a registration again", OBJECT)
+    .doc("Get the result of a registration", OBJECT)
+    .ends_with_client()
     .of_provisioning(),
     Operation::new(
         "POST",
@@ -43,22 +48,27 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         |it| Box::pin(answer(it, DeviceAction::Lookup)),
     )
     .doc("Get the registration state of a device, with its own credentials", OBJECT)
+    .ends_with_client()
     .of_provisioning(),
 ];
 
-/// The SDKs for C# and IoT Edge accept only the status 202, although the result is final.
-async fn register(mut call: Call<'_>) -> Result<Reply, HttpError> {
-    let body = body::read(call.body.as_mut(), MESSAGE_BYTES_MAX).await?;
-    let mut reply = answer(call, DeviceAction::Register { body }).await?;
-    if reply.status().is_success() {
-        *reply.status_mut() = StatusCode::ACCEPTED;
-        reply.headers_mut().insert(RETRY_AFTER, HeaderValue::from(1));
-    }
-    Ok(reply)
+async fn register(call: Call<'_>) -> Result<Reply, HttpError> {
+    let Call { matched, head, body, context, .. } = call;
+    let admission = admit(matched, head, context).await;
+    let body = if admission.is_granted() {
+        body::read(body, MESSAGE_BYTES_MAX).await?
+    } else {
+        Bytes::new()
+    };
+    Ok(respond(admission, DeviceAction::Register { body }, context).await)
 }
 
 async fn answer(call: Call<'_>, action: DeviceAction) -> Result<Reply, HttpError> {
     let Call { matched, head, context, .. } = call;
+    Ok(respond(admit(matched, head, context).await, action, context).await)
+}
+
+async fn admit(matched: &Matched, head: &Parts, context: &HttpContext) -> Admission {
     let id = matched.ids.get(1).map_or("", String::as_str);
     let path = RegistrationPath { id_scope: matched.id(), id };
     // Missing credentials get the same refusal as wrong ones.
@@ -66,12 +76,16 @@ async fn answer(call: Call<'_>, action: DeviceAction) -> Result<Reply, HttpError
         client: reports::client(head),
         ..Credentials::default()
     });
-    let response = context.router.provision(path, credentials, action, &context.login).await;
+    context.router.admit(path, &credentials, &context.login).await
+}
+
+async fn respond(admission: Admission, action: DeviceAction, context: &HttpContext) -> Reply {
+    let response = context.router.provision(admission, action).await;
     let mut reply = json_text(response.body);
     *reply.status_mut() =
         StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     if let Some(seconds) = response.retry_seconds {
         reply.headers_mut().insert(RETRY_AFTER, seconds.into());
     }
-    Ok(reply)
+    reply
 }

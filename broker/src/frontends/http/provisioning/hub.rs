@@ -78,6 +78,7 @@ async fn status(call: Call<'_>) -> Result<Reply, HttpError> {
     let counts = router.call(CountProvisioning {}).await?;
     let linked = router.leader().linked_hubs();
     Ok(json_reply(&json!({
+        "enabled": router.live_settings().load().provisioning.is_enabled,
         "idScope": router.live_settings().load().provisioning.id_scope,
         "hostName": router.leader().hubs(&[]).own,
         "enrollments": counts.enrollments,

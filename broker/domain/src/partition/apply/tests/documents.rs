@@ -9,7 +9,12 @@ use crate::registry::PutMode;
 const KIND: DocumentKind = DocumentKind::Configuration;
 
 fn document(id: &str, n: u64) -> Document {
-    Document { id: id.into(), etag: format!("etag{n}"), body: Bytes::from(format!("{n}")) }
+    Document {
+        id: id.into(),
+        etag: format!("etag{n}"),
+        body: Bytes::from(format!("{n}")),
+        label: String::new(),
+    }
 }
 
 fn put(id: &str, n: u64, mode: PutMode) -> Command {
@@ -80,7 +85,8 @@ fn number_and_size_of_documents_are_limited() {
         ("a\0b".to_owned(), 1),
         ("c".to_owned(), DOCUMENT_BYTES_MAX + 1),
     ] {
-        let document = Document { id, etag: "e".into(), body: vec![0; bytes].into() };
+        let document =
+            Document { id, etag: "e".into(), body: vec![0; bytes].into(), label: String::new() };
         let put = Command::PutDocument { kind: KIND, document, mode: PutMode::Create };
         assert!(matches!(run(put, &mut records), Outcome::Refused(_)));
     }

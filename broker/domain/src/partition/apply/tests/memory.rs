@@ -95,10 +95,10 @@ impl Records for Memory {
     fn document(&self, kind: DocumentKind, id: &str) -> Result<Option<Document>, Infallible> {
         Ok(self.documents.get(&(kind, id.to_owned())).cloned())
     }
-    fn count_documents(&self, kind: DocumentKind) -> Result<usize, Infallible> {
+    fn count_documents(&self, kind: DocumentKind, _: &str) -> Result<usize, Infallible> {
         Ok(self.documents.keys().filter(|(of, _)| *of == kind).count())
     }
-    fn put_document_count(&mut self, _: DocumentKind, _: usize) {}
+    fn put_document_count(&mut self, _: DocumentKind, _: &str, _: usize) {}
 
     fn put_document(&mut self, kind: DocumentKind, document: &Document) {
         self.documents.insert((kind, document.id.clone()), document.clone());
