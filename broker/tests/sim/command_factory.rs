@@ -13,7 +13,7 @@ use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, Fresh, IfMatch, ModuleRequest, PutDevice, PutMode,
     PutModule,
 };
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::time::{HubTime, UnixMs};
 use ironhub_domain::twin::{Object, SectionChange, TwinUpdate};
 use ironhub_domain::upload::{UploadResult, UploadTicket};
 use rand::Rng;
@@ -80,7 +80,7 @@ impl CommandFactory {
             identity,
             message,
             expires: UnixMs(self.now.0 + rng.random_range(ttl)),
-            now: self.now,
+            now: HubTime::at(self.now.0),
         }))
     }
 
@@ -89,7 +89,13 @@ impl CommandFactory {
             self.tokens += 1;
             LockToken(self.tokens.to_be_bytes())
         });
-        Command::LockC2d { identity, tokens: tokens.collect(), holder, now: self.now }
+        Command::LockC2d {
+            identity,
+            tokens: tokens.collect(),
+            skip: Vec::new(),
+            holder,
+            now: HubTime::at(self.now.0),
+        }
     }
 
     /// Creates a command that only a live session may send.
@@ -124,7 +130,7 @@ impl CommandFactory {
                     _ => Settlement::Abandon,
                 },
                 deliveries_max: DELIVERIES_MAX,
-                now: self.now,
+                now: HubTime::at(self.now.0),
             },
         }
     }
@@ -134,12 +140,16 @@ impl CommandFactory {
             identity,
             keep: Vec::new(),
             delivery_policy: self.delivery_policy(),
-            now: self.now,
+            now: HubTime::at(self.now.0),
         }
     }
 
     pub fn sweep(&self, identity: IdentityId) -> Command {
-        Command::SweepC2d { identity, delivery_policy: self.delivery_policy(), now: self.now }
+        Command::SweepC2d {
+            identity,
+            delivery_policy: self.delivery_policy(),
+            now: HubTime::at(self.now.0),
+        }
     }
 
     /// Messages with an even token count as sent.

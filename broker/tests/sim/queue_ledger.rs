@@ -49,18 +49,18 @@ impl QueueLedger {
         match command {
             Command::EnqueueC2d(enqueue) => self.enqueue(enqueue, outcome),
             Command::LockC2d { tokens, holder, now, .. } => {
-                self.lock(tokens, *holder, *now, outcome)
+                self.lock(tokens, *holder, now.clock, outcome)
             }
             Command::SettleC2d { lock, settlement, deliveries_max, now, .. } => {
-                self.settle(*lock, *settlement, *deliveries_max, *now, outcome)
+                self.settle(*lock, *settlement, *deliveries_max, now.clock, outcome)
             }
             Command::ReleaseC2d { delivery_policy, now, .. } => {
                 let is_over =
-                    |until: UnixMs, holder: Holder| until <= *now || holder != Holder::Request;
-                self.release(delivery_policy, *now, is_over, outcome)
+                    |until: UnixMs, holder: Holder| until <= now.clock || holder != Holder::Request;
+                self.release(delivery_policy, now.clock, is_over, outcome)
             }
             Command::SweepC2d { delivery_policy, now, .. } => {
-                self.release(delivery_policy, *now, |until, _| until <= *now, outcome)
+                self.release(delivery_policy, now.clock, |until, _| until <= now.clock, outcome)
             }
             Command::PurgeC2d { .. } => {
                 let all: Vec<u64> = self.live.keys().copied().collect();
@@ -118,7 +118,7 @@ impl QueueLedger {
         enqueue: &EnqueueC2d,
         outcome: &Outcome,
     ) -> Result<Vec<Feedback>, String> {
-        let now = enqueue.now;
+        let now = enqueue.now.clock;
         let gone = self.live.values().filter(|m| m.is_free(now) && m.expires <= now).count();
         match outcome {
             Outcome::Refused(HubError::QueueFull { .. }) => {
