@@ -10,6 +10,7 @@ use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity, anchor_from_trusted_cert};
 use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::X509Version;
 
@@ -82,7 +83,7 @@ fn verify_chain(authorities: &[Authority], chain: &[Bytes], now: UnixMs) -> Verd
     if let Ok((_, own)) = X509Certificate::from_der(own)
         && own.version() == X509Version::V1
     {
-        return verify_version_1(&usable, &own, now);
+        return verify_version_1(&usable, own, others, now);
     }
     let own = EndEntityCert::try_from(own).map_err(refusal)?;
     let algorithms = ring::default_provider().signature_verification_algorithms.all;
@@ -97,24 +98,57 @@ fn verify_chain(authorities: &[Authority], chain: &[Bytes], now: UnixMs) -> Verd
         .ok_or_else(|| "the certificate authority is not registered".into())
 }
 
-/// Verifies a certificate of version 1, which webpki refuses. Such a certificate has no extensions, so it must have
-/// been issued by a registered authority itself, not by an intermediate one.
-fn verify_version_1(usable: &[&Authority], own: &X509Certificate<'_>, now: UnixMs) -> Verdict {
+/// Verifies the chain of a client certificate of version 1, which webpki refuses (RFC 5280 6.1).
+fn verify_version_1<'a>(
+    usable: &[&Authority],
+    own: X509Certificate<'a>,
+    others: &'a [CertificateDer<'_>],
+    now: UnixMs,
+) -> Verdict {
     let seconds = i64::try_from(now.0 / 1000).unwrap_or(i64::MAX);
-    let from = own.validity().not_before;
-    let until = own.validity().not_after;
-    if !(from.timestamp()..=until.timestamp()).contains(&seconds) {
-        return Err("the client certificate is not valid at this time".into());
+    let mut others = others.iter().filter_map(|der| X509Certificate::from_der(der).ok());
+    let mut current = own;
+    for below in 0.. {
+        let validity = current.validity();
+        if !(validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&seconds) {
+            return Err("a certificate of the client is not valid at this time".into());
+        }
+        let certifier = usable.iter().find(|authority| {
+            X509Certificate::from_der(&authority.certificate)
+                .is_ok_and(|(_, authority)| is_issued_by(&current, &authority))
+        });
+        if let Some(authority) = certifier {
+            return Ok(authority.thumbprint.clone());
+        }
+        match others.next() {
+            Some((_, next)) if may_certify(&next, below) && is_issued_by(&current, &next) => {
+                current = next;
+            }
+            _ => break,
+        }
     }
-    let certifier = usable.iter().find(|authority| {
-        X509Certificate::from_der(&authority.certificate).is_ok_and(|(_, authority)| {
-            authority.subject().as_raw() == own.issuer().as_raw()
-                && is_signed_by(own, authority.public_key().raw)
+    Err("the client certificate has X.509 version 1, and no valid chain to a registered authority"
+        .into())
+}
+
+/// Whether an intermediate certificate may certify clients, with `below` other intermediate ones below it. Restrictions
+/// that this function cannot check refuse the chain.
+fn may_certify(certificate: &X509Certificate<'_>, below: u32) -> bool {
+    x509::may_sign(certificate)
+        && certificate.extensions().iter().all(|extension| match extension.parsed_extension() {
+            ParsedExtension::BasicConstraints(it) => {
+                it.path_len_constraint.is_none_or(|max| below <= max)
+            }
+            ParsedExtension::ExtendedKeyUsage(usage) => usage.client_auth,
+            ParsedExtension::KeyUsage(_) => true,
+            ParsedExtension::NameConstraints(_) => false,
+            _ => !extension.critical,
         })
-    });
-    certifier.map(|authority| authority.thumbprint.clone()).ok_or_else(|| {
-        "the client certificate has X.509 version 1, and no registered authority issued it".into()
-    })
+}
+
+fn is_issued_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+    issuer.subject().as_raw() == certificate.issuer().as_raw()
+        && is_signed_by(certificate, issuer.public_key().raw)
 }
 
 fn is_signed_by(certificate: &X509Certificate<'_>, key: &[u8]) -> bool {

@@ -155,19 +155,31 @@ pub fn parse_enrolled(text: &str) -> Result<EnrolledCertificate, UploadError> {
     if der.len() > AUTHORITY_BYTES_MAX {
         return Err(UploadError::TooLarge);
     }
-    let Ok(([], parsed)) = X509Certificate::from_der(&der) else {
-        return Err(UploadError::NotX509);
-    };
-    Ok(EnrolledCertificate {
+    describe(&der).ok_or(UploadError::NotX509)
+}
+
+/// Like [`parse_enrolled`], for a group. Old authorities have no basic constraints, so only `CA:false` is refused.
+pub fn parse_signing(text: &str) -> Result<EnrolledCertificate, UploadError> {
+    let enrolled = parse_enrolled(text)?;
+    let is_of_device = X509Certificate::from_der(&enrolled.der).is_ok_and(|(_, parsed)| {
+        matches!(parsed.basic_constraints(), Ok(Some(constraints)) if !constraints.value.ca)
+    });
+    if is_of_device { Err(UploadError::NotAuthority) } else { Ok(enrolled) }
+}
+
+/// Parses a certificate in DER.
+pub fn describe(der: &[u8]) -> Option<EnrolledCertificate> {
+    let Ok(([], parsed)) = X509Certificate::from_der(der) else { return None };
+    Some(EnrolledCertificate {
         subject: parsed.subject().to_string(),
         issuer: parsed.issuer().to_string(),
-        sha1: thumbprint(&digest::SHA1_FOR_LEGACY_USE_ONLY, &der),
-        sha256: thumbprint(&digest::SHA256, &der),
+        sha1: thumbprint(&digest::SHA1_FOR_LEGACY_USE_ONLY, der),
+        sha256: thumbprint(&digest::SHA256, der),
         serial: hex::encode_upper(parsed.raw_serial()),
         not_before: unix_time(parsed.validity().not_before),
         not_after: unix_time(parsed.validity().not_after),
         version: parsed.version().0.saturating_add(1),
-        der: Bytes::copy_from_slice(&der),
+        der: Bytes::copy_from_slice(der),
     })
 }
 
@@ -175,7 +187,7 @@ pub(crate) fn unix_time(time: ASN1Time) -> UnixMs {
     UnixMs(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000))
 }
 
-fn may_sign(certificate: &X509Certificate<'_>) -> bool {
+pub(crate) fn may_sign(certificate: &X509Certificate<'_>) -> bool {
     let is_ca = match certificate.basic_constraints() {
         Ok(Some(constraints)) => constraints.value.ca,
         Ok(None) | Err(_) => false,

@@ -172,3 +172,57 @@ fn an_authority_may_issue_certificates_of_version_1() {
     let namesake = self_signed(authority("Root of version 1 tests"));
     assert!(verified(&[registered(&namesake)], NOW).is_err());
 }
+
+/// Removes the version from a certificate without extensions, which makes it version 1, and signs it again.
+fn sign_version_1(name: &str, by: &TestCertificate) -> TestCertificate {
+    fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+        let length = match u16::try_from(content.len()).unwrap().to_be_bytes() {
+            [0, short @ 0..=127] => vec![short],
+            [0, low] => vec![0x81, low],
+            [high, low] => vec![0x82, high, low],
+        };
+        [&[tag], &length[..], content].concat()
+    }
+    const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
+    const ECDSA_SHA256: [u8; 12] = [0x30, 10, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
+    let mut params = device(name);
+    params.extended_key_usages.clear();
+    let made = sign(params, by);
+    let (_, parsed) = X509Certificate::from_der(&made.der).unwrap();
+    let body = parsed.tbs_certificate.as_ref();
+    let key = parsed.public_key().raw;
+    let find = |part: &[u8]| body.windows(part.len()).position(|it| it == part).unwrap();
+    let body = element(0x30, &body[find(&VERSION_3) + VERSION_3.len()..find(key) + key.len()]);
+    let signature = rcgen::SigningKey::sign(&by.key, &body).unwrap();
+    let signature = element(3, &[&[0], &signature[..]].concat());
+    let der = element(0x30, &[&body[..], &ECDSA_SHA256, &signature].concat());
+    TestCertificate { der: der.into(), ..made }
+}
+
+#[test]
+fn intermediates_above_version_1_follow_the_same_rules_as_others() {
+    const REFUSED: &str = "no valid chain";
+    let root = self_signed(authority("root"));
+    let all = [registered(&root)];
+    let changes: [(fn(&mut rcgen::CertificateParams), &str); 5] = [
+        (|_| {}, ""),
+        (|it| it.is_ca = IsCa::ExplicitNoCa, REFUSED),
+        (|it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)), REFUSED),
+        (|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth], REFUSED),
+        (|it| it.not_after = at(UnixMs(NOW.0 - 1000)), "not valid at this time"),
+    ];
+    for (change, why) in changes {
+        let mut upper = authority("upper");
+        change(&mut upper);
+        let upper = sign(upper, &root);
+        let lower = sign(authority("lower"), &upper);
+        check(&all, &[&sign_version_1("dev1", &lower), &lower, &upper], NOW, why);
+    }
+    let line = sign(authority("line"), &root);
+    let forged = self_signed(authority("line"));
+    check(&all, &[&sign_version_1("dev1", &line), &line], NOW, "");
+    check(&all, &[&sign_version_1("dev1", &forged), &line], NOW, REFUSED);
+    check(&all, &[&sign_version_1("dev1", &forged), &forged], NOW, REFUSED);
+    let other = sign_version_1("dev2", &root);
+    check(&all, &[&sign_version_1("dev1", &other), &other], NOW, REFUSED);
+}
