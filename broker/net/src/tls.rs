@@ -117,7 +117,8 @@ impl Certificates {
             // While someone replaces the files, certificate and key may not match. Keep the old pair and check again
             // later.
             Err(error) => {
-                tracing::warn!(%error, "new server certificate cannot be used, the old one stays")
+                let error = format!("{error:#}");
+                tracing::warn!(error, "new server certificate cannot be used, the old one stays")
             }
         }
     }
@@ -173,15 +174,19 @@ fn load_all(files: &[ServerCertificate]) -> anyhow::Result<Vec<Arc<CertifiedKey>
 
 /// Reads a certificate chain and its private key. Fails if they do not belong together.
 pub(super) fn load(cert: &Path, key: &Path) -> anyhow::Result<CertifiedKey> {
-    let chain = CertificateDer::pem_file_iter(cert)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+    let chain = CertificateDer::pem_slice_iter(&read_file(cert)?)
+        .collect::<Result<Vec<_>, _>>()
         .with_context(|| format!("{} is not a PEM certificate chain", cert.display()))?;
     anyhow::ensure!(!chain.is_empty(), "{} holds no certificate", cert.display());
-    let secret = PrivateKeyDer::from_pem_file(key)
+    let secret = PrivateKeyDer::from_pem_slice(&read_file(key)?)
         .with_context(|| format!("{} is not a PEM private key", key.display()))?;
     let certified = CertifiedKey::from_der(chain, secret, &crypto::default_provider())
         .context("certificate and key do not belong together")?;
     Ok(certified)
+}
+
+fn read_file(path: &Path) -> anyhow::Result<Vec<u8>> {
+    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 fn is_valid_for(certified: &CertifiedKey, hostname: &str) -> bool {

@@ -159,5 +159,6 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 fn internal_error(error: impl std::fmt::Display) -> HubError {
-    HubError::Internal(error.to_string())
+    // With `#`, an error of anyhow includes its sources.
+    HubError::Internal(format!("{error:#}"))
 }

@@ -73,7 +73,7 @@ impl Forwarding {
             let sockets = match listeners.client_sockets() {
                 Ok(sockets) => sockets,
                 Err(error) => {
-                    tracing::error!(%error, "the listeners cannot be used");
+                    tracing::error!(error = format!("{error:#}"), "the listeners cannot be used");
                     tokio::time::sleep(ACCEPT_RETRY).await;
                     continue;
                 }

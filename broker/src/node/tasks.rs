@@ -186,7 +186,10 @@ pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions)
                 .is_some_and(|(_, it)| it.failure.is_none() && status::has_caught_up(it))
             && let Err(error) = stored_settings::compare(&*cluster.store, &options)
         {
-            return tracing::error!(%error, "failed to read the settings of the hub");
+            return tracing::error!(
+                error = format!("{error:#}"),
+                "failed to read the settings of the hub"
+            );
         }
     }
 }

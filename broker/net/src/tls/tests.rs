@@ -338,3 +338,11 @@ fn certificates_are_replaced_when_the_clock_changes() {
     certificates.check(false);
     assert_ne!(served(), ahead);
 }
+
+#[test]
+fn a_file_that_cannot_be_read_is_not_called_invalid() {
+    let server = Server::new("unreadable");
+    let error = load(&server.dir.join("server.pem"), &server.dir).unwrap_err();
+    let text = format!("{error:#}");
+    assert!(text.starts_with("cannot read") && text.contains("Is a directory"), "{text}");
+}
