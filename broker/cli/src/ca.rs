@@ -60,7 +60,7 @@ Print a table, or all details as JSON:
 
 const DELETE_EXAMPLES: &str = "\
 Devices with certificates from this authority are disconnected and cannot reconnect:
-  ironhub ca delete factory
+  ironhub ca delete factory --force
 
 The command succeeds if the certificate authority does not exist, so scripts can repeat it.";
 
@@ -86,6 +86,9 @@ pub struct CreateArgs {
     /// PEM file with its certificate
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
+    /// Replace another certificate with this name; the devices that it signed are disconnected
+    #[arg(long)]
+    pub replace: bool,
     /// Print the certificate authority as JSON
     #[arg(long)]
     pub json: bool,
@@ -136,8 +139,10 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
             "cannot use {file}: {error}. A certificate in PEM format is required"
         ))
     })?;
+    if args.replace {
     args.confirmation.ask(devices::end_authority(&rest, &args.name, "replaces")).await?;
-    let authority = rest.put_certificate(&args.name, &pem).await?;
+    }
+    let authority = rest.put_certificate(&args.name, &pem, args.replace).await?;
     if args.json {
         return print_json(&authority);
     }

@@ -12,7 +12,7 @@ use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
 use super::duration::parse_seconds;
 use super::output::{escape, print_json, println, text};
-use super::resource::{ListArgs, Listing, report_deletion};
+use super::resource::{ListArgs, Listing, check_replacement, report_deletion};
 use super::{CommandError, hint};
 
 const EXAMPLES: &str = "\
@@ -38,7 +38,7 @@ pub enum EndpointCommand {
     /// Show an endpoint and its delivery status as JSON
     #[command(after_help = SHOW_EXAMPLES)]
     Show(NamedArgs),
-    /// Create or replace an endpoint
+    /// Create an endpoint
     #[command(after_help = EXAMPLES, arg_required_else_help = true)]
     Create(CreateArgs),
     /// Delete an endpoint and its undelivered messages
@@ -127,6 +127,9 @@ pub struct EndpointOptions {
     /// Endpoint name: letters, digits, - . _
     #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub name: String,
+    /// Replace an endpoint with this name, also its secret
+    #[arg(long)]
+    pub replace: bool,
     /// Print the endpoint as JSON
     #[arg(long)]
     pub json: bool,
@@ -290,7 +293,8 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         confirmation.ask(hub::replace_secret(&rest, &new.name)).await?;
     }
     let list = RoutingList::Endpoints;
-    let existed = rest.routing_part(list, &new.name).await.is_ok();
+    let existed =
+        check_replacement(&new.name, rest.routing_part(list, &new.name).await, new.replace)?;
     let mut endpoint = rest.put_routing_part(list, &new.name, &body).await?;
     if existed {
         let also = if secret.is_some() { " and its secret" } else { "" };

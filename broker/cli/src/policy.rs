@@ -11,7 +11,7 @@ use super::confirmation::{Confirmation, hub as effects};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::duration::{expiry, parse_lifetime};
 use super::output::{print_json, println, text};
-use super::resource::{Listing, allow_missing, report_deletion};
+use super::resource::{Listing, allow_missing, check_replacement, report_deletion};
 use super::{CommandError, hint};
 
 /// The policy whose key the chart knows.
@@ -39,7 +39,7 @@ pub enum PolicyCommand {
     List(ListArgs),
     /// Show the connection string of a policy
     Show(ShowArgs),
-    /// Create a policy, or change its permissions
+    /// Create a policy, or with --replace change its permissions
     Create(CreateArgs),
     /// Generate a new key for a policy
     #[command(alias = "regenerate", after_help = RENEW_KEY_EXAMPLES)]
@@ -86,6 +86,9 @@ pub struct CreateArgs {
     /// GatewayConnect
     #[arg(long, value_name = "RIGHTS", required = true)]
     pub rights: String,
+    /// Replace the permissions of a policy with this name; its keys stay
+    #[arg(long)]
+    pub replace: bool,
     /// Print the policy as JSON, with its keys
     #[arg(long)]
     pub json: bool,
@@ -102,6 +105,8 @@ pub enum Key {
     Primary,
     /// Generate a new secondary key
     Secondary,
+    /// Generate both keys at once, so that an old one cannot read a new one
+    Both,
     /// Swap the primary and secondary key
     Swap,
 }
@@ -170,6 +175,7 @@ pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
         }
         PolicyCommand::Create(args) => {
             let hub = HubConnection::find(&args.connection)?;
+            check_replacement(&args.name, hub.rest().policy(&args.name).await, args.replace)?;
             args.confirmation
                 .ask(effects::change_rights(&hub.rest(), &args.name, &args.rights))
                 .await?;
@@ -181,6 +187,7 @@ pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
             let key = match args.key {
                 Key::Primary => "primary",
                 Key::Secondary => "secondary",
+                Key::Both => "both",
                 Key::Swap => "swap",
             };
             if args.key != Key::Swap {

@@ -88,6 +88,21 @@ pub(crate) fn allow_missing(result: Result<(), ClientError>) -> Result<bool, Cli
     }
 }
 
+/// Returns whether `create` replaces the resource that it has `found`, which it does only with `--replace`.
+pub(crate) fn check_replacement(
+    name: &str,
+    found: Result<Value, ClientError>,
+    may_replace: bool,
+) -> Result<bool, CommandError> {
+    let exists = allow_missing(found.map(drop))?;
+    if exists && !may_replace {
+        return Err(CommandError::Refused(format!(
+            "{name} already exists; to replace it, use --replace"
+        )));
+    }
+    Ok(exists)
+}
+
 pub(crate) fn report_creation(name: &str, existed: bool) {
     if existed {
         eprintln!("{name} already exists");

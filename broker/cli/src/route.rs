@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
 use super::output::{print_json, println, text};
-use super::resource::{ListArgs, Listing, report_deletion};
+use super::resource::{ListArgs, Listing, check_replacement, report_deletion};
 use super::{CommandError, c2d, hint};
 
 const EXAMPLES: &str = "\
@@ -41,7 +41,7 @@ pub enum RouteCommand {
     /// Replace the whole routing document from a file
     #[command(after_help = SET_EXAMPLES)]
     Set(SetArgs),
-    /// Create or replace a route
+    /// Create a route
     #[command(after_help = CREATE_EXAMPLES)]
     Create(CreateArgs),
     /// Delete a route
@@ -143,6 +143,9 @@ pub struct CreateArgs {
     /// Create the route disabled
     #[arg(long)]
     pub disabled: bool,
+    /// Replace a route with this name
+    #[arg(long)]
+    pub replace: bool,
     /// Print the route as JSON
     #[arg(long)]
     pub json: bool,
@@ -266,6 +269,10 @@ fn read_document(file: &Path) -> Result<Value, String> {
 
 async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
+    // The fallback route always exists.
+    let may_replace = args.replace || args.name.eq_ignore_ascii_case("$fallback");
+    let found = rest.routing_part(RoutingList::Routes, &args.name).await;
+    check_replacement(&args.name, found, may_replace)?;
     let route = json!({
         "name": args.name,
         "source": args.source,

@@ -13,15 +13,17 @@ use super::rest::Call;
 use super::{ClientError, RestClient};
 
 impl RestClient {
-    /// Creates or replaces a certificate authority, and marks it as verified. `certificate` is in PEM format.
+    /// Creates a certificate authority, or `replaces` one, and marks it as verified. `certificate` is in PEM format.
     pub async fn put_certificate(
         &self,
         name: &str,
         certificate: &[u8],
+        replaces: bool,
     ) -> Result<Value, ClientError> {
         let certificate = BASE64_STANDARD.encode(certificate);
         let body = json!({"properties": {"certificate": certificate, "isVerified": true}});
-        Ok(self.call(Call::new(Method::PUT, path(name)).json(&body)).await?.json)
+        let call = Call::new(Method::PUT, path(name)).if_match(replaces.then_some("*"));
+        Ok(self.call(call.json(&body)).await?.json)
     }
 
     /// Lists all certificate authorities.

@@ -114,6 +114,7 @@ impl DocumentKind {
 
     pub fn not_found(self, id: &str) -> HubError {
         match (self, self.provisioning_name()) {
+            (Self::EnrollmentGroup, _) => HubError::EnrollmentGroupNotFound(id.to_owned()),
             (_, Some(name)) => HubError::ProvisioningNotFound(format!("{name} {id:?}")),
             (Self::Job | Self::Transfer, _) => HubError::JobNotFound(id.to_owned()),
             _ => HubError::ConfigurationNotFound(id.to_owned()),

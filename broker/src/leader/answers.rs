@@ -239,9 +239,7 @@ answers! { leader:
         leader.list_enrollments(partition, after, max).await
     };
     GetRegistration { id } => leader.registration(&id);
-    DeleteRegistration { id, if_match } => {
-        leader.delete_record(DocumentKind::Registration, &id, if_match).await
-    };
+    DeleteRegistration { id, if_match } => leader.delete_registration(&id, if_match).await;
     ListRegistrations { partition, group, after, max } => {
         leader.list_registrations(partition, group, after, max).await
     };

@@ -69,7 +69,8 @@ class Enrollment:
         self.update(**fields)
 
     def update(self, **fields):
-        answer = self.hub.registry.request("PUT", self.path, {**self.record, **fields})
+        headers = {"If-Match": "*"} if "etag" in self.record else {}
+        answer = self.hub.registry.request("PUT", self.path, {**self.record, **fields}, headers)
         assert answer.status == 200, answer
         self.record = answer.json
 

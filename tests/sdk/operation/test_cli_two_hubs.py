@@ -118,10 +118,14 @@ def test_an_empty_variable_does_not_select_a_profile(other, run):
     assert "options follow the command" in run("--profile first device list", expect=2)
 
 
-def test_create_says_when_it_replaces_an_endpoint(other, run):
-    line = f"endpoint create webhook twice --url https://example.test/ --data-dir {other.data}"
+@pytest.mark.parametrize("command", [
+    "endpoint create webhook twice --url https://example.test/", "route create twice", "policy create twice --rights RegistryRead"])
+def test_create_replaces_only_on_request(other, run, command):
+    line = f"{command} --data-dir {other.data}"
     assert "replaced" not in run(line)
-    assert "replaced the existing endpoint twice and its secret" in run(line)
+    assert "twice already exists" in run(line, expect=1)
+    output = run(f"{line} --replace")
+    assert ("replaced the existing endpoint twice and its secret" in output) == command.startswith("endpoint")
 
 
 def test_a_file_moves_devices_and_configurations_to_another_hub(other, run, tmp_path):

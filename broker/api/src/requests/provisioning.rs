@@ -139,7 +139,7 @@ request! {
     /// Reads a registration.
     206 GetRegistration { 1 id: RegistrationId } -> Registration, Read at |it| Place::Device(it.id.key());
 
-    /// Deletes a registration. Its identity stays.
+    /// Deletes a registration, and revokes its certificates. Its identity stays.
     207 DeleteRegistration { 1 id: RegistrationId, 2 if_match: IfMatch } -> (), Change at |it| Place::Device(it.id.key());
 
     /// Like [`ListEnrollments`], for all registrations or those of a group. A page can be empty although more follow.

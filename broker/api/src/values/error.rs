@@ -55,6 +55,8 @@ choice!(HubError {
     42 Internal(why),
     62 ProvisioningNotFound(name),
     63 ProvisioningAlreadyExists(name),
+    70 EnrollmentGroupNotFound(id),
+    71 CertificateAlreadyExists(name),
 });
 
 impl From<Malformed> for HubError {

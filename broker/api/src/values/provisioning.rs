@@ -27,7 +27,7 @@ choice!(Attestation {
 message!(Enrollment {
     1 id, 2 device_id, 3 attestation, 4 is_disabled, 5 iot_edge, 6 initial_twin, 7 updates_hub, 8 migrates_data, 9 allocation,
     10 hubs, 11 hub, 12 webhook, 13 device_information, 14 certificate_policy, 15 etag, 16 created, 17 updated,
-    20 devices_max
+    20 devices_max, 25 take_over
 });
 
 choice!(HubName { 1 Own, 2 Linked(host) });
@@ -42,7 +42,7 @@ message!(Registration {
 });
 
 message!(LinkedHub { 1 host, 2 port, 3 policy, 4 key, 5 weight });
-message!(DeviceAuthority { 1 certificate, 2 key });
+message!(DeviceAuthority { 1 certificate, 2 key, 3 old_certificate });
 
 message!(RegisterRequest { 1 payload, 2 csr });
 // A cause of a newer node is a temporary one for this node.

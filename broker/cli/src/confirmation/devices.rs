@@ -115,7 +115,7 @@ pub(crate) async fn end_enrollment(rest: &RestClient, collection: Collection, id
 pub(crate) async fn delete_registration(rest: &RestClient, id: &str, with_device: bool) -> Effect {
     let state = rest.provisioning_record(Collection::Registrations, id).await?;
     let mut effect = format!(
-        "This deletes the registration {id}. When the device registers again, it counts as new."
+        "This deletes the registration {id}, and revokes the certificates that the hub issued for it. When the device registers again, it counts as new."
     );
     let device = text(&state["deviceId"]);
     if with_device && rest.device(&device).await.is_ok() {

@@ -77,6 +77,10 @@ pub(super) struct EnrollmentOptions {
     /// Policy for a device that registers again and gets another hub [default: migrate]
     #[arg(long, value_name = "POLICY")]
     reprovision: Option<Reprovisioning>,
+    /// Replace the credentials of existing devices from this source: `imported`, or the id of another enrollment or group.
+    /// Repeatable; an empty text permits none [default: none]
+    #[arg(long, value_name = "SOURCE", value_delimiter = ',')]
+    take_over: Option<Vec<String>>,
 }
 
 impl EnrollmentOptions {
@@ -109,9 +113,7 @@ impl EnrollmentOptions {
                 "migrateDeviceData": policy == Reprovisioning::Migrate,
             })
         });
-        let hubs = self.hub.as_ref().map(|hubs| {
-            hubs.iter().map(String::as_str).filter(|hub| !hub.is_empty()).collect::<Value>()
-        });
+        let hubs = self.hub.as_deref().map(to_list);
         for (path, value) in [
             ("deviceId", self.device_id.as_deref().map(Value::from)),
             ("maxDevices", self.max_devices.clone()),
@@ -127,6 +129,7 @@ impl EnrollmentOptions {
             ("allocationPolicy", allocation.map(Value::from)),
             ("customAllocationDefinition/webhookUrl", self.webhook.as_deref().map(Value::from)),
             ("reprovisionPolicy", reprovisioning),
+            ("takeOver", self.take_over.as_deref().map(to_list)),
         ] {
             if let Some(value) = value {
                 *path.split('/').fold(&mut *record, |parent, name| &mut parent[name]) = value;
@@ -172,6 +175,10 @@ fn parse_limit(text: &str) -> Result<Value, &'static str> {
         "default" => Ok(Value::Null),
         _ => text.parse::<u64>().map(Value::from).or(Err("the limit must be a number, or default")),
     }
+}
+
+fn to_list(names: &[String]) -> Value {
+    names.iter().map(String::as_str).filter(|name| !name.is_empty()).collect()
 }
 
 /// Reads the first certificate of a PEM file, without the chain or the private key that may be in the same file.

@@ -111,16 +111,31 @@ pub(super) async fn run(
             set_status(collection, args, "disabled").await
         }
         RecordCommand::Enable(args) => set_status(collection, args, "enabled").await,
-        RecordCommand::Delete { args: IdArgs { id, connection }, confirmation } => {
-            confirmation.ask(devices::end_enrollment(&connection.rest()?, collection, id)).await?;
-            let result = connection.rest()?.delete_provisioning_record(collection, id).await;
-            report_deletion(id, allow_missing(result)?);
-            Ok(())
+        RecordCommand::Delete { args, confirmation } => {
+            confirmation.ask(devices::end_enrollment(&args.connection.rest()?, collection, &args.id)).await?;
+            delete(collection, args).await
         }
     }
 }
 
-/// Only a bulk request can refuse an id that exists.
+/// Fails if only the other kind has this id, because its keys would stay valid unnoticed.
+async fn delete(collection: Collection, args: &IdArgs) -> Result<(), CommandError> {
+    let id = &args.id;
+    let rest = args.connection.rest()?;
+    let existed = allow_missing(rest.delete_provisioning_record(collection, id).await)?;
+    let (other, kind, command) = match collection {
+        Collection::Groups => (Collection::Enrollments, "individual enrollment", "enrollment"),
+        _ => (Collection::Groups, "enrollment group", "enrollment group"),
+    };
+    if !existed && allow_missing(rest.provisioning_record(other, id).await.map(drop))? {
+        return Err(CommandError::Refused(format!(
+            "{id} is an {kind}; to delete it, run: ironhub {command} delete {id}"
+        )));
+    }
+    report_deletion(id, existed);
+    Ok(())
+}
+
 async fn create(collection: Collection, args: &ChangeArgs) -> Result<(), CommandError> {
     let IdArgs { id, connection } = &args.target;
     let is_group = collection == Collection::Groups;

@@ -17,7 +17,7 @@ pub(super) enum RegistrationCommand {
     List(ListArgs),
     /// Show a registration as JSON
     Show(IdArgs),
-    /// Delete a registration; the device can register again
+    /// Delete a registration, and revoke the certificates that the hub issued for it
     Delete(DeleteArgs),
 }
 

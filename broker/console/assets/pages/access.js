@@ -92,7 +92,7 @@ function editPolicy(policy, others, refresh) {
       { name: "rights", label: "Permissions", type: "checkboxes", options: RIGHTS, value: policy?.rights.split(", ") },
     ],
     submit: "Save",
-    command: ({ name, rights }) => command("policy create", [name || "NAME"], { rights: rights.join(",") || "RIGHTS" }),
+    command: ({ name, rights }) => command("policy create", [name || "NAME"], { rights: rights.join(",") || "RIGHTS", replace: Boolean(policy) }),
     run: async ({ name, rights }, { signal }) => {
       if (others.some(({ keyName }) => keyName === name)) throw new Error(`The policy ${name} exists already.`);
       if (!rights.length) throw new Error("Choose at least one permission.");

@@ -32,6 +32,7 @@ export function editEnrollment(kind, record, refresh) {
     { name: "issue-certificates", label: "The hub signs their certificate requests", type: "checkbox", value: Boolean(record?.credentialPolicyName) },
     ...(isGroup ? [{ name: "max-devices", label: "Maximum number of devices", hint: "A number, or default: 90 % of the registrations that the hub permits", value: String(record?.maxDevices ?? "default") }] : []),
     { name: "hub", label: "Permitted hubs", hint: "Host names, separated by commas. Empty permits all.", value: record?.iotHubs?.join(",") || (record?.iotHubHostName ?? "") },
+    { name: "take-over", label: "Replace the credentials of existing devices from", hint: "imported, or other enrollments, separated by commas", value: record?.takeOver?.join(",") ?? "" },
     { name: "webhook", label: "Webhook that decides about each device", hint: "A URL, or empty", value: record?.allocationPolicy === "custom" ? record.customAllocationDefinition.webhookUrl : "" },
     { name: "reprovision", label: "A device that gets another hub", type: "select", options: REPROVISIONING, value: updateHubAssignment ? (migrateDeviceData ? "migrate" : "reset") : "never" },
   ];
@@ -45,9 +46,6 @@ export function editEnrollment(kind, record, refresh) {
       { certificate: values.proof === "certificate" && "FILE", ca: values.proof === "ca" && (values.ca || "NAME"), ...options(values) }),
     run: async (values) => {
       const url = path`/${kind.list}/${values.id}`;
-      // The call would replace an enrollment with this id.
-      const isTaken = !record && (await call("GET", url).catch((error) => error.status !== 404 && Promise.reject(error)));
-      if (isTaken) throw new Error(`The ${kind.noun} ${values.id} exists already.`);
       await call("PUT", url, { body: createRecord(kind, record, values), headers: ifMatch(record?.etag) }).finally(refresh);
       return record || values.proof !== "key" ? `The ${kind.noun} ${values.id} is saved.` : keysView(kind, values.id);
     },
@@ -58,6 +56,7 @@ export function editEnrollment(kind, record, refresh) {
 function createRecord(kind, record, values) {
   const { id, proof, certificate, ca, tags, desired, edge, hub, webhook, reprovision } = values;
   const x509 = proof === "ca" ? { caReferences: { primary: ca } } : { [kind.certificates]: { primary: { certificate } } };
+  const split = (/** @type {string} */ list) => list.split(",").map((name) => name.trim()).filter(Boolean);
   const allocation = record?.allocationPolicy === "custom" ? "hashed" : record?.allocationPolicy;
   return {
     ...(record ?? { [kind.idField]: id, attestation: proof === "key" ? { type: "symmetricKey", symmetricKey: {} } : { type: "x509", x509 } }),
@@ -66,7 +65,8 @@ function createRecord(kind, record, values) {
     maxDevices: readLimit(values["max-devices"]),
     iotHubHostName: undefined,
     credentialPolicyName: values["issue-certificates"] ? (record?.credentialPolicyName ?? "default") : undefined,
-    iotHubs: hub.split(",").map((/** @type {string} */ host) => host.trim()).filter(Boolean),
+    iotHubs: split(hub),
+    takeOver: split(values["take-over"]),
     allocationPolicy: webhook ? "custom" : allocation,
     customAllocationDefinition: webhook ? { apiVersion: "2021-10-01", ...record?.customAllocationDefinition, webhookUrl: webhook } : undefined,
     reprovisionPolicy: { updateHubAssignment: reprovision !== "never", migrateDeviceData: reprovision === "migrate" },

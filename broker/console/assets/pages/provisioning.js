@@ -123,7 +123,9 @@ function enrollmentRow(kind, record, refresh) {
 /** @param {any} registration @param {string} ownHost @param {() => void} refresh */
 function registrationRow(registration, ownHost, refresh) {
   const { registrationId: id, deviceId, assignedHub, enrollmentGroupId, lastUpdatedDateTimeUtc, issuedCertificates } = registration;
-  const remove = () => confirmDeletion({ kind: "registration", name: id, text: "The device keeps its identity. When it registers again, it counts as new.",
+  const remove = () => confirmDeletion({ kind: "registration", name: id,
+    text: issuedCertificates ? "Revokes the certificates that the hub issued to this device, which can then no longer connect. It keeps its identity and its twin."
+      : "The device keeps its identity. When it registers again, it counts as new.",
     command: command("enrollment registration delete", [id]), run: () => call("DELETE", path`/registrations/${id}`).then(refresh) });
   return { key: id, cells: [idLink(id), assignedHub === ownHost ? deviceLink(deviceId) : h("code", deviceId), assignedHub, enrollmentGroupId ?? "–", ago(lastUpdatedDateTimeUtc),
     h("div.actions",

@@ -102,7 +102,7 @@ function editRoute(routing, route, refresh) {
     ],
     submit: "Save",
     command: ({ name, source, condition, endpoints, isEnabled }) =>
-      command("route create", [name || "NAME"], { source: source !== "DeviceMessages" && source, condition, endpoint: endpoints, disabled: !isEnabled }),
+      command("route create", [name || "NAME"], { source: source !== "DeviceMessages" && source, condition, endpoint: endpoints, disabled: !isEnabled, replace: Boolean(route) }),
     run: async ({ name, endpoints, ...rest }) => {
       if (!route && routing.document.routes.some((it) => it.name.toLowerCase() === name.toLowerCase())) throw new Error(`The route ${name} exists already.`);
       const selectsOthers = route?.isEnabled && (!rest.isEnabled || rest.source !== route.source || rest.condition !== route.condition);

@@ -50,6 +50,7 @@ impl HubError {
             | Self::PolicyNotFound(_)
             | Self::ConfigurationNotFound(_) => code(404_000, "GenericNotFound"),
             Self::ProvisioningNotFound(_) => code(404_201, "GenericNotFound"),
+            Self::EnrollmentGroupNotFound(_) => code(404_204, "GenericNotFound"),
             Self::ProvisioningAlreadyExists(_) => code(409_201, "GenericConflict"),
             Self::JobNotFound(_) => code(404_002, "JobNotFound"),
             Self::DeviceNotFound(_) => code(404_001, "DeviceNotFound"),
@@ -57,6 +58,7 @@ impl HubError {
             Self::NotOnline { .. } | Self::DeviceDisconnected => code(404_103, "DeviceNotOnline"),
             Self::SessionFenced
             | Self::JobAlreadyExists(_)
+            | Self::CertificateAlreadyExists(_)
             | Self::ConfigurationAlreadyExists(_) => code(409_000, "GenericConflict"),
             Self::DeviceAlreadyExists(_) => code(409_001, "DeviceAlreadyExists"),
             Self::ModuleAlreadyExists(_) => code(409_301, "ModuleAlreadyExistsOnDevice"),

@@ -26,6 +26,8 @@ pub enum HubError {
     TooManyModules { max: usize },
     #[error("certificate authority {0:?} not found")]
     CertificateNotFound(String),
+    #[error("certificate {0:?} already exists; to replace it, send If-Match, or use --replace")]
+    CertificateAlreadyExists(String),
     #[error("job {0:?} not found")]
     JobNotFound(String),
     #[error("job {0:?} already exists")]
@@ -44,6 +46,8 @@ pub enum HubError {
     /// The text names an enrollment, a registration or a linked hub.
     #[error("{0} not found")]
     ProvisioningNotFound(String),
+    #[error("enrollment group {0:?} not found")]
+    EnrollmentGroupNotFound(String),
     #[error("{0} already exists")]
     ProvisioningAlreadyExists(String),
     /// A bulk request contains the same identity twice.

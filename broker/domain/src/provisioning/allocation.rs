@@ -6,11 +6,15 @@ use super::{
     AllocationPolicy, Enrollment, JsonText, LinkedHub, Refusal, RefusalCause, RegistrationId,
 };
 use crate::auth::is_same_host;
+use crate::error::{HubError, refuse, truncate};
 use crate::ids::DeviceId;
 use crate::twin::TwinUpdate;
 
 /// The weight of this hub, and of a linked hub with the weight 0 that an enrollment names.
 const DEFAULT_WEIGHT: u32 = 100;
+
+/// The longest host name (RFC 1035 2.3.4).
+const HOST_CHARS_MAX: usize = 255;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HubName {
@@ -73,6 +77,25 @@ impl<'a> Hubs<'a> {
         }
     }
 
+    /// Refuses an enrollment that names an unknown hub. Those of the `existing` one may stay, so that it can still be
+    /// disabled after a link was deleted.
+    pub fn check_names(
+        self,
+        enrollment: &Enrollment,
+        existing: Option<&Enrollment>,
+    ) -> Result<(), HubError> {
+        let known = existing.map(Enrollment::hub_names).unwrap_or_default();
+        let mut names = enrollment.hub_names().iter();
+        match names.find(|name| !known.contains(name) && self.find(name).is_none()) {
+            Some(name) => refuse(format!(
+                "hub {:?} is neither this hub ({}) nor a linked one; link it with `ironhub enrollment hub create`",
+                truncate(name, HOST_CHARS_MAX),
+                self.own
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// The hubs that an enrollment permits, with their weights. `current` is the hub that the device has.
     pub fn list_candidates(
         self,
@@ -82,8 +105,7 @@ impl<'a> Hubs<'a> {
         if let Some(current) = current.filter(|_| !enrollment.updates_hub) {
             return Ok(vec![(current.clone(), DEFAULT_WEIGHT)]);
         }
-        let names =
-            if enrollment.hubs.is_empty() { enrollment.hub.as_slice() } else { &enrollment.hubs };
+        let names = enrollment.hub_names();
         if names.is_empty() {
             let linked = self.linked.iter().map(|it| (HubName::Linked(it.host.clone()), it.weight));
             return Ok([(HubName::Own, DEFAULT_WEIGHT)].into_iter().chain(linked).collect());

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::RefusalCause::{InvalidCredentials, NotEnrolled, WrongIdScope};
-use super::{Attestation, Enrollment, Refusal, RegistrationId};
+use super::{Attestation, EnrolledCertificate, Enrollment, Refusal, RegistrationId};
 use crate::auth::symmetric_keys::BASE64;
 use crate::auth::{Authority, PeerCertificate, SasToken, SymmetricKeys};
 use crate::device::Thumbprints;
@@ -40,6 +40,8 @@ pub struct Enrollments<'a> {
     /// Returns the index of the certificate in DER that is the nearest issuer in the chain of a client, after it has
     /// verified the chain up to there.
     pub find_issuer: fn(&[Bytes], &PeerCertificate, UnixMs) -> Result<usize, String>,
+    /// Parses a certificate in DER.
+    pub describe: fn(&[u8]) -> Option<EnrolledCertificate>,
 }
 
 /// A device that an enrollment accepts. The enrollment may be disabled.
@@ -216,12 +218,27 @@ fn find_certificate_group<'a>(
         issuers.extend(list_issuers(group, &sent, enrollments.authorities, now));
         groups.resize(issuers.len(), group);
     }
-    let index = (enrollments.find_issuer)(&issuers, certificate, now).map_err(|why| {
+    let mut index = (enrollments.find_issuer)(&issuers, certificate, now).map_err(|why| {
         NotEnrolled.because(format!(
             "no enrollment has this id, and no group accepts the certificate {}: {why}",
             certificate.sha256
         ))
     })?;
+    // Anybody can change the thumbprint of a certificate without making its signature invalid, and would so get from a
+    // disabled group to that of the root. Anybody can also forge such a copy, so it can only refuse a device.
+    let genuine = issuers.len();
+    for (group, copy) in list_copies(certificate, enrollments) {
+        groups.push(group);
+        issuers.push(copy.der);
+    }
+    if issuers.len() > genuine {
+        index = (enrollments.find_issuer)(&issuers, certificate, now).unwrap_or(index);
+    }
+    if index >= genuine && !groups[index].is_disabled {
+        let why =
+            format!("the chain has an altered copy of the certificate of {}", groups[index].id);
+        return Err(InvalidCredentials.because(why));
+    }
     Ok(Attested {
         enrollment: groups[index],
         credential: Credential::Certificate(certificate),
@@ -251,6 +268,23 @@ fn list_issuers(
         own.or(sent.map(|(_, der)| *der)).or(authority.map(|it| &it.certificate)).cloned()
     });
     found.collect()
+}
+
+/// The certificates in the chain of a device that have the issuer and serial number of an imported one, but another thumbprint.
+fn list_copies<'a>(
+    certificate: &PeerCertificate,
+    enrollments: Enrollments<'a>,
+) -> Vec<(&'a Enrollment, EnrolledCertificate)> {
+    let sent = certificate.chain.iter().skip(1).filter_map(|der| (enrollments.describe)(der));
+    let mut copies = Vec::new();
+    for sent in sent {
+        let groups = enrollments.groups.iter().filter(|group| {
+            let mut imported = group.attestation.certificates().filter(|it| it.der.is_empty());
+            imported.any(|it| it.sha256 != sent.sha256 && it.has_same_origin(&sent))
+        });
+        copies.extend(groups.map(|group| (group, sent.clone())));
+    }
+    copies
 }
 
 pub(super) fn thumbprints(primary: &str, secondary: &str) -> AuthenticationRequest {

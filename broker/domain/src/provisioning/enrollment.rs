@@ -12,6 +12,9 @@ use crate::registry::Fresh;
 use crate::time::UnixMs;
 use crate::twin::{Object, TwinUpdate};
 
+/// The source of identities that an import or an operator has created.
+pub(super) const IMPORTED: &str = "imported";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EnrollmentKind {
     /// For the device with the same registration id.
@@ -90,6 +93,8 @@ pub struct Enrollment {
     pub device_information: Option<Object>,
     /// If set, the hub signs the certificate requests of the devices. The name itself has no effect.
     pub certificate_policy: Option<String>,
+    /// The sources of the identities whose credentials this enrollment may replace: `imported`, or ids of enrollments.
+    pub take_over: Vec<RegistrationId>,
     /// Without quotes.
     pub etag: String,
     pub created: UnixMs,
@@ -124,6 +129,19 @@ pub struct EnrolledCertificate {
     pub not_after: UnixMs,
     /// The X.509 version, from 1.
     pub version: u32,
+}
+
+impl EnrolledCertificate {
+    /// Whether both have the same issuer and serial number. Azure and this hub write names differently, so only the letters
+    /// and digits of the common name count.
+    pub(super) fn has_same_origin(&self, other: &Self) -> bool {
+        fn origin(certificate: &EnrolledCertificate) -> (String, String) {
+            let name = certificate.issuer.split_once("CN=").map_or("", |(_, rest)| rest);
+            let name = name.chars().take_while(|it| *it != ',').filter(|it| it.is_alphanumeric());
+            (name.collect(), certificate.serial.trim_start_matches('0').to_ascii_uppercase())
+        }
+        !self.serial.is_empty() && origin(self) == origin(other)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -208,6 +226,11 @@ impl Enrollment {
     /// other enrollments, so that a stolen key cannot lock them out.
     pub fn registrations_max(&self, hub_max: u64) -> u64 {
         self.devices_max.unwrap_or(hub_max - hub_max / 10)
+    }
+
+    /// The host names of the permitted hubs. Empty for all hubs.
+    pub fn hub_names(&self) -> &[String] {
+        if self.hubs.is_empty() { self.hub.as_slice() } else { &self.hubs }
     }
 
     /// The webhook, if it decides about the devices of this enrollment.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::field::{Field, omit_nulls};
 use super::{
     AllocationPolicy, AllocationWebhook, Attestation, EnrolledCertificate, Enrollment,
-    EnrollmentId, EnrollmentKind, LINKED_HUBS_MAX, RegistrationId,
+    EnrollmentId, EnrollmentKind, GROUPS_MAX, LINKED_HUBS_MAX, RegistrationId,
 };
 use crate::auth::SymmetricKeys;
 use crate::error::{HubError, invalid, refuse};
@@ -68,6 +68,7 @@ impl Enrollment {
             certificate_policy: policy
                 .or(root.get("certificatePolicyName")?.text()?)
                 .map(str::to_owned),
+            take_over: read_sources(root.get("takeOver")?)?,
             etag: String::new(),
             created: UnixMs::default(),
             updated: UnixMs::default(),
@@ -84,6 +85,7 @@ impl Enrollment {
             let url = if secrets == Secrets::Omit { webhook.public_url() } else { &webhook.url };
             json!({ "webhookUrl": url, "apiVersion": webhook.api_version })
         });
+        let sources: Vec<&str> = self.take_over.iter().map(RegistrationId::as_str).collect();
         let has_twin = self.initial_twin != TwinUpdate::default();
         omit_nulls(json!({
             self.id.kind.id_member(): self.id.name.as_str(),
@@ -103,6 +105,7 @@ impl Enrollment {
             "customAllocationDefinition": webhook,
             "optionalDeviceInformation": self.device_information,
             "credentialPolicyName": self.certificate_policy,
+            "takeOver": (!sources.is_empty()).then_some(sources),
             // Azure's ETags of enrollments contain their quotes.
             "etag": format!("\"{}\"", self.etag),
             "createdDateTimeUtc": self.created.iso8601(),
@@ -173,6 +176,14 @@ fn read_hubs(field: Field<'_>) -> Result<Vec<String>, HubError> {
     // This hub counts too.
     let hubs = hubs.filter(|hubs| hubs.len() <= LINKED_HUBS_MAX + 1);
     hubs.ok_or_else(|| field.error(&format!("at most {} host names", LINKED_HUBS_MAX + 1)))
+}
+
+fn read_sources(field: Field<'_>) -> Result<Vec<RegistrationId>, HubError> {
+    let sources: Option<Vec<RegistrationId>> =
+        field.list()?.iter().map(|source| RegistrationId::new(source.as_str()?).ok()).collect();
+    sources.filter(|sources| sources.len() <= GROUPS_MAX).ok_or_else(|| {
+        field.error(&format!("at most {GROUPS_MAX} ids of enrollments, or \"imported\""))
+    })
 }
 
 fn read_webhook(field: Field<'_>) -> Result<Option<AllocationWebhook>, HubError> {

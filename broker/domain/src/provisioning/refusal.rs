@@ -56,7 +56,7 @@ causes! {
     DeviceDisabled: "device_disabled", 403_202, "The device is disabled",
         "Enable the device in its hub.";
     DeviceConflict: "device_conflict", 409_202, "A device with this id exists, and has other credentials",
-        "Give the enrollment the credentials of the existing device, or delete that device.";
+        "Let the enrollment replace the credentials with --take-over SOURCE, or delete the existing device.";
     NotRegistered: "not_registered", 404_202, "The device has no registration",
         "Let the device register first.";
     CertificateRefused: "certificate_refused", 400_210, "The certificate request is refused",

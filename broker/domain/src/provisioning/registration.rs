@@ -10,6 +10,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::attestation::thumbprints;
+use super::enrollment::IMPORTED;
 use super::{
     Attested, Credential, EnrollmentId, JsonText, Placement, Refusal, RefusalCause, RegistrationId,
 };
@@ -103,6 +104,8 @@ pub struct DeviceAuthority {
     pub certificate: Bytes,
     /// The private key in PKCS #8.
     pub key: Bytes,
+    /// The certificate before a renewal, until the operator ends it. Otherwise empty.
+    pub old_certificate: Bytes,
 }
 
 /// Omits the key, so that it cannot appear in logs.
@@ -143,9 +146,16 @@ impl Registration {
             && (self.has_issued(current)
                 || self.fingerprint == fingerprint(current)
                     && (is_certificate || !self.is_adopted));
-        if !may_replace && !accepts(current, &attested.credential, has_authority) {
+        let sources = self.list_sources(current);
+        let takes_over = (attested.enrollment.take_over.iter())
+            .any(|permitted| sources.iter().any(|source| permitted.matches(source)));
+        if !may_replace && !takes_over && !accepts(current, &attested.credential, has_authority) {
+            let advice = sources.first().map_or_else(
+                || "they were changed after its last registration".to_owned(),
+                |source| format!("it needs --take-over {source} to replace them"),
+            );
             return Err(RefusalCause::DeviceConflict.because(format!(
-                "device {:?} has other credentials, and {} did not set them",
+                "device {:?} has other credentials, and {} did not set them; {advice}",
                 identity.id, attested.enrollment.id
             )));
         }
@@ -154,6 +164,16 @@ impl Registration {
             return Err(RefusalCause::DeviceDisabled.because(why));
         }
         Ok(())
+    }
+
+    /// The values of `take_over` that cover an identity with these credentials. There are none if somebody has changed
+    /// them since the last registration, perhaps to lock the device out.
+    fn list_sources(&self, current: &AuthenticationRequest) -> Vec<&str> {
+        let is_registered = self.has_issued(current) || self.fingerprint == fingerprint(current);
+        let is_imported = if is_registered { self.is_adopted } else { self.assignment.is_none() };
+        let last = self.enrollment.name.as_str();
+        let last = (is_registered && !self.enrollment.name.matches(IMPORTED)).then_some(last);
+        is_imported.then_some(IMPORTED).into_iter().chain(last).collect()
     }
 
     /// The credentials of the identity after a registration without a certificate request. The device has access to the

@@ -25,10 +25,24 @@ const BACKDATE: Duration = Duration::hours(1);
 
 /// Creates the key and the certificate of the authority.
 pub fn create_authority(hostname: &str, now: UnixMs) -> anyhow::Result<DeviceAuthority> {
+    generate(format!("Ironhub devices of {hostname}"), now)
+}
+
+/// Creates the successor of an authority. It has the same name, by which the hub recognizes the certificates of both.
+pub fn renew_authority(old: DeviceAuthority, now: UnixMs) -> anyhow::Result<DeviceAuthority> {
+    let name = x509::issuer(&old.certificate.as_ref().into()).context("invalid certificate")?;
+    Ok(DeviceAuthority { old_certificate: old.certificate, ..generate(name, now)? })
+}
+
+fn generate(name: String, now: UnixMs) -> anyhow::Result<DeviceAuthority> {
     let key = KeyPair::generate()?;
-    let pem = authority::certificate(format!("Ironhub devices of {hostname}"), &key, to_date(now))?;
+    let pem = authority::certificate(name, &key, to_date(now))?;
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes())?.to_vec().into();
-    Ok(DeviceAuthority { certificate, key: key.serialize_der().into() })
+    Ok(DeviceAuthority {
+        certificate,
+        key: key.serialize_der().into(),
+        old_certificate: Bytes::new(),
+    })
 }
 
 /// The values of a certificate that do not come from its request.
@@ -49,6 +63,7 @@ pub struct CertificateOrder<'a> {
 pub struct DeviceIssuer {
     issuer: Issuer<'static, KeyPair>,
     certificate: Bytes,
+    old_certificate: Bytes,
     subject: Vec<u8>,
 }
 
@@ -61,6 +76,7 @@ impl DeviceIssuer {
         Ok(Self {
             issuer: Issuer::from_ca_cert_der(&der.into(), key)?,
             certificate: authority.certificate.clone(),
+            old_certificate: authority.old_certificate.clone(),
             subject: parsed.subject().as_raw().to_vec(),
         })
     }
@@ -68,6 +84,11 @@ impl DeviceIssuer {
     /// The certificate of the authority in DER.
     pub fn certificate(&self) -> &Bytes {
         &self.certificate
+    }
+
+    /// The certificate before a renewal, until the operator ends it.
+    pub fn old_certificate(&self) -> Option<&Bytes> {
+        Some(&self.old_certificate).filter(|der| !der.is_empty())
     }
 
     /// Signs a request of PKCS #10 in DER. Takes only the public key from it, so a device cannot ask for other names or

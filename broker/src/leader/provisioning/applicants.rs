@@ -57,6 +57,7 @@ impl Leader {
             groups: &groups,
             authorities: &authorities,
             find_issuer,
+            describe: crate::net::x509::describe,
         };
         let attested = attest(to_claim(id_scope, id, credentials), enrollments, clock::now())?;
         let enrollment = attested.enrollment;

@@ -12,13 +12,16 @@ use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::provisioning::{
-    HubName, IssuedCertificate, Placement, Refusal, RefusalCause, Registration, RegistrationId,
+    DeviceAuthority, HubName, IssuedCertificate, Placement, Refusal, RefusalCause, Registration,
+    RegistrationId,
 };
-use ironhub_domain::registry::{DeviceRequest, PutMode};
+use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
 
 use super::registry::{Identity, Registry};
 use crate::leader::{Leader, internal_error};
-use crate::net::certificates::devices::{CertificateOrder, DeviceIssuer, create_authority};
+use crate::net::certificates::devices::{
+    CertificateOrder, DeviceIssuer, create_authority, renew_authority,
+};
 use crate::{clock, metrics};
 
 /// The id of the only document of its kind.
@@ -38,6 +41,22 @@ impl Leader {
             }
         }
         Ok(self.device_issuer().ok_or(HubError::Busy)?.certificate().clone())
+    }
+
+    /// Gives the authority a new key, or else forgets its old certificate. Only on the node that leads the system partition.
+    pub(crate) async fn change_device_authority(&self, is_renewal: bool) -> Result<(), HubError> {
+        self.device_authority().await?;
+        let kind = DocumentKind::DeviceAuthority;
+        let document = self.load_document(kind, &RegistrationId::new(AUTHORITY)?)?;
+        let document = document.ok_or(HubError::Busy)?;
+        let current: DeviceAuthority = super::records::decode(&document)?;
+        let next = if is_renewal {
+            renew_authority(current, clock::now()).map_err(internal_error)?
+        } else {
+            DeviceAuthority { old_certificate: Bytes::new(), ..current }
+        };
+        let mode = PutMode::Update(IfMatch::Tags(vec![document.etag]));
+        self.put_document(kind, AUTHORITY, wire::encode(&next).into(), mode).await.map(drop)
     }
 
     async fn wait_for_issuer(&self) -> Result<Arc<DeviceIssuer>, HubError> {
@@ -115,12 +134,36 @@ impl Leader {
             return Err(HubError::ProvisioningNotFound(what));
         }
         self.store_registration(&mut registration).await?;
-        let assigned = registration.assignment.iter().map(|assignment| &assignment.placement);
-        for placement in assigned.chain(registration.strays.iter().map(|it| &it.placement)) {
+        for placement in list_placements(&registration) {
             self.remove_revoked(&registration, placement).await.map_err(to_error)?;
         }
         metrics::provisioning::count_certificates("revoked", count as u64);
         Ok(registration)
+    }
+
+    /// Revokes the certificates first, because nobody could do that without the registration.
+    pub(in crate::leader) async fn delete_registration(
+        &self,
+        id: &RegistrationId,
+        if_match: IfMatch,
+    ) -> Result<(), HubError> {
+        let _lock = self.state.provisioning.locks.lock_for_service(id).await;
+        let mut registration = self.registration(id)?;
+        if_match.check_tag(&registration.etag)?;
+        let count = registration.revoke(None);
+        if count > 0 {
+            self.store_registration(&mut registration).await?;
+            let linked = self.linked_hubs();
+            for placement in list_placements(&registration) {
+                // A hub that is no longer linked must not prevent the deletion for good.
+                if self.hubs(&linked).contains(&placement.hub) {
+                    self.remove_revoked(&registration, placement).await.map_err(to_error)?;
+                }
+            }
+            metrics::provisioning::count_certificates("revoked", count as u64);
+        }
+        let unchanged = IfMatch::Tags(vec![registration.etag]);
+        self.delete_record(DocumentKind::Registration, id, unchanged).await
     }
 
     async fn remove_revoked(
@@ -137,6 +180,12 @@ impl Leader {
         }
         Ok(())
     }
+}
+
+/// The identities that may have certificates of a registration.
+fn list_placements(registration: &Registration) -> Vec<&Placement> {
+    let assigned = registration.assignment.iter().map(|assignment| &assignment.placement);
+    assigned.chain(registration.strays.iter().map(|stray| &stray.placement)).collect()
 }
 
 /// The error for a service whose request failed at an identity.

@@ -59,6 +59,7 @@ impl Leader {
             // The command checks the number of groups.
             check_put(kind, id.as_str(), document.as_ref(), &mode, 0)?;
             let existing: Option<Enrollment> = document.as_ref().map(decode).transpose()?;
+            self.hubs(&self.linked_hubs()).check_names(&request, existing.as_ref())?;
             let fresh = random_values::generate(clock::now());
             let enrollment = request.clone().complete(existing.as_ref(), &fresh);
             let before = document.as_ref().map(|document| document.etag.as_str());
@@ -66,7 +67,8 @@ impl Leader {
                 Err(
                     HubError::PreconditionFailed { .. }
                     | HubError::ProvisioningAlreadyExists(_)
-                    | HubError::ProvisioningNotFound(_),
+                    | HubError::ProvisioningNotFound(_)
+                    | HubError::EnrollmentGroupNotFound(_),
                 ) => {}
                 result => return result.and_then(|()| self.view_enrollment(enrollment)),
             }

@@ -29,6 +29,7 @@ fn check(claim: Claim<'_>, all: &[Enrollment]) -> Result<String, RefusalCause> {
         groups: &groups,
         authorities: &[],
         find_issuer,
+        describe: |_| None,
     };
     let attested = attest(claim, enrollments, NOW).map_err(|refusal| refusal.cause)?;
     Ok(attested.enrollment.id.name.to_string())
@@ -106,4 +107,23 @@ fn refusals_before_authentication_look_the_same() {
     let responses = [WrongIdScope, InvalidCredentials, NotEnrolled]
         .map(|cause| device_api::DeviceResponse::error(&cause.because(cause.label()), "t", NOW));
     assert!(responses.iter().all(|response| *response == responses[0]), "{responses:?}");
+}
+
+#[test]
+fn the_issuer_and_serial_number_of_a_certificate_match_in_every_spelling() {
+    let certificate = |issuer: &str, serial: &str| EnrolledCertificate {
+        issuer: issuer.into(),
+        serial: serial.into(),
+        ..EnrolledCertificate::default()
+    };
+    let sent = certificate("O=Acme, CN=Root 1, Inc", "00AB");
+    for (issuer, serial, expected) in [
+        ("CN=\"Root 1, Inc\", O=Acme", "ab", true),
+        ("CN=Root 1\\, Inc,O=Acme", "00AB", true),
+        ("O=Acme, CN=Root 2, Inc", "00AB", false),
+        ("O=Acme, CN=Root 1, Inc", "AB00", false),
+        ("", "", false),
+    ] {
+        assert_eq!(certificate(issuer, serial).has_same_origin(&sent), expected, "{issuer}");
+    }
 }

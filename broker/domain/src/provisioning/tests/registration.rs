@@ -155,3 +155,39 @@ fn a_revoked_certificate_never_returns() {
     assert_eq!(device.register(&by_key(&group("g"), 1)), Ok(AuthenticationRequest::None));
     assert_eq!(device.register(&by_key(&group("other"), 1)), Err(DeviceConflict));
 }
+
+#[test]
+fn an_enrollment_takes_over_only_the_identities_of_its_sources() {
+    let successor =
+        |source| with_keys(EnrollmentKind::Group, "next", 60, json!({"takeOver": ["x", source]}));
+    let imported = || Device::new(Some(Sas(keys(1))));
+    let registered = |mut device: Device| {
+        device.register(&by_key(&group("g"), 1)).unwrap();
+        device
+    };
+    let changed = || {
+        let mut device = registered(Device::new(None));
+        device.set(Sas(keys(20)));
+        device
+    };
+    for (case, mut device, source, is_taken) in [
+        ("imported", imported(), "imported", true),
+        ("imported", imported(), "g", false),
+        ("created", registered(Device::new(None)), "G", true),
+        ("created", registered(Device::new(None)), "imported", false),
+        ("created", registered(Device::new(None)), "other", false),
+        ("adopted", registered(imported()), "g", true),
+        ("adopted", registered(imported()), "imported", true),
+        ("changed", changed(), "g", false),
+        ("changed", changed(), "imported", false),
+    ] {
+        let expected = if is_taken { Ok(Sas(keys(7))) } else { Err(DeviceConflict) };
+        assert_eq!(device.register(&by_key(&successor(source), 7)), expected, "{case} {source}");
+        if is_taken {
+            assert_eq!(device.register(&by_key(&group("g"), 1)), Err(DeviceConflict), "{case}");
+        }
+    }
+    let mut disabled = imported();
+    disabled.identity.as_mut().unwrap().status = DeviceStatus::Disabled;
+    assert_eq!(disabled.register(&by_key(&successor("imported"), 7)), Err(DeviceDisabled));
+}

@@ -37,6 +37,7 @@ fn enrollment() -> Value {
         "iotHubs": {"type": "array", "items": {"type": "string"}},
         "customAllocationDefinition": object(json!({"webhookUrl": text(), "apiVersion": text()})),
         "credentialPolicyName": text(),
+        "takeOver": {"type": "array", "items": {"type": "string"}},
         "registrationState": reference("Registration"),
         "etag": text(), "createdDateTimeUtc": text(), "lastUpdatedDateTimeUtc": text(),
     });

@@ -10,7 +10,7 @@ use ironhub_domain::provisioning::service_api::{
     BULK_BYTES_MAX, EnrollmentChange, bulk_json, read_bulk, read_enrollment,
 };
 use ironhub_domain::provisioning::{
-    Attestation, ENROLLMENT_BYTES_MAX, EnrolledCertificate, EnrollmentId, RegistrationId, Secrets,
+    Attestation, CertificateParser, ENROLLMENT_BYTES_MAX, EnrollmentId, RegistrationId, Secrets,
 };
 use ironhub_domain::registry::{IfMatch, PutMode};
 use serde_json::Value;
@@ -25,7 +25,7 @@ use crate::frontends::http::operation::{
     Call, Content, DONE, Json, List, OBJECT, Operation, Path, Policy, READ, READ_WRITE, Subject,
 };
 use crate::frontends::http::service::request::{if_match, json_reply, no_content};
-use crate::net::x509::parse_enrolled;
+use crate::net::x509::{UploadError, parse_enrolled, parse_signing};
 use crate::router::Router;
 
 const ENROLLMENT: &[(u16, Content)] = &[(200, Json("Enrollment"))];
@@ -67,7 +67,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ_WRITE, Path("enrollments")),
         |it| Box::pin(put(Individual, it)),
     )
-    .doc("Create or replace an enrollment", ENROLLMENT)
+    .doc("Create an enrollment, or with If-Match replace it", ENROLLMENT)
     .body(Json("Enrollment"))
     .conditional()
     .changes(Subject::Device)
@@ -129,7 +129,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ_WRITE, Path("enrollmentGroups")),
         |it| Box::pin(put(Group, it)),
     )
-    .doc("Create or replace an enrollment group", ENROLLMENT)
+    .doc("Create an enrollment group, or with If-Match replace it", ENROLLMENT)
     .body(Json("Enrollment"))
     .conditional()
     .changes(Subject::Hub)
@@ -174,7 +174,7 @@ async fn query(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError>
 async fn bulk(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let body = read_large(call.body, BULK_BYTES_MAX, call.head.extensions.get()).await?;
-    let changes = read_bulk(kind, &body, parse_certificate)?;
+    let changes = read_bulk(kind, &body, choose_parser(kind))?;
     let ids = changes.iter().map(|(id, _)| id.clone()).collect();
     let results = changes.into_iter().map(|(id, change)| async move {
         let result = match change {
@@ -204,11 +204,13 @@ async fn put(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     let id = call.id();
     let router = &call.context.router;
     let mode = match if_match(&call.head.headers)? {
+        Some(IfMatch::Any) => PutMode::CreateOrUpdate(IfMatch::Any),
         Some(IfMatch::Tags(tags)) if !tags.is_empty() => PutMode::Update(IfMatch::Tags(tags)),
-        _ => PutMode::CreateOrUpdate(IfMatch::Any),
+        // As in Azure. Otherwise a script that creates a disabled enrollment again would enable its old keys.
+        _ => PutMode::Create,
     };
     let body = read_large(call.body, ENROLLMENT_BYTES_MAX, call.head.extensions.get()).await?;
-    let enrollment = read_enrollment(kind, id, &body, parse_certificate)?;
+    let enrollment = read_enrollment(kind, id, &body, choose_parser(kind))?;
     let is_of_console = call.head.extensions.get::<Visit>().is_some();
     // A person who chooses the key of a group could create devices after the end of their role.
     let has_keys = matches!(&enrollment.attestation, Attestation::Keys(keys)
@@ -240,8 +242,14 @@ fn read_id(kind: EnrollmentKind, text: &str) -> Result<EnrollmentId, HubError> {
     Ok(EnrollmentId { kind, name: RegistrationId::new(text)? })
 }
 
-fn parse_certificate(text: &str) -> Result<EnrolledCertificate, HubError> {
-    parse_enrolled(text).map_err(|error| HubError::InvalidArgument(error.to_string()))
+fn choose_parser(kind: EnrollmentKind) -> CertificateParser {
+    fn to_error(error: UploadError) -> HubError {
+        HubError::InvalidArgument(error.to_string())
+    }
+    match kind {
+        Individual => |text| parse_enrolled(text).map_err(to_error),
+        Group => |text| parse_signing(text).map_err(to_error),
+    }
 }
 
 fn to_json(view: &EnrollmentView, secrets: Secrets, router: &Router) -> Value {

@@ -140,13 +140,19 @@ fn attempt_json(node: u64, attempt: &RegistrationAttempt) -> Value {
     })
 }
 
+/// During a renewal, the text also contains the old certificate.
 async fn authority(call: Call<'_>) -> Result<Reply, HttpError> {
-    let der = call.context.router.call(GetDeviceAuthority {}).await?;
+    let router = &call.context.router;
+    let current = router.call(GetDeviceAuthority {}).await?;
+    let old = router.leader().device_issuer().and_then(|it| it.old_certificate().cloned());
+    let pem: String = [current].iter().chain(&old).map(|der| to_pem(der)).collect();
+    Ok(json_reply(&json!({ "certificate": pem })))
+}
+
+fn to_pem(der: &[u8]) -> String {
     let lines: Vec<String> =
         der.chunks(PEM_LINE_BYTES).map(|it| BASE64_STANDARD.encode(it)).collect();
-    let pem =
-        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"));
-    Ok(json_reply(&json!({ "certificate": pem })))
+    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
 }
 
 async fn list_links(call: Call<'_>) -> Result<Reply, HttpError> {

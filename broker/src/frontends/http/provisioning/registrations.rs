@@ -41,7 +41,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("DELETE", &["registrations/{}"], "delete_registration", WRITER, |it| {
         Box::pin(delete(it))
     })
-    .doc("Delete a registration; its device stays", DONE)
+    .doc("Delete a registration and revoke its certificates; its device stays", DONE)
     .conditional()
     .changes(Subject::Device)
     .of_provisioning(),

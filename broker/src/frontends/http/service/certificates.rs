@@ -15,6 +15,7 @@ use ironhub_api::requests::hub::{DeleteAuthority, PutAuthority};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::Authority;
 use ironhub_domain::json;
+use ironhub_domain::registry::IfMatch;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -109,13 +110,32 @@ async fn put(
     let condition = if_match(&head.headers)?;
     let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
     let authority = read(name, &text)?;
-    let put = PutAuthority { authority, if_match: condition };
-    let authority = context.router.call(put).await?;
+    let authority = match condition {
+        None => create(authority, context).await?,
+        if_match => context.router.call(PutAuthority { authority, if_match }).await?,
+    };
     let mut reply = reply(&authority);
     if authority.created == authority.updated {
         *reply.status_mut() = StatusCode::CREATED;
     }
     Ok(reply)
+}
+
+/// As in Azure, only a request with `If-Match` changes an authority. The same request can be repeated.
+async fn create(authority: Authority, context: &HttpContext) -> Result<Authority, HubError> {
+    // No existing authority has one of these ETags.
+    let if_match = Some(IfMatch::Tags(Vec::new()));
+    match context.router.call(PutAuthority { authority: authority.clone(), if_match }).await {
+        Err(HubError::PreconditionFailed { .. }) => {}
+        result => return result,
+    }
+    let existing = context.router.authorities();
+    let same = existing.iter().find(|it| {
+        it.is_named(&authority.name)
+            && it.certificate == authority.certificate
+            && it.verified == authority.verified
+    });
+    same.cloned().ok_or(HubError::CertificateAlreadyExists(authority.name))
 }
 
 /// `DELETE /certificates/{name}`.
