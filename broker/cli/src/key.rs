@@ -1,11 +1,18 @@
-//! `ironhub key list|renew|switch|end|devices`: renews the keys of the hub while it runs.
+//! `ironhub key list|renew|switch|end|devices|lock-out`: renews the keys of the hub while it runs.
+
+use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use ironhub_client::{ClientError, RestClient};
 use serde_json::Value;
 
 use super::connection::ConnectionArgs;
 use super::output::{print_json, println, text};
 use super::{CommandError, hint, table};
+
+/// Attempts to find out the outcome of a step whose response was lost.
+const CHECKS_MAX: usize = 20;
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 const EXAMPLES: &str = "\
 Renew the join token. New nodes can use the old one until you end it:
@@ -15,9 +22,12 @@ Renew the join token. New nodes can use the old one until you end it:
 Renew the certificate authority that devices trust:
   ironhub key renew hub-ca      # DIR/ca.pem contains the old and the new one
                                 # now copy ca.pem to all devices and programs
-  ironhub key switch hub-ca     # the server certificate comes from the new one
+  ironhub key switch hub-ca     # asks for --force; the new one then signs
   ironhub key devices           # devices that have not returned since then
   ironhub key end hub-ca
+
+Lock out the thief of the disk of node 3:
+  ironhub key lock-out --keep 1,2
 
 `ironhub policy renew-key` renews the keys of shared access policies. docs/KEYS.md explains each
 step.";
@@ -45,7 +55,18 @@ pub enum KeyCommand {
     /// List devices that have not connected since `ironhub key switch`
     #[command(after_help = DEVICES_NOTES)]
     Devices(ListArgs),
+    /// Lock out lost nodes, and replace the join token and node-ca
+    #[command(after_help = LOCK_OUT_NOTES)]
+    LockOut(LockOutArgs),
 }
+
+const LOCK_OUT_NOTES: &str = "\
+Use this command if somebody may have the disk of a node. Compare the addresses in
+`ironhub cluster status` with your own, and keep only your nodes:
+  ironhub key lock-out --keep 1,2
+
+The other nodes must join again with an empty data directory and the new join token. Then renew
+the remaining keys in the order of docs/KEYS.md.";
 
 const SWITCH_NOTES: &str = "\
 Clients that trust only the old hub-ca can no longer connect. Connections stay open. If too many
@@ -55,7 +76,10 @@ devices do not return, let the old one sign again, and give these devices the ne
 const END_NOTES: &str = "\
 Anyone who has only the old key is refused from then on. This cannot be reversed.
 
-The command refuses to end a node-ca while a node is down, because the node could not return. With
+The command refuses to end a hub-ca while `ironhub key devices` lists devices, and a storage key
+while older configurations contain signed URLs. --force ends them nevertheless.
+
+It also refuses to end a node-ca while a node is down, because the node could not return. With
 --force, the node must join again with an empty data directory and the current join token. Before
 `ironhub key switch`, --force removes the new hub-ca instead, which cancels the renewal.";
 
@@ -75,6 +99,8 @@ pub enum Key {
     HubCa,
     /// Signs access to the hub's own storage
     Storage,
+    /// Signs the certificates that the hub issues to devices
+    DeviceCa,
 }
 
 /// Keys with a switch.
@@ -110,6 +136,9 @@ pub struct SwitchArgs {
     /// Let the old hub-ca sign the server certificate again
     #[arg(long)]
     pub back: bool,
+    /// Confirm that the devices have the new ca.pem
+    #[arg(long, conflicts_with = "back")]
+    pub force: bool,
     #[command(flatten)]
     pub list: ListArgs,
 }
@@ -119,9 +148,18 @@ pub struct EndArgs {
     /// Key whose old version ends
     #[arg(value_name = "KEY", value_enum)]
     pub key: Key,
-    /// End it even if a node does not know the new one
+    /// End it even if nodes or devices may still need it
     #[arg(long)]
     pub force: bool,
+    #[command(flatten)]
+    pub list: ListArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct LockOutArgs {
+    /// Ids of the nodes that stay, separated by commas; they must run, and be a majority
+    #[arg(long, value_name = "NODES", value_delimiter = ',', required = true)]
+    pub keep: Vec<u64>,
     #[command(flatten)]
     pub list: ListArgs,
 }
@@ -131,14 +169,55 @@ pub async fn run(args: &KeyArgs) -> Result<(), CommandError> {
         KeyCommand::List(args) => show(&args.connection.rest()?.keys().await?, args.json),
         KeyCommand::Renew(args) => change(args.key, "renew", &args.list).await,
         KeyCommand::Switch(args) => {
-            let step = if args.back { "switch-back" } else { "switch" };
+            let step = match (args.back, args.force) {
+                (true, _) => "switch-back",
+                (false, true) => "force-switch",
+                (false, false) => "switch",
+            };
             change(Key::HubCa, step, &args.list).await
         }
         KeyCommand::End(args) => {
             change(args.key, if args.force { "force-end" } else { "end" }, &args.list).await
         }
         KeyCommand::Devices(args) => devices(args).await,
+        KeyCommand::LockOut(args) => lock_out(args).await,
     }
+}
+
+async fn lock_out(LockOutArgs { keep, list }: &LockOutArgs) -> Result<(), CommandError> {
+    let rest = list.connection.rest()?;
+    let before = find_node_authority(&rest.keys().await?)["created"].clone();
+    let is_done = |key: &Value| key["old"].is_null() && key["created"] != before;
+    let keys = confirm_end(&rest, rest.lock_out(keep).await, is_done).await?;
+    let keep: Vec<String> = keep.iter().map(u64::to_string).collect();
+    eprintln!("locked out all nodes except {}", keep.join(", "));
+    hint(
+        "The new join token is in DIR/join-token. Now renew the other keys, as docs/KEYS.md says.",
+    );
+    show(&keys, list.json)
+}
+
+/// The nodes replace their connections when a node-ca ends, so the response of the leader can get lost on its way to the
+/// node that got the request. The state of the key then shows the outcome.
+async fn confirm_end(
+    rest: &RestClient,
+    result: Result<Value, ClientError>,
+    is_done: impl Fn(&Value) -> bool,
+) -> Result<Value, ClientError> {
+    if matches!(result, Err(ClientError::Refused { status: 500, .. })) {
+        for _ in 0..CHECKS_MAX {
+            match rest.keys().await {
+                Ok(keys) if is_done(find_node_authority(&keys)) => return Ok(keys),
+                _ => tokio::time::sleep(CHECK_EVERY).await,
+            }
+        }
+    }
+    result
+}
+
+fn find_node_authority(keys: &Value) -> &Value {
+    let mut keys = keys["keys"].as_array().into_iter().flatten();
+    keys.find(|key| key["name"] == "node-ca").unwrap_or(&Value::Null)
 }
 
 async fn change(key: Key, step: &str, args: &ListArgs) -> Result<(), CommandError> {
@@ -147,8 +226,14 @@ async fn change(key: Key, step: &str, args: &ListArgs) -> Result<(), CommandErro
         Key::NodeCa => "node-ca",
         Key::HubCa => "hub-ca",
         Key::Storage => "storage",
+        Key::DeviceCa => "device-ca",
     };
-    let keys = args.connection.rest()?.change_key(name, step).await?;
+    let rest = args.connection.rest()?;
+    let mut result = rest.change_key(name, step).await;
+    if key == Key::NodeCa && step != "renew" {
+        result = confirm_end(&rest, result, |key| key["old"].is_null()).await;
+    }
+    let keys = result?;
     if step == "renew" {
         hint(match key {
             Key::JoinToken => "The new token is in DIR/join-token of every node.",
@@ -157,6 +242,9 @@ async fn change(key: Key, step: &str, args: &ListArgs) -> Result<(), CommandErro
                 "Copy DIR/ca.pem to all devices and programs, then run `ironhub key switch hub-ca`."
             }
             Key::Storage => "The new connection strings are in DIR/hub.env of every node.",
+            Key::DeviceCa => {
+                "Give other servers the output of `ironhub enrollment certificate authority`."
+            }
         });
     }
     show(&keys, args.json)

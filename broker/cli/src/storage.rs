@@ -54,17 +54,23 @@ pub enum StorageCommand {
     Sas(SasArgs),
     /// Renew the account key of the hub's own storage
     #[command(after_help = RENEW_NOTES)]
-    RenewKey {
-        #[command(flatten)]
-        args: ConnectionArgs,
-        #[command(flatten)]
-        confirmation: Confirmation,
-    },
+    RenewKey(RenewKeyArgs),
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct RenewKeyArgs {
+    /// Renew it even if configurations contain signed URLs
+    #[arg(long)]
+    pub force: bool,
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
 }
 
 const RENEW_NOTES: &str = "\
-The old key becomes invalid, and with it the storage connection string and all URLs of containers
-and uploads. Within seconds, the hub writes the new connection string to DIR/hub.env on all nodes.";
+The old key becomes invalid, and with it the storage connection string and all signed URLs, also
+those in twins. Within seconds, the hub writes the new connection string to DIR/hub.env on all nodes.";
 
 const SAS_EXAMPLES: &str = "\
 Create a URL for exporting and importing devices:
@@ -104,7 +110,7 @@ pub async fn run(args: &StorageArgs) -> Result<(), CommandError> {
         StorageCommand::Container(command) => containers::run_container(command).await,
         StorageCommand::Blob(command) => containers::run_blob(command).await,
         StorageCommand::Sas(args) => sas(args, now()),
-        StorageCommand::RenewKey { args, confirmation } => renew_key(args, *confirmation).await,
+        StorageCommand::RenewKey(args) => renew_key(args).await,
     }
 }
 
@@ -113,10 +119,10 @@ fn now() -> UnixMs {
     UnixMs(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
 }
 
-async fn renew_key(args: &ConnectionArgs, confirmation: Confirmation) -> Result<(), CommandError> {
-    let rest = args.rest()?;
-    confirmation.ask(hub::renew_storage_key(&rest)).await?;
-    rest.regenerate_storage_key().await?;
+async fn renew_key(args: &RenewKeyArgs) -> Result<(), CommandError> {
+    let rest = args.connection.rest()?;
+    args.confirmation.ask(hub::renew_storage_key(&rest)).await?;
+    rest.regenerate_storage_key(args.force).await?;
     hint("The hub writes the new storage connection string to hub.env on all nodes.");
     Ok(())
 }

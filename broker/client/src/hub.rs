@@ -46,8 +46,9 @@ impl RestClient {
     }
 
     /// Replaces the account key of the hub's own storage.
-    pub async fn regenerate_storage_key(&self) -> Result<(), ClientError> {
-        self.call(Call::new(Method::POST, "/storage/key/regenerate")).await.map(drop)
+    pub async fn regenerate_storage_key(&self, force: bool) -> Result<(), ClientError> {
+        let path = format!("/storage/key/regenerate?force={force}");
+        self.call(Call::new(Method::POST, path)).await.map(drop)
     }
 
     /// Returns the keys of the hub with their ages.
@@ -58,6 +59,13 @@ impl RestClient {
     /// Carries out a step of the renewal of a key, and returns all keys.
     pub async fn change_key(&self, key: &str, step: &str) -> Result<Value, ClientError> {
         Ok(self.call(Call::new(Method::POST, format!("/keys/{key}/{step}"))).await?.json)
+    }
+
+    /// Locks out all nodes except those in `keep`, and replaces the keys that admit nodes. Returns the ids of the former, and all keys.
+    pub async fn lock_out(&self, keep: &[u64]) -> Result<Value, ClientError> {
+        let keep: Vec<String> = keep.iter().map(u64::to_string).collect();
+        let path = format!("/keys/lock-out?keep={}", keep.join(","));
+        Ok(self.call(Call::new(Method::POST, path)).await?.json)
     }
 
     /// Lists devices that have not accepted the new certificate authority of the hub yet. Returns a page and the token of the

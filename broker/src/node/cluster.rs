@@ -70,6 +70,8 @@ pub(super) struct Cluster {
     pub(super) changing: Mutex<()>,
     /// Held while the shared files are read and stored, so that nobody stores an older version of a file.
     pub(super) sharing: Mutex<()>,
+    /// Held while nodes are locked out. No node is admitted meanwhile.
+    pub(super) locking_out: Mutex<()>,
     /// Held while the shared files are written to the data directory.
     pub(super) copying: parking_lot::Mutex<()>,
     /// The secrets that admit nodes. The cluster port follows them.

@@ -75,6 +75,9 @@ impl ClusterControl for Control {
             ClusterCommand::ChangeKey { key, step } => {
                 Box::pin(async move { cluster.change_key(key, step).await.map(|()| json!({})) })
             }
+            ClusterCommand::LockOut { keep } => {
+                Box::pin(async move { Ok(json!(cluster.lock_out(&keep).await?)) })
+            }
             ClusterCommand::DescribeBackups => Box::pin(async move { cluster.describe_backups() }),
             ClusterCommand::BeginBackup => Box::pin(async move { cluster.begin_backup().await }),
             ClusterCommand::NoteBackup(id) => {

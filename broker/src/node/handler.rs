@@ -105,8 +105,13 @@ impl Handler for Cluster {
 impl Cluster {
     async fn admit_to_hub(&self, request: &JoinRequest) -> Result<Grant, AdmitError> {
         let is_up = self.report_of(request.node).await.is_some();
-        let membership =
-            self.change::<AdmitError>(|membership| Ok(membership.admit(request, is_up)?)).await?;
+        let admission = self.change::<AdmitError>(|membership| {
+            if self.locking_out.try_lock().is_err() {
+                return Err(Refusal::Retry("the hub is replacing its join token".into()).into());
+            }
+            Ok(membership.admit(request, is_up)?)
+        });
+        let membership = admission.await?;
         let (settings, _) = stored_settings::load(&*self.store)?.ok_or_else(hub_is_starting)?;
         let files = SharedFiles::load(&*self.store).map_err(|_| hub_is_starting())?;
         if !files.is_complete() {

@@ -5,7 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
+use ironhub_api::wire;
 use ironhub_domain::HubError;
+use ironhub_domain::document::DocumentKind;
+use ironhub_domain::provisioning::DeviceAuthority;
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::Authority;
 use serde_json::{Value, json};
@@ -68,6 +71,11 @@ impl Cluster {
         }
         add(HubKey::Storage.name(), false, &read_secret(dir, "blob.key"));
         add(HubKey::Storage.name(), true, &read_secret(dir, "blob.key.old"));
+        for document in records::documents(&*self.store, DocumentKind::DeviceAuthority)? {
+            let authority: DeviceAuthority = wire::decode(document.body)?;
+            add(HubKey::DeviceAuthority.name(), false, &authority.certificate);
+            add(HubKey::DeviceAuthority.name(), true, &authority.old_certificate);
+        }
         for policy in records::policies(&*self.store)?.iter().flat_map(|policies| policies.iter()) {
             let name = format!("policy {}", policy.name);
             add(&format!("{name} primary"), false, policy.keys.primary.as_bytes());
@@ -132,7 +140,7 @@ impl Cluster {
     }
 
     /// The nodes that do not run, or do not know the newest authority of the nodes.
-    async fn outdated_nodes(&self) -> anyhow::Result<Vec<u64>> {
+    pub(super) async fn outdated_nodes(&self) -> anyhow::Result<Vec<u64>> {
         let Some((membership, _)) = self.membership()? else { return Ok(Vec::new()) };
         let reports = self.reports(&membership).await;
         let current = self.report().authority;
@@ -160,7 +168,9 @@ impl Cluster {
                 format!("there is no old {name}; `ironhub key renew {name}` creates a new one")
             });
         }
-        if key != HubKey::HubAuthority && matches!(step, KeyStep::Switch | KeyStep::SwitchBack) {
+        if key != HubKey::HubAuthority
+            && matches!(step, KeyStep::Switch | KeyStep::ForceSwitch | KeyStep::SwitchBack)
+        {
             return refuse(format!(
                 "{name} has no such step: the new and the old one work together"
             ));
@@ -178,9 +188,19 @@ impl Cluster {
                 nodes.join(", ")
             ));
         }
+        self.write_steps(key, vec![step]).await
+    }
+
+    /// Changes the files of a key, without any checks.
+    pub(super) async fn write_steps(
+        self: &Arc<Self>,
+        key: HubKey,
+        steps: Vec<KeyStep>,
+    ) -> Result<(), HubError> {
         let _sharing = self.sharing.lock().await;
         let cluster = self.clone();
-        let changed = tokio::task::spawn_blocking(move || cluster.write_key(key, step)).await;
+        let write = move || steps.into_iter().try_for_each(|step| cluster.write_key(key, step));
+        let changed = tokio::task::spawn_blocking(write).await;
         changed.map_err(|error| HubError::Internal(error.to_string()))?.map_err(internal_error)
     }
 
@@ -207,13 +227,13 @@ impl Cluster {
                 let (settings, _) = settings.context("the hub has no settings yet")?;
                 match step {
                     KeyStep::Renew => renewal::start(dir, &settings.hostname, clock::now()),
-                    KeyStep::Switch => renewal::switch(dir, true),
+                    KeyStep::Switch | KeyStep::ForceSwitch => renewal::switch(dir, true),
                     KeyStep::SwitchBack => renewal::switch(dir, false),
                     KeyStep::End | KeyStep::ForceEnd => renewal::end(dir),
                 }
             }
-            // The storage changes its files itself.
-            HubKey::Storage => Ok(()),
+            // The storage changes its files itself, and provisioning its document.
+            HubKey::Storage | HubKey::DeviceAuthority => Ok(()),
         }
     }
 }

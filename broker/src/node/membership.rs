@@ -149,6 +149,16 @@ impl Membership {
         Ok(true)
     }
 
+    /// Makes the other nodes refuse the certificate of this one, and forget its address. It must join again with an empty disk.
+    pub(super) fn fence(&mut self, node: u64) {
+        let incarnation = self.serial();
+        if let Some(entry) = self.nodes.get_mut(&node) {
+            entry.incarnation = incarnation;
+            entry.address.clear();
+            entry.instance.clear();
+        }
+    }
+
     /// Takes over the address and the zone with which a node started. Returns whether the document changed.
     pub(super) fn announce(&mut self, node: NodeId, address: &str, zone: &str) -> bool {
         let Some(entry) = self.nodes.get_mut(&node.0) else { return false };

@@ -19,6 +19,7 @@ mod identity;
 mod keys;
 mod leader_log;
 mod links;
+mod lock_out;
 mod log_level;
 mod log_repeats;
 pub mod logging;

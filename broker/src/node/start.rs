@@ -56,7 +56,7 @@ fn bind(config: &ClusterConfig) -> anyhow::Result<Option<TcpListener>> {
         Ok(listener) => Ok(Some(listener)),
         Err(error) if config.is_listener_required => Err(error),
         Err(error) => {
-            tracing::debug!(%error, "the cluster port is not open");
+            tracing::debug!(error = format!("{error:#}"), "the cluster port is not open");
             Ok(None)
         }
     }
@@ -152,6 +152,7 @@ fn create_cluster(
         files: OnceLock::new(),
         changing: Default::default(),
         sharing: Default::default(),
+        locking_out: Default::default(),
         copying: Default::default(),
         secrets: watch::Sender::new(Arc::new(secrets::read(&config.data_dir)?)),
     }))

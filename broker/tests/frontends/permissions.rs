@@ -34,6 +34,7 @@ const PERMITTED: &[(&str, &str)] = &[
          DELETE/PUT /consumerGroups/{}
          GET /keys
          GET /keys/hub-ca/devices
+         POST /keys/lock-out
          POST /keys/{}/{}
          DELETE/GET/PUT /logLevel
          GET /policies

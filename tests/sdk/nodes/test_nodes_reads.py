@@ -218,7 +218,7 @@ def test_all_nodes_present_the_certificate_of_a_new_authority(hub, device):
     old = Path(hub.ca).read_text()
     hub.at(2).until_succeeds("key", "renew", "hub-ca")
     new = until(lambda: Path(hub.ca).read_text().removeprefix(old), "the new authorities in ca.pem")
-    hub.at(3).until_succeeds("key", "switch", "hub-ca")
+    hub.at(3).until_succeeds("key", "switch", "hub-ca", "--force")
 
     def is_trusted(number):
         try:

@@ -47,17 +47,21 @@ async def test_devices_connect_while_the_authority_is_renewed(new_hub):
     both = Path(hub.ca).read_text()
     assert both.startswith(before)
     assert sends(old, before) and sends(updated, both)
-    change("switch", "hub-ca")
+    assert "3 devices" in cli(hub, "key", "switch", "hub-ca", check=False).stderr
+    change("switch", "hub-ca", "--force")
     assert sends(updated, both) and not sends(old, before)
     await connected.send_acked(idle.topic, b"the connection is still open")
     listed = json.loads(cli(hub, "key", "devices", "--json"))
     assert {device["deviceId"] for device in listed} == {"old", "idle"}
     assert keys(hub)["hub-ca"]["refusals"]
+    assert "2 of 3 devices" in cli(hub, "key", "end", "hub-ca", check=False).stderr
     change("switch", "hub-ca", "--back")
     assert sends(old, before)
     assert "switch hub-ca` first" in cli(hub, "key", "end", "hub-ca", check=False).stderr
-    change("switch", "hub-ca")
-    change("end", "hub-ca")
+    change("switch", "hub-ca", "--force")
+    assert sends(old, both) and sends(updated, both)
+    assert "1 of 3 devices" in cli(hub, "key", "end", "hub-ca", check=False).stderr
+    change("end", "hub-ca", "--force")
     until(lambda: Path(hub.ca).read_text().count("BEGIN") == 2, "ca.pem has only the new authorities")
     assert sends(updated, Path(hub.ca).read_text()) and not sends(old, before)
     await connected.send_acked(idle.topic, b"the connection is still open")
@@ -94,3 +98,23 @@ async def test_both_keys_are_valid_until_the_old_one_ends(new_hub):
     hub.kill()
     hub.start()
     assert keys(hub)["node-ca"]["old"] is None
+
+
+def test_storage_key_does_not_end_unnoticed_while_twins_have_its_urls(new_hub):
+    hub = new_hub("--hub-partitions", "4").start()
+    hub.device("d")
+
+    def roll_out(name):
+        url = cli(hub, "storage", "sas", "--container", "firmware", "--blob", "image").strip()
+        body = {"id": name, "targetCondition": "*", "content": {"deviceContent": {"properties.desired.firmware": {"url": url}}}}
+        assert hub.registry.request("PUT", f"/configurations/{name}", body).status == 200
+
+    roll_out("first")
+    assert "first (1 twins)" in cli(hub, "storage", "renew-key", check=False).stderr
+    cli(hub, "key", "renew", "storage")
+    roll_out("second")
+    refusal = cli(hub, "key", "end", "storage", check=False).stderr
+    assert "first (1 twins)" in refusal and "second" not in refusal
+    cli(hub, "configuration", "delete", "first")
+    cli(hub, "key", "end", "storage")
+    cli(hub, "storage", "renew-key", "--force")

@@ -102,6 +102,38 @@ async def test_revocation_closes_the_connection(hub, group, tmp_path):
     await connect(device, second, expect=5)
 
 
+async def test_deletion_of_a_registration_revokes_its_certificates(hub, group, tmp_path):
+    device = group.device()
+    issued = request_certificate(device, tmp_path)
+    client = await connect(device, issued)
+    path = f"/registrations/{device.id}"
+    assert hub.registry.request("DELETE", path, None, {"If-Match": '"outdated"'}).status == 412
+    assert statuses(device) == ["active"]
+    ironhub(hub, "enrollment", "registration", "delete", device.id)
+    await connect(device, issued, expect=5)
+    await client.until_closed()
+    assert hub.registry.request("GET", path).status == 404
+
+
+async def test_devices_keep_their_certificates_while_the_authority_is_renewed(hub, group, tmp_path):
+    def authorities():
+        return x509.load_pem_x509_certificates(ironhub(hub, "enrollment", "certificate", "authority").stdout.encode())
+
+    device = group.device()
+    first = request_certificate(device, tmp_path)
+    ironhub(hub, "key", "renew", "device-ca")
+    new, old = authorities()
+    assert old == first.chain[1] and new.public_key() != old.public_key()
+    assert "is still valid" in ironhub(hub, "key", "renew", "device-ca", status=1).stderr
+    ironhub(hub, "key", "end", "device-ca")
+    assert authorities() == [new]
+    client = await connect(device, first)
+    second = await renew(client, device, tmp_path)
+    second.chain[0].verify_directly_issued_by(new)
+    assert second.chain[1] == new
+    await (await connect(device, second)).disconnect()
+
+
 async def test_device_cannot_delay_its_revocation_with_requests(hub, group, tmp_path):
     device = group.device()
     client = await connect(device, request_certificate(device, tmp_path))

@@ -77,11 +77,12 @@ impl JoinEndpoint {
         from: IpAddr,
         is_member: bool,
     ) -> Option<Question> {
+        let question: proto::JoinQuestion =
+            frame::read(&mut stream, JOIN_QUESTION_BYTES_MAX).await.ok()?;
+        // Only now, so that a slow sender cannot use a token that has ended meanwhile.
         let tokens = self.tokens.read().clone();
         let proofs = tokens.iter().map(|token| Proofs::of_server(token, stream.get_ref().1));
         let proofs: Vec<Proofs> = proofs.collect::<Result<_, _>>().ok()?;
-        let question: proto::JoinQuestion =
-            frame::read(&mut stream, JOIN_QUESTION_BYTES_MAX).await.ok()?;
         let proto::JoinQuestion { protocol, program, proof, node, application } = question;
         let known = proofs.iter().position(|proofs| proofs.check(Side::Client, &proof));
         let refusal = if protocol != JOIN_PROTOCOL_VERSION {

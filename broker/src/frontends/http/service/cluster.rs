@@ -59,6 +59,10 @@ pub enum ClusterCommand {
         key: HubKey,
         step: KeyStep,
     },
+    /// Lock out all other nodes, and replace the keys that admit nodes.
+    LockOut {
+        keep: Vec<u64>,
+    },
     /// Store changed keys and certificates for the other nodes. Only on the node that leads.
     ShareFiles,
     DescribeBackups,

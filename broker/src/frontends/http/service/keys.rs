@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ironhub_api::requests::nodes::GetKeyUse;
-use ironhub_api::requests::registry::RunQuery;
-use ironhub_api::views::QueryRow;
 use ironhub_domain::HubError;
+use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
-use super::cluster::{ClusterCommand, ClusterControl};
+use super::cluster::{ClusterCommand, ClusterControl, number};
+use super::key_users;
 use super::queries::{continuation, page_rows, reply};
-use super::request::json_reply;
+use super::request::{json_reply, parameter};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
@@ -29,11 +29,18 @@ pub enum HubKey {
     HubAuthority,
     /// Signs access to the hub's own storage.
     Storage,
+    /// Signs the certificates that the hub issues to devices.
+    DeviceAuthority,
 }
 
 impl HubKey {
-    pub const ALL: [Self; 4] =
-        [Self::JoinToken, Self::NodeAuthority, Self::HubAuthority, Self::Storage];
+    pub const ALL: [Self; 5] = [
+        Self::JoinToken,
+        Self::NodeAuthority,
+        Self::HubAuthority,
+        Self::Storage,
+        Self::DeviceAuthority,
+    ];
 
     /// The name in commands and paths.
     pub fn name(self) -> &'static str {
@@ -42,6 +49,7 @@ impl HubKey {
             Self::NodeAuthority => "node-ca",
             Self::HubAuthority => "hub-ca",
             Self::Storage => "storage",
+            Self::DeviceAuthority => "device-ca",
         }
     }
 }
@@ -53,24 +61,24 @@ pub enum KeyStep {
     Renew,
     /// Use the new authority for the server certificate.
     Switch,
+    /// The same, although the hub has devices that may not trust it.
+    ForceSwitch,
     /// Use the old one again.
     SwitchBack,
     /// Make the old key invalid.
     End,
-    /// The same, even if a node does not know the new one.
+    /// The same, even if nodes or devices may still need it.
     ForceEnd,
 }
 
-const STEPS: [(&str, KeyStep); 5] = [
+const STEPS: [(&str, KeyStep); 6] = [
     ("renew", KeyStep::Renew),
     ("switch", KeyStep::Switch),
+    ("force-switch", KeyStep::ForceSwitch),
     ("switch-back", KeyStep::SwitchBack),
     ("end", KeyStep::End),
     ("force-end", KeyStep::ForceEnd),
 ];
-
-/// Selects the columns of [`devices`].
-const DEVICES: &str = "SELECT deviceId, connectionState, lastActivityTime FROM devices";
 
 /// The credentials that all operations here need.
 const ACCESS: Access = Access::Policy(OWNER, Path("keys"));
@@ -84,6 +92,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         .at_leader()
         .doc("Renew a key, or end the old one", OBJECT)
         .changes(Subject::Hub),
+    Operation::new("POST", &["keys/lock-out"], "lock_out_nodes", ACCESS, |it| {
+        Box::pin(lock_out(it))
+    })
+    .at_leader()
+    .doc("Lock out all nodes except some, and replace the join token and node-ca", OBJECT)
+    .query(&[("keep", "Text")])
+    .changes(Subject::Hub),
     Operation::new("GET", &["keys/hub-ca/devices"], "list_unverified_devices", ACCESS, |it| {
         Box::pin(devices(it))
     })
@@ -137,7 +152,11 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
         let why = "the server certificate comes from the files of tls.cert and tls.key. Replace them; the hub reads them again";
         return Err(HubError::InvalidArgument(why.into()).into());
     }
+    check_devices(call.context, cluster, key, step).await?;
     cluster.carry_out(ClusterCommand::ChangeKey { key, step }).await?;
+    if key == HubKey::DeviceAuthority {
+        call.context.router.leader().change_device_authority(step == KeyStep::Renew).await?;
+    }
     if let (HubKey::Storage, Some(storage)) = (key, &call.context.blob) {
         let changed = match step {
             KeyStep::Renew => storage.endpoint().renew_key(true).await,
@@ -147,6 +166,42 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
     }
     share_files(call.context, cluster).await?;
     Ok(json_reply(&state(call.context, cluster).await?))
+}
+
+/// Refuses a step that can cut off devices, unless it is forced.
+async fn check_devices(
+    context: &HttpContext,
+    cluster: &dyn ClusterControl,
+    key: HubKey,
+    step: KeyStep,
+) -> Result<(), HubError> {
+    let keys = cluster.carry_out(ClusterCommand::ListKeys).await?;
+    let mut keys = keys["keys"].as_array().into_iter().flatten();
+    let Some(state) = keys.find(|it| it["name"] == key.name() && it["old"].is_object()) else {
+        return Ok(());
+    };
+    match (key, step, state["switched"] == true) {
+        (HubKey::HubAuthority, KeyStep::Switch, false) => key_users::check_switch(context).await,
+        (HubKey::HubAuthority, KeyStep::End, true) => key_users::check_unverified(context).await,
+        (HubKey::Storage, KeyStep::End, _) => {
+            let renewed = state["created"].as_str().and_then(UnixMs::parse_iso8601);
+            key_users::check_signed_urls(context, renewed).await
+        }
+        _ => Ok(()),
+    }
+}
+
+/// `POST /keys/lock-out?keep=1,2`: returns when no node that is kept accepts the old keys.
+async fn lock_out(call: Call<'_>) -> Result<Reply, HttpError> {
+    let cluster = cluster(&call)?;
+    let keep = parameter(call.head, "keep").unwrap_or_default();
+    let keep = keep.split(',').map(|node| number("each node in keep", node));
+    let keep = keep.collect::<Result<BTreeSet<u64>, _>>()?.into_iter().collect();
+    let lost = cluster.carry_out(ClusterCommand::LockOut { keep }).await?;
+    share_files(call.context, cluster).await?;
+    let mut state = state(call.context, cluster).await?;
+    state["lockedOut"] = lost;
+    Ok(json_reply(&state))
 }
 
 /// Returns when all nodes use the changed keys and certificates in the data directory of this one.
@@ -166,19 +221,5 @@ async fn devices(call: Call<'_>) -> Result<Reply, HttpError> {
     cluster(&call)?;
     let headers = &call.head.headers;
     let continuation = continuation(headers)?.map(str::to_owned);
-    let policy = String::new();
-    let rows_max = page_rows(headers)?;
-    let query = RunQuery { policy, text: DEVICES.into(), rows_max, continuation };
-    let mut page = call.context.router.call(query).await?;
-    let devices: Vec<String> = page.rows.iter().filter_map(device_id).map(str::to_owned).collect();
-    let nodes =
-        call.context.router.call_nodes(|node| GetKeyUse { node, devices: devices.clone() }).await;
-    let accepted: BTreeSet<String> = nodes.into_iter().flat_map(|node| node.accepted).collect();
-    page.rows.retain(|row| device_id(row).is_some_and(|device| !accepted.contains(device)));
-    Ok(reply(page))
-}
-
-fn device_id(row: &QueryRow) -> Option<&str> {
-    let QueryRow::Columns(columns) = row else { return None };
-    columns.get("deviceId")?.as_str()
+    Ok(reply(key_users::list_unverified(call.context, page_rows(headers)?, continuation).await?))
 }

@@ -14,6 +14,7 @@ pub mod digital_twins;
 pub mod feedback;
 pub mod inspection;
 pub mod jobs;
+mod key_users;
 pub mod keys;
 pub mod messages;
 pub(super) mod module_json;

@@ -3,7 +3,7 @@
 
 use ironhub_domain::HubError;
 
-use super::request::no_content;
+use super::request::{no_content, parameter};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Call, DONE, OWNER, Operation, Path, Policy, Subject};
 
@@ -17,6 +17,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[Operation::new(
 )
 .at_leader()
 .doc("Replace the account key of the hub's own storage", DONE)
+.query(&[("force", "Text")])
 .changes(Subject::Hub)];
 
 /// `POST /storage/key/regenerate`: returns when no node accepts the old key.
@@ -26,6 +27,9 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
     let (Some(storage), Some(cluster)) = (&context.blob, &context.cluster) else {
         return Err(missing);
     };
+    if parameter(call.head, "force").is_none_or(|force| force != "true") {
+        super::key_users::check_signed_urls(context, None).await?;
+    }
     let renewal = storage.endpoint().renew_key(false).await;
     renewal.map_err(|error| HubError::Internal(format!("renewing the storage key: {error}")))?;
     super::keys::share_files(context, &**cluster).await?;
