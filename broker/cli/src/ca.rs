@@ -60,7 +60,7 @@ Print a table, or all details as JSON:
 
 const DELETE_EXAMPLES: &str = "\
 Devices with certificates from this authority are disconnected and cannot reconnect:
-  ironhub ca delete factory --force
+  ironhub ca delete factory
 
 The command succeeds if the certificate authority does not exist, so scripts can repeat it.";
 
@@ -140,7 +140,7 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
         ))
     })?;
     if args.replace {
-    args.confirmation.ask(devices::end_authority(&rest, &args.name, "replaces")).await?;
+        args.confirmation.ask(devices::end_authority(&rest, &args.name, "replaces")).await?;
     }
     let authority = rest.put_certificate(&args.name, &pem, args.replace).await?;
     if args.json {

@@ -35,10 +35,6 @@ def test_creation_does_not_replace_an_authority(hub, tmp_path):
     assert first.thumbprint() in ironhub(hub, "ca", "list").stdout
     ironhub(hub, "ca", "create", "plant", second.files[0], "--replace")
     assert second.thumbprint() in ironhub(hub, "ca", "list").stdout
-
-    ironhub(hub, "device", "create", new_id(), "--auth", "ca")
-    assert "1 devices" in ironhub(hub, "ca", "delete", "plant", status=1).stderr
-    ironhub(hub, "ca", "delete", "plant", "--force")
     ironhub(hub, "ca", "delete", "plant")
 
 

@@ -112,7 +112,9 @@ pub(super) async fn run(
         }
         RecordCommand::Enable(args) => set_status(collection, args, "enabled").await,
         RecordCommand::Delete { args, confirmation } => {
-            confirmation.ask(devices::end_enrollment(&args.connection.rest()?, collection, &args.id)).await?;
+            confirmation
+                .ask(devices::end_enrollment(&args.connection.rest()?, collection, &args.id))
+                .await?;
             delete(collection, args).await
         }
     }

@@ -141,6 +141,7 @@ impl Leader {
             find_issuer: |issuers, _, _| {
                 issuers.first().map(|_| 0).ok_or_else(|| "the issuer is no longer valid".to_owned())
             },
+            describe: crate::net::x509::describe,
         };
         attest(to_claim(id_scope, id, credentials), enrollments, clock::now())
     }
