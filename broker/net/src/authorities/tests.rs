@@ -204,7 +204,8 @@ fn intermediates_above_version_1_follow_the_same_rules_as_others() {
     const REFUSED: &str = "no valid chain";
     let root = self_signed(authority("root"));
     let all = [registered(&root)];
-    let changes: [(fn(&mut rcgen::CertificateParams), &str); 5] = [
+    type Change = fn(&mut rcgen::CertificateParams);
+    let changes: [(Change, &str); 5] = [
         (|_| {}, ""),
         (|it| it.is_ca = IsCa::ExplicitNoCa, REFUSED),
         (|it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)), REFUSED),
