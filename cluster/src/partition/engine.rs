@@ -133,6 +133,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         let reason = self.transfer_reason();
         let mut leaders = 0;
         let mut is_stagnant = false;
+        let acknowledged =
+            self.groups().map(|group| group.sum_acknowledged()).fold(0, u64::wrapping_add);
         self.heartbeat_ticks = (self.heartbeat_ticks + 1) % HEARTBEAT_TICKS;
         let heartbeat_ticks = self.heartbeat_ticks;
         for slot in 0..self.slots.len() {
@@ -142,7 +144,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 if passed as usize >= LEASE_TICKS {
                     group.step_down();
                 }
-                is_stagnant |= group.step_down_if_stagnant(&peers);
+                is_stagnant |= group.step_down_if_stagnant(&peers, acknowledged);
                 group.tick(reason.any(), out);
                 group.align_heartbeat(heartbeat_ticks);
                 group.transfer_if_needed(reason, preferred, &peers);

@@ -8,17 +8,22 @@ use crate::machine::{ReplicaId, StateMachine};
 /// For how long the followers have not acknowledged anything.
 #[derive(Debug, Default)]
 pub(super) struct Stagnation {
-    /// Sum of the indexes that they have acknowledged.
+    /// Sum of the indexes that they have acknowledged in all groups of the node.
     acknowledged: u64,
     ticks: u32,
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    /// Called with each tick. Steps down if this leader has been unable to commit for some seconds, and returns whether
-    /// it did.
-    pub(super) fn step_down_if_stagnant(&mut self, peers: &Peers) -> bool {
+    /// The sum of the indexes that the followers have acknowledged to this replica.
+    pub(super) fn sum_acknowledged(&self) -> u64 {
         let progress = self.raft.raft.prs().iter().filter(|(id, _)| **id != self.replica.0);
-        let acknowledged = progress.fold(0_u64, |sum, (_, it)| sum.wrapping_add(it.matched));
+        progress.fold(0, |sum, (_, it)| sum.wrapping_add(it.matched))
+    }
+
+    /// Called with each tick. Steps down if this leader has been unable to commit for some seconds, and returns whether
+    /// it did. `acknowledged` is the sum for all groups of the node: they share its connections, so on a slow one the entries
+    /// of a group can wait for a long time behind those of others.
+    pub(super) fn step_down_if_stagnant(&mut self, peers: &Peers, acknowledged: u64) -> bool {
         let log = &self.raft.raft.raft_log;
         let is_stagnant = self.leads()
             && log.committed < log.persisted

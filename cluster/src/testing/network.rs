@@ -30,6 +30,8 @@ pub struct Network {
     pub capacity: Option<usize>,
     /// A node whose messages with log entries are lost, while its heartbeats arrive.
     pub loses_appends: Option<NodeId>,
+    /// A group whose messages with log entries do not arrive, as if they waited behind those of other groups.
+    pub starved_group: Option<crate::GroupId>,
     in_flight: BTreeMap<(NodeId, NodeId), usize>,
 }
 

@@ -129,7 +129,9 @@ impl<W: Workload> Sim<W> {
             if bytes > MESSAGE_BYTES_MAX {
                 return Err(format!("node {} sends a message of {bytes} bytes", id.0));
             }
-            if self.network.loses_appends == Some(id) && message.kind == MessageKind::Append {
+            let is_blocked = self.network.loses_appends == Some(id)
+                || self.network.starved_group == Some(message.group);
+            if is_blocked && message.kind == MessageKind::Append {
                 continue;
             }
             if !self.network.has_room(id, to, bytes) {

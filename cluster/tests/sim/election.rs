@@ -106,6 +106,27 @@ fn leader_whose_entries_do_not_arrive_steps_down() {
 }
 
 #[test]
+fn leader_stays_while_the_entries_of_its_other_groups_arrive() {
+    let mut sim = cluster(1, SimOptions { groups: 4, ..SimOptions::default() });
+    let groups: Vec<_> = sim.groups().collect();
+    let mut pairs = groups.iter().flat_map(|one| groups.iter().map(move |other| (*one, *other)));
+    let (quiet, busy) = pairs
+        .find(|(one, other)| one != other && sim.leader(*one) == sim.leader(*other))
+        .expect("one of three nodes leads two of four groups");
+    let lead = sim.leader(quiet).unwrap();
+    let term = sim.status(lead, quiet).unwrap().leadership.term;
+    sim.network.starved_group = Some(quiet);
+    sim.propose(lead, quiet).unwrap();
+    for _ in 0..10 {
+        sim.propose(lead, busy).unwrap();
+        sim.run_for(SECOND).unwrap();
+    }
+    let status = sim.status(lead, quiet).unwrap();
+    assert!(status.committed < status.last_index, "the entry still waits");
+    assert!(status.leadership.leading && status.leadership.term == term);
+}
+
+#[test]
 fn leader_stays_if_no_other_one_could_commit() {
     let mut sim = cluster(1, SimOptions::default());
     let lead = leader(&sim);
