@@ -164,13 +164,13 @@ class Person:
         place = self.page.get_by_role("region", name=within, exact=True) if within[0].isupper() else self.page.locator(within)
         expect(place).to_contain_text(text)
 
-    def request(self, method, path, body=None):
+    def request(self, method, path, body=None, headers=None):
         """Sends a request as a script of the page would; returns the status and the text."""
-        return self.page.evaluate("""async ([method, path, body]) => {
-            const headers = { "ironhub-token": localStorage.getItem("ironhub-token") ?? "" };
+        return self.page.evaluate("""async ([method, path, body, more]) => {
+            const headers = { ...more, "ironhub-token": localStorage.getItem("ironhub-token") ?? "" };
             const response = await fetch(path, { method, headers, body: body && JSON.stringify(body) });
             return [response.status, await response.text()];
-        }""", [method, path, body])
+        }""", [method, path, body, headers])
 
     def check(self, name):
         """Checks the screen: accessibility in both themes, the width on a phone, and its commands."""

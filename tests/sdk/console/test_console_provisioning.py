@@ -79,6 +79,7 @@ def test_owner_neither_chooses_the_keys_of_a_group_nor_reads_the_secret_of_a_web
     for is_group in (True, False):
         enrollment = Enrollment(hub, group=is_group, customAllocationDefinition={"webhookUrl": url})
         record = hub.registry.request("GET", enrollment.path).json
-        status, text = owner.request("PUT", f"{enrollment.path}?keys=true", record)
+        status, text = owner.request("PUT", f"{enrollment.path}?keys=true", record, {"If-Match": "*"})
         assert status == 200 and "secret" not in text
-        assert hub.registry.request("PUT", enrollment.path, record).json["customAllocationDefinition"]["webhookUrl"] == url
+        stored = hub.registry.request("PUT", enrollment.path, record, {"If-Match": "*"}).json
+        assert stored["customAllocationDefinition"]["webhookUrl"] == url
