@@ -17,7 +17,7 @@ import pytest
 import eventhub
 from adapters import ADDRESS, PROGRAMS, GatewayHub, Program, metric, policy
 from https_device import HttpsDevice
-from test_gateway_adapters import COAP, METRICS, client, coap, needs_libcoap  # noqa: F401 - a fixture
+from test_gateway_adapters import COAP, METRICS, client, coap  # noqa: F401 - a fixture
 from waiting import LIMIT, freeze, until
 
 HUB = GatewayHub
@@ -47,7 +47,6 @@ def coap_refusals():
         return dict(re.findall(r'refused_total{error="(\w+)"} (\d+)', response.read().decode()))
 
 
-@needs_libcoap
 @pytest.mark.one_node("stops the process of the hub")
 def test_coap_responses_to_forged_addresses_are_small(hub, device, coap):  # noqa: F811
     """Anyone can send requests with the address of a victim. Responses must not be a larger burden than requests, also
@@ -85,7 +84,6 @@ def test_coap_responses_to_forged_addresses_are_small(hub, device, coap):  # noq
     assert {"Challenge", "NotFound", "Unauthorized"} <= coap_refusals().keys()
 
 
-@needs_libcoap
 def test_wrong_keys_do_not_delay_the_device(hub, device, coap):  # noqa: F811
     def guess(number, **options):
         request = coap_request([device.id, "telemetry"], ["key=d3Jvbmc="], POST, number=number, **options)
@@ -109,7 +107,6 @@ def test_wrong_keys_do_not_delay_the_device(hub, device, coap):  # noqa: F811
     assert duration < 8, f"the device waited for {duration:.1f} s"
 
 
-@needs_libcoap
 def test_large_coap_datagrams_are_stored_completely(hub, device, coap):  # noqa: F811
     assert client(device, "post", "telemetry", "-e", "x") == ""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
@@ -133,7 +130,6 @@ def test_datagrams_of_strangers_do_not_fill_the_log(hub, device, coap):  # noqa:
     assert coap.log.stat().st_size < 50_000
 
 
-@needs_libcoap
 def test_too_large_coap_requests_are_refused(hub, device, coap, tmp_path):  # noqa: F811
     """An endless block-wise transfer ends at the maximum size of a message."""
     (tmp_path / "large").write_bytes(b"x" * 300_000)
@@ -142,7 +138,6 @@ def test_too_large_coap_requests_are_refused(hub, device, coap, tmp_path):  # no
     assert client(device, "post", "telemetry", "-e", "x") == ""
 
 
-@needs_libcoap
 def test_a_device_settles_only_messages_that_it_has_read(hub, device, service, coap):  # noqa: F811
     service.send(device.id, "purged")
     until(lambda: client(device, "get", "message") == "purged", "the first message")
@@ -155,7 +150,6 @@ def test_a_device_settles_only_messages_that_it_has_read(hub, device, service, c
     assert hub.registry.queued(device.id) == 0
 
 
-@needs_libcoap
 def test_a_polling_device_locks_only_the_message_that_it_reads(hub, device, service, coap):  # noqa: F811
     """Each expired lock counts as a delivery, and the hub removes messages after ten."""
     other = HttpsDevice(device)
@@ -170,7 +164,6 @@ def test_a_polling_device_locks_only_the_message_that_it_reads(hub, device, serv
     assert until(other.take, "a message for another client")[2] == b"4"
 
 
-@needs_libcoap
 def test_settling_a_message_does_not_use_a_delivery_of_the_next(hub, device, service, coap):  # noqa: F811
     other = HttpsDevice(device)
     for outcome in ("complete", "reject", "complete", "reject"):
@@ -248,7 +241,6 @@ async def test_the_coap_adapter_attaches_devices_again_after_an_error(hub, devic
     running.cancel()
 
 
-@needs_libcoap
 def test_calls_without_a_response_do_not_hide_newer_ones(hub, device, service, coap):  # noqa: F811
     answers = {}
 
@@ -275,7 +267,6 @@ def test_calls_without_a_response_do_not_hide_newer_ones(hub, device, service, c
     assert answers["newer"] == (200, True)
 
 
-@needs_libcoap
 @pytest.mark.skipif("IRONHUB_SDK_NAMESPACE" not in os.environ, reason="changes the addresses of the machine")
 def test_the_coap_adapter_runs_without_ipv6_addresses(hub, device, tmp_path):
     address = "198.51.100.8/32"
@@ -291,7 +282,6 @@ def test_the_coap_adapter_runs_without_ipv6_addresses(hub, device, tmp_path):
         adapter.kill()
 
 
-@needs_libcoap
 def test_messages_are_delivered_again_before_their_lock_expires(hub, device, service, tmp_path):
     """With a shorter time than the 55 seconds of the adapter."""
     script = tmp_path / "short.py"
