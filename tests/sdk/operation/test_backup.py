@@ -241,12 +241,14 @@ def test_files_of_a_stopped_node_are_included_and_lost_files_are_listed(hubs, tm
     node = hub.nodes[0]
     node.stop()
     backup(node, "restore", tmp_path / "backups", "--replace")
-    node.start()
+    node.start(wait=False)
+    until(lambda: "is in the join list, but" in node.admin("/health/ready")[1], "the restored node notices the old hub")
     until(lambda: hub.nodes[1].admin("/health/ready")[0] == 200, "the old hub works")
-    assert [it["id"] for it in node.status()["nodes"]] == [1]
     until(lambda: hub.nodes[1].status()["nodes"][0]["state"] == "down", "the old hub misses its first node")
     for other in hub.nodes[1:]:
         other.kill()
+    until(node.ready, "the restored node is ready")
+    assert [it["id"] for it in node.status()["nodes"]] == [1]
     assert container(hub, "files").download_blob("first").readall() == CONTENT
     assert container(hub, "files").download_blob("both").readall() == CONTENT[::-1]
 
