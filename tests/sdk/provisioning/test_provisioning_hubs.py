@@ -1,6 +1,7 @@
 """A webhook decides about devices, and devices move between this hub and a linked one."""
 
 import json
+import signal
 import socket
 import threading
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
@@ -13,6 +14,7 @@ from azure.iot.device import IoTHubDeviceClient
 from enrollments import Enrollment, IssuedCertificate, enroll, ironhub, new_key
 from hub import Hub, OneNodeHub
 from three_nodes import LISTENERS
+from waiting import freeze
 
 OWN = "127.0.0.1"
 OTHER = "127.0.0.21"
@@ -146,6 +148,21 @@ def test_webhook_that_hangs_does_not_block_another_one(hub, allocator):
         answered, _ = wait([pool.submit(group.device().try_to_register) for _ in range(87)], return_when=FIRST_COMPLETED)
         assert {request.result().json["errorCode"] for request in answered} == {503002}
         device.register()
+
+
+@pytest.mark.one_node("each node has a limit of its own")
+def test_group_leaves_room_for_another_one_at_a_slow_linked_hub(hub, other):
+    busy, quiet = (Enrollment(hub, group=True, iotHubs=[OTHER]) for _ in range(2))
+    with ThreadPoolExecutor(88) as pool:
+        freeze(other.process)
+        try:
+            wait([pool.submit(busy.device().try_to_register) for _ in range(87)], return_when=FIRST_COMPLETED)
+            registration = pool.submit(quiet.device().register)
+            # A refusal would come at once.
+            wait([registration], timeout=1)
+        finally:
+            other.process.send_signal(signal.SIGCONT)
+        assert registration.result()["assignedHub"] == OTHER
 
 
 @pytest.mark.parametrize("outwards", [True, False])

@@ -172,7 +172,8 @@ impl Leader {
         placement: &Placement,
     ) -> Result<(), Refusal> {
         let linked = self.linked_hubs();
-        let registry = self.open_registry(self.hubs(&linked), &placement.hub)?;
+        let registry =
+            self.open_registry(self.hubs(&linked), &placement.hub, &registration.enrollment)?;
         if let Some(Identity { device, etag }) = registry.read(&placement.device).await?
             && let Some(authentication) = registration.remove_revoked(&device.authentication)
         {

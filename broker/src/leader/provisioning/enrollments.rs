@@ -169,7 +169,8 @@ impl Leader {
             let why = "a linked hub must have another host name and other keys than this hub";
             return Err(HubError::InvalidArgument(why.into()));
         }
-        let registry = LinkedRegistry { hub: &hub, http: self.state.provisioning.http.load_full() };
+        let http = self.state.provisioning.http.load_full();
+        let registry = LinkedRegistry { hub: &hub, http, share: "" };
         registry.check().await.map_err(|refusal| HubError::InvalidArgument(refusal.detail))?;
         let mode = PutMode::CreateOrUpdate(IfMatch::Any);
         let body = wire::encode(&hub).into();

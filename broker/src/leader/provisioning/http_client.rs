@@ -35,8 +35,8 @@ pub(super) struct HttpClient {
 struct Destination {
     /// With its port.
     host: String,
-    /// The linked hub, or the webhook of one enrollment.
-    server: String,
+    /// The [share](ironhub_domain::provisioning::EnrollmentId::share) of the enrollment that has caused it.
+    share: String,
 }
 
 impl HttpClient {
@@ -45,14 +45,14 @@ impl HttpClient {
     }
 
     /// Counts a request until the result is dropped. A host gets fewer places than remain free, so that slow hosts leave room
-    /// for the others. Those of the same `server` count twice, so that one group leaves room at a webhook that others share.
-    fn try_acquire(&self, host: &str, server: &str) -> Option<Arc<Destination>> {
+    /// for the others. Those of the same `share` count twice, so that one group leaves room at a host that others use, too.
+    fn try_acquire(&self, host: &str, share: &str) -> Option<Arc<Destination>> {
         let mut running = self.running.lock();
         running.retain(|request| request.strong_count() > 0);
         let same_host = running.iter().filter_map(Weak::upgrade).filter(|it| it.host == host);
-        let own: usize = same_host.map(|it| 1 + usize::from(it.server == server)).sum();
+        let own: usize = same_host.map(|it| 1 + usize::from(it.share == share)).sum();
         (own < REQUESTS_MAX - running.len()).then(|| {
-            let permit = Arc::new(Destination { host: host.to_owned(), server: server.to_owned() });
+            let permit = Arc::new(Destination { host: host.to_owned(), share: share.to_owned() });
             running.push(Arc::downgrade(&permit));
             permit
         })
@@ -63,12 +63,13 @@ impl HttpClient {
     pub(super) async fn send(
         &self,
         server: &str,
+        share: &str,
         request: Builder,
         body: String,
         response_bytes_max: usize,
     ) -> Result<(StatusCode, Bytes), Refusal> {
         let host = request.uri_ref().and_then(Uri::authority).map_or("", |it| it.as_str());
-        let _permit = self.try_acquire(host, server).ok_or_else(|| {
+        let _permit = self.try_acquire(host, share).ok_or_else(|| {
             RefusalCause::ServerUnreachable
                 .because(format!("{server}: too many requests wait for a response"))
         })?;
@@ -129,14 +130,14 @@ mod tests {
     #[test]
     fn slow_hosts_leave_room_for_others_within_the_limit() {
         let client = HttpClient::new(Outbound::default());
-        let fill = |host: &str, server: &str| {
-            std::iter::from_fn(|| client.try_acquire(host, server)).collect::<Vec<_>>()
+        let fill = |host: &str, share: &str| {
+            std::iter::from_fn(|| client.try_acquire(host, share)).collect::<Vec<_>>()
         };
         let permits: Vec<_> = (0..20).map(|host| fill(&host.to_string(), "a")).collect();
         let counts: Vec<usize> = permits.iter().map(Vec::len).collect();
         assert_eq!(counts[..3], [86, 57, 38]);
         assert_eq!(counts.iter().sum::<usize>(), REQUESTS_MAX);
         drop(permits);
-        assert_eq!(["a", "b"].map(|server| fill("0", server)).map(|it| it.len()), [86, 28]);
+        assert_eq!(["a", "b"].map(|share| fill("0", share)).map(|it| it.len()), [86, 28]);
     }
 }

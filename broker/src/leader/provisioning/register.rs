@@ -15,7 +15,7 @@ use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, IfMatch, Tw
 use ironhub_domain::twin::{Object, SectionChange, TwinUpdate};
 
 use super::locks::RegistrationLock;
-use super::registry::Identity;
+use super::registry::{Identity, Registry};
 use crate::clock;
 use crate::leader::Leader;
 
@@ -129,7 +129,7 @@ impl Registrar<'_> {
 
         let (substatus, twin) = match &moved {
             Some((from, _)) if enrollment.migrates_data => {
-                let source = self.leader.open_registry(self.hubs, &from.hub)?;
+                let source = self.open_registry(&from.hub)?;
                 (Substatus::DataMigrated, Some(source.read_twin(&from.device).await?))
             }
             Some(_) => (Substatus::DataReset, reset_twin(initial_twin, existing.is_some())),
@@ -151,7 +151,7 @@ impl Registrar<'_> {
         if existing.is_none() || twin.is_some() || device.authentication != authentication {
             device.authentication = authentication.clone();
             let etag = existing.as_ref().map(|identity| identity.etag.as_str());
-            self.leader.open_registry(self.hubs, &target.hub)?.write(device, etag, twin).await?;
+            self.open_registry(&target.hub)?.write(device, etag, twin).await?;
         }
 
         if let Some((from, identity)) = &moved {
@@ -162,9 +162,13 @@ impl Registrar<'_> {
         self.store().await
     }
 
+    fn open_registry(&self, hub: &HubName) -> Result<Registry<'_>, Refusal> {
+        self.leader.open_registry(self.hubs, hub, &self.attested.enrollment.id)
+    }
+
     /// Returns the identity in this place, if there is one. Fails unless the device may use it.
     async fn read_identity(&self, placement: &Placement) -> Result<Option<Identity>, Refusal> {
-        let registry = self.leader.open_registry(self.hubs, &placement.hub)?;
+        let registry = self.open_registry(&placement.hub)?;
         let identity = registry.read(&placement.device).await?;
         if let Some(Identity { device, .. }) = &identity {
             self.registration.check_access(self.attested, device, self.has_authority(device))?;
@@ -206,7 +210,8 @@ impl Registrar<'_> {
         let body = call.to_json().0;
         // A slow webhook must delay neither a revocation nor the end of the enrollment.
         lock.unlock_records();
-        let (status, body) = http.send(&server, request, body, MESSAGE_BYTES_MAX).await?;
+        let (status, body) =
+            http.send(&server, enrollment.id.share(), request, body, MESSAGE_BYTES_MAX).await?;
         lock.lock_records().await;
         self.leader.check_unchanged(enrollment)?;
         if self.leader.load(DocumentKind::Registration, id)? != self.stored {
@@ -268,7 +273,7 @@ impl Registrar<'_> {
 
     async fn delete_stray(&self, stray: &Stray) -> Result<(), Refusal> {
         let Placement { hub, device } = &stray.placement;
-        let Ok(registry) = self.leader.open_registry(self.hubs, hub) else { return Ok(()) };
+        let Ok(registry) = self.open_registry(hub) else { return Ok(()) };
         match registry.read(device).await? {
             Some(identity) if stray.is(&identity.device) => registry.delete(&identity).await,
             _ => Ok(()),

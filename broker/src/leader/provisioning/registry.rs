@@ -11,7 +11,7 @@ use ironhub_api::requests::twins::GetTwin;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::provisioning::linked_hub::{self, RESPONSE_BYTES_MAX};
-use ironhub_domain::provisioning::{HubName, Hubs, LinkedHub, Refusal, RefusalCause};
+use ironhub_domain::provisioning::{EnrollmentId, HubName, Hubs, LinkedHub, Refusal, RefusalCause};
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode, RegistryOperation, TwinImport};
 use ironhub_domain::twin::{SectionChange, TwinUpdate};
 
@@ -41,12 +41,14 @@ impl Leader {
         &'a self,
         hubs: Hubs<'a>,
         hub: &HubName,
+        enrollment: &'a EnrollmentId,
     ) -> Result<Registry<'a>, Refusal> {
         let HubName::Linked(host) = hub else { return Ok(Registry::Own(self)) };
         let hub = hubs.link(host);
         let hub =
             hub.ok_or_else(|| RefusalCause::NoHub.because(format!("{host} is not linked")))?;
-        Ok(Registry::Linked(LinkedRegistry { hub, http: self.state.provisioning.http.load_full() }))
+        let http = self.state.provisioning.http.load_full();
+        Ok(Registry::Linked(LinkedRegistry { hub, http, share: enrollment.share() }))
     }
 }
 
@@ -137,6 +139,8 @@ fn if_match(etag: &str) -> IfMatch {
 pub(super) struct LinkedRegistry<'a> {
     pub(super) hub: &'a LinkedHub,
     pub(super) http: Arc<HttpClient>,
+    /// The requests count for this [share](EnrollmentId::share).
+    pub(super) share: &'a str,
 }
 
 impl LinkedRegistry<'_> {
@@ -174,7 +178,7 @@ impl LinkedRegistry<'_> {
         if let Some(etag) = etag {
             request = request.header(IF_MATCH, format!("\"{etag}\""));
         }
-        self.http.send(&format!("hub {host}"), request, body, RESPONSE_BYTES_MAX).await
+        self.http.send(&format!("hub {host}"), self.share, request, body, RESPONSE_BYTES_MAX).await
     }
 
     /// A bulk request that fails has the status 400, also after a conflict or an outage, which a retry can solve.
