@@ -111,9 +111,10 @@ impl Directory {
     }
 
     /// Removes a device from memory immediately if it is not needed. For callers that process many devices once.
+    /// An actor that may still work on a change stays, because the next one would load the identity before that change.
     pub(crate) fn release(&self, device: &DeviceId) {
         let ActiveDevices { slots, removals } = &mut *self.active.lock();
-        if slots.get(device).is_some_and(|slot| !slot.is_needed()) {
+        if slots.get(device).is_some_and(|slot| !slot.is_needed() && !slot.was_abandoned()) {
             slots.remove(device);
             *removals += 1;
         }

@@ -12,6 +12,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::registry::PutDevice;
+use scopeguard::{ScopeGuard, guard};
 
 use crate::leader::actor::device_actor::{Call, Ctx, DeviceActor, Run, SessionCall};
 use crate::leader::actor::reply::{D2cReply, Reply};
@@ -34,6 +35,8 @@ pub(crate) struct Slot {
     used_share: UsedShare,
     /// A gateway has opened a session of the device or one of its modules.
     has_gateway: AtomicBool,
+    /// A caller has stopped waiting, so the actor may work on a change although it has no handle.
+    was_abandoned: AtomicBool,
     /// Time when the handle was last given out, in seconds on the node's monotonic clock.
     used: AtomicU64,
 }
@@ -46,6 +49,7 @@ impl Slot {
             written: WrittenBytes::default(),
             used_share: UsedShare::default(),
             has_gateway: AtomicBool::new(false),
+            was_abandoned: AtomicBool::new(false),
             used: AtomicU64::new(0),
         })
     }
@@ -62,6 +66,10 @@ impl Slot {
     /// disk. Otherwise a new connection would give the device another share.
     pub(crate) fn is_needed(self: &Arc<Self>) -> bool {
         Arc::strong_count(self) > 1 || self.written.matters(self.shares())
+    }
+
+    pub(crate) fn was_abandoned(&self) -> bool {
+        self.was_abandoned.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_used_after(&self, seconds: u64) -> bool {
@@ -276,8 +284,11 @@ impl DeviceHandle {
     /// requests.
     pub(super) async fn call<T>(&self, call: impl FnOnce(Reply<T>) -> Call) -> Result<T, HubError> {
         let (reply, answer) = Reply::channel();
+        let waiting = guard((), |()| self.slot.was_abandoned.store(true, Ordering::Release));
         self.slot.addr.send(call(reply)).await.map_err(|_| HubError::ShuttingDown)?;
-        answer.await.map_err(|_| HubError::ShuttingDown)?
+        let result = answer.await.map_err(|_| HubError::ShuttingDown)?;
+        ScopeGuard::into_inner(waiting);
+        result
     }
 }
 

@@ -1,3 +1,4 @@
+use futures_util::FutureExt;
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceStatus;
 use ironhub_domain::event::D2cMessage;
@@ -29,6 +30,27 @@ fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
         hub.send_c2d(device(), "later").await;
         hub.update_device(|_| ()).await;
         hub.connect(device()).await;
+    });
+}
+
+#[test]
+fn an_actor_is_not_released_while_it_may_work_for_a_caller_that_has_left() {
+    run(|| async {
+        let hub = TestHub::new().await;
+        let id = &device().device;
+        let directory = hub.state.directory(id);
+        directory.handle(id).unwrap().view().await.unwrap();
+        directory.release(id);
+        assert!(directory.active(id).is_none());
+
+        let (work, _replies) = std::sync::mpsc::channel();
+        let handle = directory.handle(id).unwrap();
+        assert!(
+            handle.ask::<()>(move |_, reply, _| drop(work.send(reply))).now_or_never().is_none()
+        );
+        drop(handle);
+        directory.release(id);
+        assert!(directory.active(id).is_some());
     });
 }
 
