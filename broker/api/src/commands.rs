@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::blob::{BlobAction, BlobChange};
+use ironhub_domain::document::DocumentKind;
 use ironhub_domain::partition::{
     Command, EnqueueC2d, IdentityPut, JobCommand, PatchReported, PutWithTwin, UpdateTwin,
 };
@@ -20,6 +21,9 @@ pub const BUNDLE: u8 = 0x03;
 const BLOB: u8 = 0x60;
 /// A [`Command::Blob`] that deletes a blob, its uncommitted blocks, or a container.
 const DELETE_BLOB: u8 = 0x61;
+const PUT_DOCUMENT: u8 = 0x18;
+/// A [`Command::PutDocument`] with the list of nodes. It has the running time, without which no data expires.
+const PUT_NODES: u8 = 0x62;
 
 choice!(Command {
     0x02 TrimEvents(..mark),
@@ -79,7 +83,10 @@ message!(EnqueueC2d { 1 identity, 2 message, 3 expires, 4 now });
 /// Whether an encoded command deletes data, or permits a later command to do so, such as the cursor of delivered events.
 pub fn frees_space(command: &[u8]) -> bool {
     // TrimEvents, DeleteStream, MoveCursor, DeleteDevice, SweepC2d, PurgeC2d, DeleteModule.
-    matches!(command.first(), Some(&(0x02 | 0x04 | 0x05 | 0x09 | 0x34 | 0x35 | 0x41 | DELETE_BLOB)))
+    matches!(
+        command.first(),
+        Some(&(0x02 | 0x04 | 0x05 | 0x09 | 0x34 | 0x35 | 0x41 | DELETE_BLOB | PUT_NODES))
+    )
 }
 
 /// Encodes a command for the replicated log.
@@ -88,6 +95,9 @@ pub fn encode(command: &Command) -> Bytes {
         Command::Job(job) => encode_variant(job.variant(), job),
         Command::Blob(blob) if is_deletion(&blob.action) => {
             encode_variant(DELETE_BLOB.into(), command)
+        }
+        Command::PutDocument { kind: DocumentKind::Cluster, .. } => {
+            encode_variant(PUT_NODES.into(), command)
         }
         _ => encode_variant(command.variant(), command),
     }
@@ -123,6 +133,7 @@ pub fn decode_within(buffer: &Bytes, command: &[u8]) -> Result<Command, HubError
             JobCommand::read_variant(kind.into(), content).map(|it| it.map(Command::Job))
         }
         DELETE_BLOB => Command::read_variant(BLOB.into(), content),
+        PUT_NODES => Command::read_variant(PUT_DOCUMENT.into(), content),
         _ => Command::read_variant(kind.into(), content),
     };
     let command = command.ok_or_else(|| unreadable(&format!("unknown kind {kind:#04x}")))?;

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::device::{Authentication, DeviceStatus};
+use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{DeviceId, IdError, ModuleId};
 use ironhub_domain::partition::Command;
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
@@ -156,6 +157,18 @@ fn only_commands_that_delete_data_free_space() {
     assert_eq!(kinds.len(), deleting.len());
     for (name, kind) in deleting.iter().zip(kinds) {
         assert!(schema.contains(&format!(" {name} = {kind};")), "{name}");
+    }
+}
+
+#[test]
+fn a_full_disk_accepts_the_document_with_the_running_time_and_no_other() {
+    for kind in DocumentKind::ALL {
+        let document =
+            Document { id: "a".into(), etag: "b".into(), body: Bytes::new(), label: String::new() };
+        let command = Command::PutDocument { kind, document, mode: PutMode::Create };
+        let encoded = commands::encode(&command);
+        assert_eq!(commands::frees_space(&encoded), kind == DocumentKind::Cluster, "{kind:?}");
+        assert_eq!(commands::decode(&encoded), Ok(command));
     }
 }
 

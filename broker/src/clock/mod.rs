@@ -114,7 +114,7 @@ pub(crate) fn of_this_node() -> NodeClock {
     }
 }
 
-fn machine_clock() -> MachineClock {
+pub(crate) fn machine_clock() -> MachineClock {
     let time = now();
     let own = of_this_node();
     MachineClock {
@@ -125,12 +125,13 @@ fn machine_clock() -> MachineClock {
     }
 }
 
-/// Continues the history when this node leads: its own if that is current, or else the stored one with a new run. Returns
-/// whether a new run begins.
-pub(crate) fn resume(mut stored: ClockHistory) -> bool {
-    if with_history(|history| history.now().run >= stored.now().run) == Some(true) {
-        return false;
-    }
+/// Whether this node knows the newest run of the stored history, or a later one. It may have missed a start while it was paused.
+pub(crate) fn is_current(stored: &ClockHistory) -> bool {
+    with_history(|history| history.now().run >= stored.now().run) == Some(true)
+}
+
+/// Continues the stored history with a new run.
+pub(crate) fn begin_run(mut stored: ClockHistory) {
     let machine = machine_clock();
     stored.start(machine);
     let continued = stored.now().clock;
@@ -142,7 +143,6 @@ pub(crate) fn resume(mut stored: ClockHistory) -> bool {
         );
     }
     record(stored);
-    true
 }
 
 /// The current history, for the other nodes and the disks.

@@ -14,7 +14,7 @@ use super::secrets;
 use super::shared_files::SharedFiles;
 use crate::frontends::http::HubKey;
 use crate::hub::NodeDuties;
-use crate::{clock, metrics};
+use crate::metrics;
 
 /// Interval between checks for changed files.
 const FILES_EVERY: Duration = Duration::from_secs(1);
@@ -48,10 +48,7 @@ impl NodeDuties for Duties {
             cluster.condition.old_nodes.store(!membership.has_codec, Ordering::Relaxed);
             // From here on, the hub can have data, and must not be created again.
             cluster.remember(&membership)?;
-            if clock::resume(membership.clock) {
-                // Before a message can arrive, so that no two runs have the same number.
-                super::timekeeping::save(cluster).await;
-            }
+            super::timekeeping::resume(cluster, membership.clock).await?;
             Ok(membership.nodes.len() == 1)
         })
     }

@@ -14,6 +14,25 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The running time that a crash can lose, in milliseconds. Messages and events then stay that much longer.
 const UNSAVED_MS_MAX: u64 = 10_000;
 
+/// Continues the history when this node begins to lead: its own if that is current, or else the stored one with a new run.
+pub(super) async fn resume(cluster: &Cluster, mut stored: ClockHistory) -> Result<(), HubError> {
+    if clock::is_current(&stored) {
+        return Ok(());
+    }
+    // The number of the run is stored before any node uses it, so that no two runs have the same one.
+    let reserve = cluster.change(|hub| {
+        stored.clone_from(&hub.clock);
+        hub.clock.start(clock::machine_clock());
+        Ok(true)
+    });
+    match reserve.await {
+        // A node must start even if its log is full.
+        Ok(_) | Err(HubError::StorageFull) => clock::begin_run(stored),
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
 /// Stores the history at intervals and after each jump, while this node leads the system partition.
 pub(super) async fn run(cluster: Arc<Cluster>) {
     let mut saved = ClockHistory::default();
@@ -28,11 +47,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// Stores the current history. Returns false if that is not possible now, for example on a full disk.
-pub(super) async fn save(cluster: &Cluster) -> bool {
+/// Stores the current history. Returns false if that is not possible now.
+async fn save(cluster: &Cluster) -> bool {
     let change = cluster.change::<HubError>(|hub| {
-        // This node may have missed a start of the hub while it was paused.
-        let current = clock::history().filter(|own| own.now().run >= hub.clock.now().run);
+        let current = clock::history().filter(|_| clock::is_current(&hub.clock));
         Ok(current.map(|history| hub.clock = history).is_some())
     });
     let stored = change.await;

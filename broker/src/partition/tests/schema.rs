@@ -21,9 +21,9 @@ const HEADER: &str = "\
 // milliseconds.
 //
 // In the log, a command is one byte with the number of its variant, followed by the content of the variant. The variants
-// of JobCommand take the place of `Job`, and a `Blob` that deletes data has the number 97. Batches of events (1) and
-// bundles (3) are described in broker/src/partition/commands.rs. Bodies of documents, tokens and calls between nodes
-// are a message with the listed type in field 1.
+// of JobCommand take the place of `Job`. A `Blob` that deletes data has the number 97, and a `PutDocument` with the list of
+// nodes 98, because a full disk accepts these. Batches of events (1) and bundles (3) are described in
+// broker/src/partition/commands.rs. Bodies of documents, tokens and calls between nodes are a message with the listed type in field 1.
 
 ";
 
