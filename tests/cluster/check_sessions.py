@@ -13,8 +13,6 @@ from load_fleet import METHOD_SECONDS
 
 # A node closes its clients after 10 s without the majority. It may have lost the contact a moment before the fault was recorded.
 ISOLATION_SECONDS = 9
-# A method call waits this long for a session that has not reached the new leader yet, and then finds no device.
-RESUME_SECONDS = 2
 
 
 @dataclass
@@ -111,8 +109,7 @@ def check_presence(sessions, requests, events):
     claims += [("its twin", one["key"], one["t"], one["end"]) for one in requests
                if one["op"] == "presence" and one["outcome"] == OK and one["result"] != "Connected"]
     claims += [("a method call", one["key"], one["t"], one["end"]) for one in requests
-               if one["op"] == "method" and one["outcome"] == REFUSED and one["result"] == 404
-               and one["end"] - one["t"] < RESUME_SECONDS * SECOND]
+               if one["op"] == "method" and one["outcome"] == REFUSED and one["result"] == 404]
     problems = [f"{device} is connected, but {source} says that it is not, {sessions.describe(start)}"
                 for source, device, start, end in claims if sessions.is_live(device, start, end)]
     queries = [one for one in requests if one["op"] == "query" and one["outcome"] == OK]

@@ -62,7 +62,7 @@ CASES = {
     "twin during a reconnect": (None, [*RECONNECTED, request(20, "presence", "Disconnected"), request(30, "presence", "Connected")]),
     "twin of a live connection": ("its twin says", [*LIVE, request(20, "presence", "Disconnected")]),
     "method finds no device": ("a method call says", [*LIVE, request(20, "method", 404, outcome="refused")]),
-    "method waits in vain for a session": (None, [*LIVE, {**request(20, "method", 404, outcome="refused"), "end": 23 * SECOND}]),
+    "method gives up on a session": ("a method call says", [*LIVE, {**request(20, "method", 404, outcome="refused"), "end": 23 * SECOND}]),
     "query counts all": (None, [*LIVE, request(20, "query", {"Connected": 1, "Disconnected": 1}, value=2)]),
     "query omits a device": ("omits 1", [*LIVE, request(20, "query", {"Connected": 1}, value=2)]),
     "query misses a connection": ("counts 0 of 1", [*LIVE, request(20, "query", {"Disconnected": 2}, value=2)]),

@@ -240,7 +240,7 @@ impl Leader {
     /// Calls a direct method and waits for the response, within the timeouts of the call. If the leader moves, the call is
     /// repeated with the same id, and the session makes sure that it runs once.
     ///
-    /// Errors: `NotOnline`, `DeviceDisconnected`, `MethodTimeout`, `TooManyMethods`.
+    /// Errors: `NotOnline`, `SessionUnreachable`, `DeviceDisconnected`, `MethodTimeout`, `TooManyMethods`.
     pub async fn invoke_method(
         &self,
         identity: &IdentityId,
@@ -278,7 +278,9 @@ impl Leader {
                     request.repeated_after = Some(Duration::ZERO);
                     request.call.connect_timeout = Duration::ZERO;
                 }
-                Attempt::Answered(Err(error @ HubError::NotOnline { .. })) => break error,
+                Attempt::Answered(Err(
+                    error @ (HubError::NotOnline { .. } | HubError::SessionUnreachable),
+                )) => break error,
                 Attempt::Answered(result) => return result,
             }
             // Waiting for the device is no waiting for a leader.

@@ -57,6 +57,7 @@ choice!(HubError {
     63 ProvisioningAlreadyExists(name),
     70 EnrollmentGroupNotFound(id),
     71 CertificateAlreadyExists(name),
+    72 SessionUnreachable,
 });
 
 impl From<Malformed> for HubError {

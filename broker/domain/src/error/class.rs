@@ -108,6 +108,7 @@ impl HubError {
             Self::SessionFenced => (Fenced, "session_fenced"),
             Self::Busy => (Busy, "busy"),
             Self::NoLeader { .. } => (NoLeader, "no_leader"),
+            Self::SessionUnreachable => (NoLeader, "session_unreachable"),
             Self::OutcomeUnknown => (NoLeader, "outcome_unknown"),
             Self::StorageFull => (StorageFull, "storage_full"),
             Self::ShuttingDown => (ShuttingDown, "shutting_down"),

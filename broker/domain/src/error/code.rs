@@ -72,9 +72,10 @@ impl HubError {
             // Not 503, because SDKs retry that automatically, and a repeated create could find the device that the
             // first one created.
             Self::OutcomeUnknown => code(500_008, "GenericTimeout"),
-            Self::NoLeader { .. } | Self::StorageFull | Self::ShuttingDown => {
-                code(503_001, "ServiceUnavailable")
-            }
+            Self::NoLeader { .. }
+            | Self::SessionUnreachable
+            | Self::StorageFull
+            | Self::ShuttingDown => code(503_001, "ServiceUnavailable"),
             Self::MethodTimeout { .. } => code(504_101, "GatewayTimeout"),
         }
     }

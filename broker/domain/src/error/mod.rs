@@ -97,6 +97,9 @@ pub enum HubError {
     },
     #[error("Device unavailable")]
     DeviceDisconnected,
+    /// A direct method was not sent, and the leader does not know yet whether the device is still connected.
+    #[error("the node to which the device is connected cannot be reached, retry later")]
+    SessionUnreachable,
     /// The device did not respond to a direct method in time.
     #[error("Timed out waiting for the response from device.")]
     MethodTimeout {

@@ -161,6 +161,16 @@ fn a_leader_without_a_quorum_does_not_report_the_device_of_a_call_as_disconnecte
 }
 
 #[test]
+fn a_call_does_not_report_a_device_as_offline_while_its_session_moves() {
+    check(&[], async |cluster| {
+        let _client = connect(cluster, |client| client.want(METHODS)).await;
+        move_without_resume(cluster).await;
+        let called = cluster.node(3).router.invoke_method(device(), reboot()).await;
+        assert_eq!(called.err(), Some(HubError::SessionUnreachable));
+    });
+}
+
+#[test]
 fn a_session_that_was_replaced_in_the_meantime_is_not_resumed() {
     check(
         &[(Defect::OlderEpochAccepted, "stays open"), (Defect::EpochReused, "stays open")],

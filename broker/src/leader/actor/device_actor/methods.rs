@@ -26,4 +26,10 @@ impl DeviceActor {
         self.close_if_slow(module, pushed, ctx);
         patience
     }
+
+    /// Whether the identity counts as connected, but this leader has no contact with its session.
+    pub(crate) fn is_unreachable(&self, module: Option<&ModuleId>) -> bool {
+        let session = self.sessions.current(module);
+        session.map_or_else(|| self.is_awaited(module), |session| !session.is_reachable())
+    }
 }

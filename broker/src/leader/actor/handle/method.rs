@@ -55,16 +55,28 @@ impl DeviceHandle {
     ) -> Result<PendingResponse, HubError> {
         let waited_seconds = seconds(invocation.call.connect_timeout);
         let (sent, mut dispatched) = Reply::channel();
+        let target = module.clone();
         let patience = self.ask(move |actor, reply, ctx| {
-            let _ = reply.send(Ok(actor.invoke(module.as_ref(), invocation, sent, ctx)));
+            let _ = reply.send(Ok(actor.invoke(target.as_ref(), invocation, sent, ctx)));
         });
         let patience = patience.await?;
         let partition = self.context().partition();
+        let give_up = async {
+            sleep(patience).await;
+            let is_unreachable = self.ask(move |actor, reply, _| {
+                let _ = reply.send(Ok(actor.is_unreachable(module.as_ref())));
+            });
+            match is_unreachable.await {
+                Ok(true) => HubError::SessionUnreachable,
+                Ok(false) => HubError::NotOnline { waited_seconds },
+                Err(error) => error,
+            }
+        };
         let error = tokio::select! {
             biased;
             answer = &mut dispatched => return answer.unwrap_or(Err(HubError::ShuttingDown)),
             () = partition.wait_for_end() => partition.no_leader(),
-            () = sleep(patience) => HubError::NotOnline { waited_seconds },
+            error = give_up => error,
         };
         // The call may have been sent at this very moment. Then the device executes it.
         dispatched.close();
