@@ -24,8 +24,8 @@ enum Phase {
     Events,
     /// The first part of a consistent state.
     State,
-    /// The next part of that state, from this position.
-    StateFrom(proto::SnapshotPosition),
+    /// The next part of the state with this log index, from this position.
+    StateFrom(u64, proto::SnapshotPosition),
 }
 
 /// The fetch that is in progress.
@@ -180,7 +180,7 @@ impl Fetcher {
         let (consistent, next) = match &fetch.phase {
             Phase::Events => (false, None),
             Phase::State => (true, None),
-            Phase::StateFrom(position) => (true, Some(position.clone())),
+            Phase::StateFrom(_, position) => (true, Some(position.clone())),
         };
         let streams = match next {
             None => stream_ends(fetch.request.group, &*self.state.view()?)?,
@@ -193,15 +193,17 @@ impl Fetcher {
 
     /// Writes a reply. Returns the result if the fetch has ended.
     fn accept(&mut self, fetch: &mut Fetch, reply: proto::SnapshotReply) -> Option<FetchResult> {
+        // A late copy of the first request makes the source begin again, with a newer state.
+        let is_mixed = matches!(fetch.phase, Phase::StateFrom(index, _) if index != reply.index);
         match reply.refusal() {
-            proto::SnapshotRefusal::None => {}
+            proto::SnapshotRefusal::None if !is_mixed => {}
             proto::SnapshotRefusal::NoReplica => return Some(abandon(fetch)),
             // The request is repeated after its timeout.
             proto::SnapshotRefusal::Busy => {
                 fetch.requests = 0;
                 return None;
             }
-            proto::SnapshotRefusal::Expired => {
+            proto::SnapshotRefusal::None | proto::SnapshotRefusal::Expired => {
                 self.next_transfer = self.next_transfer.wrapping_add(1);
                 fetch.transfer = self.next_transfer;
                 fetch.phase = Phase::Events;
@@ -239,7 +241,7 @@ impl Fetcher {
     fn write(&self, fetch: &mut Fetch, reply: &proto::SnapshotReply) -> Result<Step, StorageError> {
         let group = fetch.request.group;
         let mut changes = Vec::new();
-        if !matches!(fetch.phase, Phase::StateFrom(_)) && !self.defects.has(Defect::KeepOldRows) {
+        if !matches!(fetch.phase, Phase::StateFrom(..)) && !self.defects.has(Defect::KeepOldRows) {
             for (from, to) in self.surplus(group, &reply.kept)? {
                 changes.push(Change::DeleteRange(Area::Events, from, to));
             }
@@ -256,10 +258,10 @@ impl Fetcher {
         let step = match (&fetch.phase, &reply.next) {
             (Phase::Events, Some(_)) => Step::Continue(Phase::Events),
             (Phase::Events, None) => Step::Continue(Phase::State),
-            (Phase::State | Phase::StateFrom(_), Some(next)) => {
-                Step::Continue(Phase::StateFrom(next.clone()))
+            (Phase::State | Phase::StateFrom(..), Some(next)) => {
+                Step::Continue(Phase::StateFrom(reply.index, next.clone()))
             }
-            (Phase::State | Phase::StateFrom(_), None) => {
+            (Phase::State | Phase::StateFrom(..), None) => {
                 let members = ConfState::decode(&*reply.members).unwrap_or_default();
                 let index = reply.index;
                 let term = reply.term;

@@ -174,3 +174,52 @@ fn is_full(error: &StorageError) -> bool {
 fn store_failure(error: StorageError) -> FetchResult {
     FetchResult::Failed(NodeError::Storage(error))
 }
+
+#[cfg(all(test, feature = "testing"))]
+mod tests {
+    use super::super::record::Applied;
+    use super::*;
+    use crate::storage::Change;
+    use crate::testing::{MemoryStore, digest};
+
+    const GROUP: GroupId = GroupId(3);
+
+    /// Gives all records the index as their value.
+    fn advance(store: &MemoryStore, index: u8) {
+        let records = (1..=3).map(|key| [&GROUP.0.to_be_bytes()[..], &[0x40, key]].concat());
+        let records = records.map(|key| Change::Put(Area::Records, key, vec![index]));
+        let applied = Applied { index: index.into(), term: 1, ..Applied::default() };
+        store
+            .write(&records.chain([applied.put(GROUP)]).collect::<Vec<_>>())
+            .expect("memory store");
+    }
+
+    #[test]
+    fn a_late_copy_of_any_request_does_not_mix_two_states() {
+        for repeated in 0..3 {
+            let stores = [MemoryStore::new(), MemoryStore::new()];
+            let config = SnapshotConfig { chunk_bytes: 1, ..SnapshotConfig::new(1) };
+            let [mut source, mut fetcher] =
+                stores.clone().map(|store| Snapshots::new(Arc::new(store), config));
+            advance(&stores[0], 1);
+            let replica = ReplicaId::new(NodeId(2), 0);
+            fetcher.fetch(FetchRequest { group: GROUP, replica, source: NodeId(1) });
+            let mut step = 0;
+            while let Some((_, request)) = fetcher.poll().0.messages.pop() {
+                source.receive(NodeId(2), GROUP, request.payload.clone());
+                if step == repeated {
+                    advance(&stores[0], 2);
+                    source.receive(NodeId(2), GROUP, request.payload);
+                }
+                for (_, reply) in source.poll().0.messages {
+                    fetcher.receive(NodeId(1), GROUP, reply.payload);
+                }
+                step += 1;
+            }
+            let applied = Applied::load(GROUP, &stores[1]).unwrap().unwrap();
+            advance(&stores[0], applied.index as u8);
+            let [expected, found] = stores.map(|store| digest(&store, &[0]).unwrap());
+            assert_eq!(found, expected, "request {repeated}");
+        }
+    }
+}

@@ -125,7 +125,6 @@ impl Source {
         transfer.used_at = ticks;
         if self.config.defects.has(Defect::MixedSnapshot) {
             transfer.view = state.view()?;
-            transfer.applied = load_complete_state(group, &*transfer.view)?.unwrap_or_default();
         }
         reply.index = transfer.applied.index;
         reply.term = transfer.applied.term;
