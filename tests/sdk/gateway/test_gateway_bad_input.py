@@ -33,6 +33,7 @@ def bystander(hub, device):
 
     thread = threading.Thread(target=lambda: asyncio.run(send()))
     thread.start()
+    until(lambda: slowest, "the first message of the bystander")
     yield
     stop.set()
     thread.join(60)

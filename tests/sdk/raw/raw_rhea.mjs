@@ -1,7 +1,7 @@
 // A device that uses only rhea, a general AMQP library.
 //
 // in:  { device, token, sasl: 'none' | 'ANONYMOUS' | 'PLAIN' | 'EXTERNAL', websocket, messages, commands, cert, key }
-// out: { outcomes, commands: [[body, deliveryCount]], twin: { status, version, body } }; every second command is released once
+// out: { outcomes, commands: [[body, deliveryCount]], twin: { status, version } }; every second command is released once
 import { readFileSync } from 'node:fs';
 import { answer, request, require, until } from '../node/sdk.mjs';
 
@@ -80,7 +80,7 @@ const twin = {};
 const properties = { 'com.microsoft:channel-correlation-id': `twin:${rhea.generate_uuid()}`, 'com.microsoft:api-version': '2021-04-12' };
 const twinReceiver = connection.open_receiver({ source: address('twin'), properties });
 twinReceiver.on('message', ({ message }) => Object.assign(twin, {
-  status: message.message_annotations.status, version: message.message_annotations.version, body: message.body.content.toString(),
+  status: message.message_annotations.status, version: message.message_annotations.version,
 }));
 const twinSender = connection.open_sender({ target: address('twin'), properties });
 await check(() => twinSender.sendable(), 'credit for the twin');

@@ -23,6 +23,7 @@ const NODE_SETTINGS: &[&str] = &[
     "limits.disconnects_per_second",
     "limits.disk_reserve_bytes",
     "limits.handshake_seconds",
+    "limits.log_bytes",
     "limits.memory_bytes",
     "limits.passivate_seconds",
     "limits.pending_per_address",

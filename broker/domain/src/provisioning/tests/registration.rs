@@ -160,7 +160,12 @@ fn a_revoked_certificate_never_returns() {
 fn an_enrollment_takes_over_only_the_identities_of_its_sources() {
     let successor =
         |source| with_keys(EnrollmentKind::Group, "next", 60, json!({"takeOver": ["x", source]}));
-    let imported = || Device::new(Some(Sas(keys(1))));
+    let imported = || {
+        // With both keys of the group, the identity would count as created by it.
+        let mut own = keys(1);
+        own.secondary = keys(9).secondary;
+        Device::new(Some(Sas(own)))
+    };
     let registered = |mut device: Device| {
         device.register(&by_key(&group("g"), 1)).unwrap();
         device
