@@ -59,6 +59,8 @@ impl Entry {
         let status = reply.status().as_u16();
         let Some(Batch { changed, refused }) = reply.extensions().get::<Batch>() else {
             let outcome = match status {
+                // Commands check like this whether a name is free.
+                404 if self.subject == Subject::Keys => return,
                 ..400 => Outcome::Done,
                 400..500 => Outcome::Refused,
                 _ => Outcome::Unknown,
