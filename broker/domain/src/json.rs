@@ -102,6 +102,24 @@ pub fn check_members(context: &str, value: &Value, known: &[&str]) -> Result<(),
     Ok(())
 }
 
+/// Refuses a member whose name is nearly that of a missing one. For operations that must ignore unknown members, because
+/// SDKs send whole responses back.
+pub fn check_spelling(object: &Map<String, Value>, names: &[&str]) -> Result<(), HubError> {
+    for name in names.iter().filter(|name| member(object.iter(), name).is_none()) {
+        let edits_max = (name.len() / 5).max(2);
+        let lowercase = name.to_ascii_lowercase();
+        let misspelled = object.iter().find(|(key, value)| {
+            !value.is_null()
+                && key.len().abs_diff(name.len()) <= edits_max
+                && strsim::osa_distance(&key.to_ascii_lowercase(), &lowercase) <= edits_max
+        });
+        if let Some((key, _)) = misspelled {
+            return refuse(format!("unknown member {key:?}; use {name}"));
+        }
+    }
+    Ok(())
+}
+
 /// Converts the payload of a direct method to valid JSON without surrounding white space. An empty payload stays empty.
 /// Returns `None` for other text.
 pub fn payload(text: &Bytes) -> Option<Bytes> {

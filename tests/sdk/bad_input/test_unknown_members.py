@@ -8,6 +8,7 @@ from webhook import SECRET
 ROUTE = route("r", "DeviceMessages", "events")
 HOOK = {"type": "webhook", "url": "https://example.test/", "secret": SECRET}
 SETTINGS = {"properties.desired.a": 1}
+KEYS = {"attestation": {"type": "symmetricKey"}}
 
 # A request with its body, and the text that the error must contain.
 REFUSED = [
@@ -29,6 +30,10 @@ REFUSED = [
     ("PUT /provisioning/linkedHubs/other.test", {"connectionString": "", "allocationWeight": 5}, "allocationWeight"),
     ("PUT /configurations/c", {"content": {"devicesContent": SETTINGS}}, "only one of"),
     ("PUT /configurations/c", {"deviceContent": SETTINGS}, "member of content"),
+    ("PUT /configurations/c", {"content": {"deviceContent": SETTINGS}, "targetConditions": "*"}, "use targetCondition"),
+    ("PUT /enrollmentGroups/g", KEYS | {"provisioningState": "disabled"}, "use provisioningStatus"),
+    ("PUT /enrollmentGroups/g", KEYS | {"maxDevice": 10}, "use maxDevices"),
+    ("PUT /enrollments/e", KEYS | {"status": "disabled"}, "use provisioningStatus"),
     ("PATCH /twins/{}", {"desired": {"a": 1}}, "member of properties"),
     ("PATCH /twins/{}", {"properties": {"mode": 1}}, "mode"),
 ]

@@ -44,6 +44,7 @@ impl ConfigurationRequest {
     pub fn parse(id: ConfigurationId, body: &[u8]) -> Result<Self, HubError> {
         let mut body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
         json::normalize_names(&mut body, &MEMBERS);
+        json::check_spelling(&body, &["content", "targetCondition", "priority"])?;
         if let Some(name) = CONTENT_KINDS.iter().find(|name| has_settings(body.get(**name))) {
             return refuse(format!("{name} must be a member of content"));
         }

@@ -10,6 +10,7 @@ use super::{
 use crate::auth::SymmetricKeys;
 use crate::error::{HubError, invalid, refuse};
 use crate::ids::DeviceId;
+use crate::json::check_spelling;
 use crate::limits::{TwinLimits, WEBHOOK_URL_BYTES_MAX};
 use crate::registry::{AuthenticationRequest, IfMatch};
 use crate::time::UnixMs;
@@ -32,6 +33,19 @@ const POLICIES: [(&str, AllocationPolicy); 4] = [
     ("custom", AllocationPolicy::Custom),
 ];
 
+/// Optional members that restrict an enrollment or decide about its devices.
+const OPTIONS: [&str; 9] = [
+    "provisioningStatus",
+    "maxDevices",
+    "takeOver",
+    "deviceId",
+    "capabilities",
+    "initialTwin",
+    "reprovisionPolicy",
+    "allocationPolicy",
+    "iotHubs",
+];
+
 impl Enrollment {
     /// Reads a request. `path_id` is the id in its path, if there is one. [`Enrollment::complete`] adds the rest.
     pub fn from_json(
@@ -41,6 +55,10 @@ impl Enrollment {
         parse_certificate: CertificateParser,
     ) -> Result<Self, HubError> {
         let root = Field::root(json);
+        root.object()?.map_or(Ok(()), |members| check_spelling(members, &OPTIONS))?;
+        if root.get("status")?.value().is_some() {
+            return refuse("unknown member \"status\"; use provisioningStatus");
+        }
         let id = read_id(kind, path_id, root)?;
         let device_id = root.get("deviceId")?.text()?.filter(|_| id.group().is_none());
         let devices_max = root.get("maxDevices")?.number()?;
