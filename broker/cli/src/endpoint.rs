@@ -289,12 +289,14 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         Kind::Storage(args) => (&args.new, storage(args), None),
     };
     let rest = new.connection.rest()?;
-    if let Kind::Webhook(WebhookArgs { secret: None, confirmation, .. }) = kind {
-        confirmation.ask(hub::replace_secret(&rest, &new.name)).await?;
-    }
     let list = RoutingList::Endpoints;
     let existed =
         check_replacement(&new.name, rest.routing_part(list, &new.name).await, new.replace)?;
+    if let Kind::Webhook(args) = kind {
+        let headers: Vec<&str> = args.headers.iter().map(|(name, _)| name.as_str()).collect();
+        let effect = hub::replace_webhook(&rest, &new.name, args.secret.is_some(), &headers);
+        args.confirmation.ask(effect).await?;
+    }
     let mut endpoint = rest.put_routing_part(list, &new.name, &body).await?;
     if existed {
         let also = if secret.is_some() { " and its secret" } else { "" };

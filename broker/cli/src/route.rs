@@ -272,6 +272,7 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     // The fallback route always exists.
     let may_replace = args.replace || args.name.eq_ignore_ascii_case("$fallback");
     let found = rest.routing_part(RoutingList::Routes, &args.name).await;
+    let before = found.as_ref().ok().cloned();
     check_replacement(&args.name, found, may_replace)?;
     let route = json!({
         "name": args.name,
@@ -280,7 +281,7 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
         "endpointNames": args.endpoints,
         "isEnabled": !args.disabled,
     });
-    if args.disabled {
+    if before.is_some_and(|before| before != route) {
         args.confirmation.ask(hub::end_route(&rest, &args.name)).await?;
     }
     let route = rest.put_routing_part(RoutingList::Routes, &args.name, &route).await?;

@@ -7,9 +7,10 @@ import subprocess
 
 import routing
 from certificates import Certificate
-from enrollments import Enrollment, ironhub
+from enrollments import Enrollment, ironhub, new_key
 from rollouts import count_desired, create_fleet, roll_out, until_applied
 from waiting import LIMIT, until
+from webhook import SECRET
 
 FIRMWARE = {"deviceContent": {"properties.desired.firmware": "4.3.0", "properties.desired.setpoint": -20}}
 
@@ -49,6 +50,12 @@ def test_configuration_removes_what_its_question_names(hub):
     assert count_desired(hub, devices, "setpoint") == 0
 
 
+def test_routes_without_a_fallback_route_disable_it_only_with_consent(hub, tmp_path):
+    (tmp_path / "routing.json").write_text(json.dumps({"routes": [routing.route("r", "DeviceMessages", "events")]}))
+    status, said = answer(hub, "n", "route", "set", tmp_path / "routing.json")
+    assert status == 1 and "This disables the fallback route." in said, said
+
+
 def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, tmp_path, webhook):
     gateway = hub.device("gw", capabilities={"iotEdge": True})
     for name in ("child-1", "child-2"):
@@ -61,11 +68,13 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
     group = Enrollment(hub, "sensors", group=True)
     for name in ("sn-1", "sn-2"):
         group.device(name).register()
-    routing.put(hub, {**routing.webhook_routing(webhook(lambda number, events: 503)), "fallbackRoute": {"isEnabled": False}})
+    server = webhook(lambda number, events: 503)
+    routing.put(hub, {**routing.webhook_routing(server, headers={"Authorization": "a"}), "fallbackRoute": {"isEnabled": False}})
     ironhub(hub, "device", "simulate", "child-1", "--messages", "2", "--interval", "1ms")
     until(lambda: routing.health(hub, "hook")["backlog"] == 2, "the waiting messages")
     (tmp_path / "devices.txt").write_text('{"id": "gw", "importMode": "delete"}\n{"id": "a"}\n{"id": "b", "importMode": "create"}\n')
     (tmp_path / "routing.json").write_text("{}")
+    (tmp_path / "groups.json").write_text(ironhub(hub, "enrollment", "group", "show", "sensors", "--keys").stdout)
     ironhub(hub, "storage", "container", "create", "images")
     ironhub(hub, "storage", "blob", "upload", "images", tmp_path / "routing.json")
 
@@ -81,25 +90,31 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
         ("device renew-key gw", "replaces both keys of gw"),
         ("device update gw --auth ca", "changes the credentials of gw"),
         ("device update gw --no-edge", "cuts off 2 devices"),
+        ("device update child-1 --no-parent", "no longer connect through its present gateway"),
         ("module delete gw camera", "the module gw/camera with its keys and its twin"),
         ("c2d purge gw", "1 queued message of gw"),
         ("ca delete factory", "up to 1 device."),
-        (f"ca create factory {authority}", "This replaces the authority factory"),
+        (f"ca create factory {authority} --replace", "This replaces the authority factory"),
         ("enrollment group disable sensors", "has registered 2 devices"),
+        (f"enrollment group update sensors --primary-key {new_key()}", "can no longer register: 2 devices"),
+        (f"enrollment import {tmp_path}/groups.json --replace", "up to 2 registered devices"),
         ("enrollment group delete sensors", "has registered 2 devices"),
         ("enrollment registration delete sn-1 --with-device", "This deletes the device sn-1"),
         ("policy delete device", "connected device"),
         ("policy renew-key service --key primary", "the primary key of the policy service"),
-        ("policy create registryReadWrite --rights RegistryRead", "lose RegistryWrite."),
+        ("policy create registryReadWrite --rights RegistryRead --replace", "lose RegistryWrite."),
         ("route delete r", "acknowledged and dropped"),
-        (f"route set {tmp_path}/routing.json", "hook with 2 waiting messages. This deletes 1 route."),
+        (f"route set {tmp_path}/routing.json", "hook with 2 waiting messages. This deletes, disables or changes 1 route."),
         ("endpoint delete hook", "hook with 2 waiting messages"),
-        ("endpoint create webhook hook --url https://example.test", "refuses 2 waiting messages"),
+        ("route create r --endpoint hook --condition false --replace", "acknowledged and dropped"),
+        ("endpoint create webhook hook --url https://example.test --replace", "its secret. A server that checks this refuses 2 waiting messages"),
+        (f"endpoint create webhook hook --url https://example.test --replace --secret {SECRET}", "loses its header"),
         ("job create method reboot --where deviceId='gw'", "This calls reboot on 1 device."),
         ('configuration create new --where deviceId="gw" --desired {"a":{"b":1}}', "This sets a.b on 1 device."),
         (f"import {tmp_path}/devices.txt", "in 1 line, and can overwrite its keys or twin in 1 line"),
         ("hub set events.retention_hours=2", "events older than 2 hours"),
         ("hub set provisioning.id_scope=0ne00000001", "2 registered devices"),
+        ("hub set provisioning.enabled=false", "Devices can no longer register: 2 registered devices"),
         ("storage container delete images", "images with 1 blob."),
         ("storage blob delete images routing.json", "with 2 bytes."),
         ("storage renew-key", "all its signed URLs"),

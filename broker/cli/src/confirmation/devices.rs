@@ -1,7 +1,7 @@
 //! The effects of commands on identities, on their credentials and on their enrollments.
 
 use ironhub_client::provisioning::Collection;
-use ironhub_client::{RestClient, Target};
+use ironhub_client::{ClientError, RestClient, Target};
 use serde_json::Value;
 
 use super::{Effect, PAGES_MAX, count, count_rows};
@@ -58,6 +58,16 @@ pub(crate) async fn end_gateway(rest: &RestClient, id: &str) -> Effect {
     Ok(children.map(|children| format!("{id} is then no gateway.{children}")))
 }
 
+/// For a device that gets other parent `scopes`.
+pub(crate) async fn leave_parent(rest: &RestClient, id: &str, scopes: &Value) -> Effect {
+    let device = rest.device(id).await?;
+    if list(&device, "parentScopes").is_empty() || device["parentScopes"] == *scopes {
+        return Ok(None);
+    }
+    let children = describe_children(rest, &[device]).await?.unwrap_or_default();
+    Ok(Some(format!("{id} can then no longer connect through its present gateway.{children}")))
+}
+
 /// The sentence starts with a space.
 async fn describe_children(rest: &RestClient, devices: &[Value]) -> Effect {
     let mut children = 0;
@@ -94,6 +104,30 @@ pub(crate) async fn end_enrollment(rest: &RestClient, collection: Collection, id
             "The device {id} can then no longer register. It keeps its identity."
         )));
     }
+    Ok(Some(format!(
+        "The group {id} has registered {}. They keep their identity, but cannot register again, which many do at each start.",
+        count_registered(rest, id).await?
+    )))
+}
+
+/// For new keys or certificates of an enrollment or a group.
+pub(crate) async fn change_attestation(
+    rest: &RestClient,
+    collection: Collection,
+    id: &str,
+) -> Effect {
+    let before = rest.provisioning_record(collection, id).await?;
+    let devices = match collection {
+        Collection::Groups => count_registered(rest, id).await?,
+        _ => count(1, "device"),
+    };
+    let status = text(&before["provisioningStatus"]);
+    Ok(Some(format!(
+        "This replaces credentials of {id}, which is {status}. Devices with the old ones can no longer register: {devices}."
+    )))
+}
+
+async fn count_registered(rest: &RestClient, id: &str) -> Result<String, ClientError> {
     let mut registered = 0;
     let mut next = None;
     for _ in 0..PAGES_MAX {
@@ -105,11 +139,8 @@ pub(crate) async fn end_enrollment(rest: &RestClient, collection: Collection, id
             break;
         }
     }
-    Ok(Some(format!(
-        "The group {id} has registered {}{}. They keep their identity, but cannot register again, which many do at each start.",
-        if next.is_some() { "at least " } else { "" },
-        count(registered, "device")
-    )))
+    let more = if next.is_some() { "at least " } else { "" };
+    Ok(format!("{more}{}", count(registered, "device")))
 }
 
 pub(crate) async fn delete_registration(rest: &RestClient, id: &str, with_device: bool) -> Effect {

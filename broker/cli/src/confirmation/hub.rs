@@ -3,6 +3,7 @@
 use ironhub_client::blobs::BlobContainer;
 use ironhub_client::{RestClient, RoutingList};
 use ironhub_domain::hub_settings::HubSettings;
+use ironhub_domain::routing::Routing;
 use serde_json::{Map, Value};
 
 use super::{Effect, PAGES_MAX, count, count_rows, join};
@@ -61,17 +62,31 @@ pub(crate) async fn delete_endpoint(rest: &RestClient, name: &str) -> Effect {
     Ok(Some(format!("This deletes the endpoint {name} with {messages}.")))
 }
 
-pub(crate) async fn replace_secret(rest: &RestClient, name: &str) -> Effect {
-    rest.routing_part(RoutingList::Endpoints, name).await?;
+/// `headers` are the names of those that the new endpoint has.
+pub(crate) async fn replace_webhook(
+    rest: &RestClient,
+    name: &str,
+    keeps_secret: bool,
+    headers: &[&str],
+) -> Effect {
+    let before = rest.routing_part(RoutingList::Endpoints, name).await?;
+    let names = before["headers"].as_object().into_iter().flat_map(Map::keys);
+    let mut lost: Vec<String> = names
+        .filter(|old| !headers.iter().any(|new| new.eq_ignore_ascii_case(old)))
+        .map(|header| format!("header {header}"))
+        .collect();
+    lost.extend((!keeps_secret).then(|| "secret".to_owned()));
     let waiting = rest.endpoint_health(name).await?["backlog"].as_u64().unwrap_or_default();
-    Ok(Some(format!(
-        "This replaces the endpoint {name} and its secret. A server that checks the old secret refuses {} and all new ones. \
-         --secret keeps it.",
-        count(waiting, "waiting message")
-    )))
+    Ok((!lost.is_empty()).then(|| {
+        format!(
+            "The endpoint {name} loses its {}. A server that checks this refuses {} and all new ones. See --secret and --header.",
+            lost.join(" and its "),
+            count(waiting, "waiting message")
+        )
+    }))
 }
 
-/// For a route that is deleted or disabled. The fallback route catches only telemetry.
+/// For a route that is deleted, disabled or replaced. The fallback route catches only telemetry.
 pub(crate) async fn end_route(rest: &RestClient, name: &str) -> Effect {
     let (routing, _) = rest.routing().await?;
     let fallback = &routing["fallbackRoute"];
@@ -94,34 +109,26 @@ pub(crate) async fn end_route(rest: &RestClient, name: &str) -> Effect {
 
 pub(crate) async fn replace_routing(rest: &RestClient, document: &Value) -> Effect {
     let (before, _) = rest.routing().await?;
-    // Names are case-insensitive.
-    let after: Value =
-        serde_json::from_str(&document.to_string().to_lowercase()).unwrap_or_default();
+    // The hub explains invalid documents.
+    let (Ok(before), Ok(after)) = (Routing::from_json(&before), Routing::from_json(document))
+    else {
+        return Ok(None);
+    };
     let mut sentences = Vec::new();
-    let kept = list_endpoints(&after);
-    for name in list_endpoints(&before).iter().filter(|it| !kept.contains(&it.to_lowercase())) {
-        sentences.extend(delete_endpoint(rest, name).await?);
+    for old in &before.endpoints {
+        if !after.endpoints.iter().any(|new| new.name.eq_ignore_ascii_case(&old.name)) {
+            sentences.extend(delete_endpoint(rest, &old.name).await?);
+        }
     }
-    let kept: Vec<String> = list_names(&after["routes"]).collect();
-    let routes =
-        list_names(&before["routes"]).filter(|it| !kept.contains(&it.to_lowercase())).count();
-    if routes > 0 {
-        sentences.push(format!("This deletes {}.", count(routes as u64, "route")));
+    let ended = before.routes.iter().filter(|old| old.enabled && !after.routes.contains(old));
+    let ended = ended.count() as u64;
+    if ended > 0 {
+        sentences.push(format!("This deletes, disables or changes {}.", count(ended, "route")));
     }
-    if before["fallbackRoute"]["isEnabled"] == true && after["fallbackroute"]["isenabled"] == false
-    {
+    if before.fallback.enabled && !after.fallback.enabled {
         sentences.push(format!("This disables the fallback route. {DROPPED}"));
     }
     Ok(join(sentences))
-}
-
-fn list_endpoints(routing: &Value) -> Vec<String> {
-    routing["endpoints"]
-        .as_object()
-        .into_iter()
-        .flat_map(Map::values)
-        .flat_map(list_names)
-        .collect()
 }
 
 fn list_names(parts: &Value) -> impl Iterator<Item = String> {
@@ -161,10 +168,16 @@ pub(crate) async fn change_settings(
         Some(format!("This deletes all {data} {}, also unread ones.", count(new, unit)))
     });
     let mut sentences: Vec<String> = lowered.collect();
-    if old.provisioning.id_scope != new.provisioning.id_scope {
+    let stopped = if old.provisioning.is_enabled && !new.provisioning.is_enabled {
+        Some("Devices")
+    } else {
+        (old.provisioning.id_scope != new.provisioning.id_scope)
+            .then_some("Devices with the old ID scope")
+    };
+    if let Some(stopped) = stopped {
         let registered = rest.provisioning().await?["registrations"].as_u64().unwrap_or_default();
         let devices = count(registered, "registered device");
-        sentences.push(format!("Devices with the old ID scope can no longer register: {devices}."));
+        sentences.push(format!("{stopped} can no longer register: {devices}."));
     }
     Ok(join(sentences))
 }

@@ -141,6 +141,10 @@ pub(super) async fn update(args: &UpdateArgs) -> Result<(), CommandError> {
         let text = "nothing to update; see `ironhub device update --help` for the options";
         return Err(CommandError::Usage(text.into()));
     }
+    if let Some(scopes) = &scopes {
+        let rest = args.change.connection.rest()?;
+        args.change.confirmation.ask(devices::leave_parent(&rest, &args.id, scopes)).await?;
+    }
     if args.no_edge {
         let rest = args.change.connection.rest()?;
         args.change.confirmation.ask(devices::end_gateway(&rest, &args.id)).await?;

@@ -11,6 +11,7 @@ use serde_json::{Deserializer, Value};
 
 use super::batch::read_text;
 use crate::CommandError;
+use crate::confirmation::{Confirmation, count};
 use crate::connection::ConnectionArgs;
 use crate::output::{escape, text};
 
@@ -36,6 +37,8 @@ pub(super) struct ImportArgs {
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
     connection: ConnectionArgs,
 }
 
@@ -56,6 +59,14 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), CommandError> {
     // The hub would generate other keys, with which no device could register.
     for record in records.extract_if(.., |record| lacks_keys(record)) {
         eprintln!("{}: the keys are missing; export it with show --show-keys", name(&record));
+    }
+    if args.replace {
+        let effect = format!(
+            "This can replace {} with their keys, and enable disabled ones. Devices with other credentials can no longer register: up to {}.",
+            count(records.len() as u64, "enrollment"),
+            count(status["registrations"].as_u64().unwrap_or_default(), "registered device"),
+        );
+        args.confirmation.ask(async { Ok(Some(effect)) }).await?;
     }
     let mut failed = total - records.len();
     let mut skipped = 0;

@@ -84,6 +84,12 @@ pub(super) struct EnrollmentOptions {
 }
 
 impl EnrollmentOptions {
+    pub(super) fn has_credentials(&self) -> bool {
+        [&self.primary_key, &self.secondary_key, &self.ca].iter().any(|it| it.is_some())
+            || self.certificate.is_some()
+            || self.secondary_certificate.is_some()
+    }
+
     /// Changes the members of a record for which there is an option.
     pub(super) fn apply(
         &self,

@@ -33,7 +33,12 @@ pub(super) enum RecordCommand {
     /// List enrollments
     List(ListArgs),
     /// Change the given options of an enrollment, for later registrations
-    Update(ChangeArgs),
+    Update {
+        #[command(flatten)]
+        args: ChangeArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Refuse further registrations; registered devices can still connect
     Disable {
         #[command(flatten)]
@@ -101,7 +106,13 @@ pub(super) async fn run(
         RecordCommand::List(args) => {
             print_all(&args.connection.rest()?, collection, None, &LISTING, args.json).await
         }
-        RecordCommand::Update(ChangeArgs { options, target }) => {
+        RecordCommand::Update { args: ChangeArgs { options, target }, confirmation } => {
+            if options.has_credentials() {
+                let rest = target.connection.rest()?;
+                confirmation
+                    .ask(devices::change_attestation(&rest, collection, &target.id))
+                    .await?;
+            }
             update(collection, target, "updated", |record| options.apply(collection, record)).await
         }
         RecordCommand::Disable { args, confirmation } => {
