@@ -1,8 +1,16 @@
 """Each dialog that cuts off devices or removes data names its effect, and the hub then does exactly that."""
 
+from contextlib import contextmanager
+from pathlib import Path
+
+from azure.iot.device import IoTHubDeviceClient, MethodResponse
+
+import eventhub
 import routing
+import sas
 from browser import chromium, expect, json_message, new_person, owner, sdk_device  # noqa: F401
 from enrollments import Enrollment, ironhub
+from https_device import HttpsDevice
 from rollouts import count_desired, create_fleet, roll_out, until_applied
 from waiting import until
 
@@ -10,6 +18,24 @@ from waiting import until
 def delete_by_name(person, name):
     person.fill(f"Type {name} to confirm", name)
     person.submit("Delete")
+
+
+def until_state(device, state):
+    until(lambda: device.hub.registry.get(device.id).json["connectionState"] == state, f"{device.id} is {state}")
+
+
+@contextmanager
+def connect_with_policy(device, policy):
+    """The device, connected once with a token of the policy's primary key."""
+    key = device.hub.registry.request("GET", f"/policies/{policy}").json["primaryKey"]
+    token = sas.token(f"localhost/devices/{device.id}", key, policy)
+    client = IoTHubDeviceClient.create_from_sastoken(token, server_verification_cert=Path(device.hub.ca).read_text(), connection_retry=False)
+    try:
+        client.connect()
+        until_state(device, "Connected")
+        yield client
+    finally:
+        client.shutdown()
 
 
 def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
@@ -123,21 +149,113 @@ def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
     server.answers = lambda number, events: 200
     until(lambda: routing.health(hub, "hook")["delivered"] == 2, "the stored messages")
 
+    server.answers = lambda number, events: 503
+    document = routing.webhook_routing(server, maxDeliveryCount=100, maxRetryDelayInSeconds=1)
+    routing.put(hub, document)
+    eventhub.send(device, 1)
+    routing.put(hub, {**document, "routes": []})
+    owner.click("Delete the endpoint hook")
+    owner.sees("It has 1 waiting message.", "dialog")
+    delete_by_name(owner, "hook")
+    routing.put(hub, document)
+    assert routing.health(hub, "hook")["backlog"] == 0
 
-def test_dialogs_of_policies_and_settings_warn_before_they_cut_off(hub, owner):
-    hub.registry.request("PUT", "/policies/tokens", {"rights": "RegistryRead, DeviceConnect"})
-    owner.open("access")
-    with sdk_device(hub.device("online")):
-        until(lambda: hub.registry.request("GET", "/status").json["devices"]["connected"] == 1, "the connection")
+
+def test_deleted_consumer_group_loses_its_receivers_and_no_message(hub, owner):
+    routing.put(hub, {})
+    device = hub.device("meter")
+    eventhub.send(device, 1)
+    ironhub(hub, "consumer-group", "create", "billing")
+    before = eventhub.read_all(hub)
+    with eventhub.receiving(hub, "0", {"group": "billing"}) as receiver:
+        until(receiver.started.is_set, "the receiver")
+        owner.open("routes")
+        owner.click("Delete the consumer group billing")
+        owner.sees("This disconnects 1 receiver.", "dialog")
+        owner.submit("Delete")
+        receiver.wait_for_error()
+    assert eventhub.read_all(hub) == before
+
+
+def test_canceled_job_leaves_finished_devices_as_they_are(hub, owner):
+    done, _ = (hub.device(name) for name in ("job-done", "job-away"))
+    with sdk_device(done) as client:
+        client.on_method_request_received = lambda call: client.send_method_response(MethodResponse.create_from_method_request(call, 200))
+        job = {"jobId": "half", "type": "scheduleDeviceMethod", "queryCondition": "STARTSWITH(deviceId, 'job-')",
+               "cloudToDeviceMethod": {"methodName": "m", "connectTimeoutInSeconds": 300}}
+        assert hub.registry.request("PUT", "/jobs/v2/half", job).status == 200
+        owner.open("jobs?job=half")
+        owner.sees("1 of 2 devices succeeded", "h1")
+    owner.click("Cancel job…")
+    owner.submit("Cancel job")
+    owner.sees("The job is cancelled: 1 of 2 devices succeeded", "h1")
+
+
+def test_selected_devices_are_disconnected_or_disabled_with_those_behind_them(hub, owner):
+    gateway, _ = (hub.device(name, capabilities={"iotEdge": True}) for name in ("hall-1", "hall-2"))
+    for name in ("hall-1", "hall-2"):
+        ironhub(hub, "device", "create", f"in-{name}", "--parent", name)
+    owner.open("devices?q=hall")
+    owner.sees("hall-2")
+    owner.press("j", "x", "j", "x")
+    with connect_with_policy(gateway, "device") as client:
+        owner.click("Disconnect…")
+        owner.submit("Disconnect 2 devices")
+        until(lambda: not client.connected, "the disconnect")
+        client.connect()
+        owner.click("Disable…")
+        owner.sees("This also cuts off 2 devices behind them.", "dialog")
+        owner.submit("Disable 2 devices")
+        until(lambda: not client.connected, "the second disconnect")
+
+
+def test_dialogs_of_a_policy_cut_off_its_devices(hub, owner):
+    device = hub.device("online")
+
+    def remove_right():
         owner.click("Edit tokens")
         owner.scope.get_by_label("DeviceConnect").uncheck()
         owner.click("Save")
         owner.sees("All clients of this policy lose DeviceConnect. Devices can use this policy: up to 1 connected device.", "dialog")
         assert "DeviceConnect" in hub.registry.request("GET", "/policies/tokens").json["rights"]
-        owner.click("Cancel")
+        owner.submit("Save")
+
+    def renew_key():
+        owner.click("Renew key of tokens")
+        owner.sees("up to 1 connected device.", "dialog")
+        owner.scope.get_by_label("Key", exact=True).select_option("primary")
+        owner.submit("Renew")
+
+    def delete():
         owner.click("Delete tokens")
         owner.sees("up to 1 connected device.", "dialog")
         delete_by_name(owner, "tokens")
-    owner.click("Settings", "link")
-    owner.click("Change events.retention_hours")
-    owner.sees("A shorter time deletes all older events for good", "dialog")
+
+    owner.open("access")
+    for change in (remove_right, renew_key, delete):
+        hub.registry.request("PUT", "/policies/tokens", {"rights": "RegistryRead, DeviceConnect"})
+        owner.page.reload()
+        with connect_with_policy(device, "tokens"):
+            change()
+            until_state(device, "Disconnected")
+
+
+def test_dialogs_of_settings_stop_registrations_and_delete_events(hub, owner):
+    routing.put(hub, {})
+    device = Enrollment(hub).device()
+    device.register()
+    owner.open("settings")
+    owner.click("Change provisioning.enabled")
+    owner.sees("While this is false, devices cannot register: ", "dialog")
+    owner.scope.get_by_role("combobox").select_option("false")
+    owner.submit("Save")
+    assert device.try_to_register().status >= 400
+
+    sender = hub.device("talker")
+    for _ in range(12):
+        assert HttpsDevice(sender).request("POST", "/messages/events", bytes(200_000))[0] == 204
+    owner.click("Change events.retention_bytes")
+    owner.sees("A smaller size deletes the oldest events for good", "dialog")
+    owner.scope.get_by_role("textbox").fill(str(1 << 20))
+    owner.submit("Save")
+    until(lambda: 0 < len(eventhub.of_device(eventhub.read_all(hub), sender.id)) < 12, "the deletion of the oldest events")

@@ -6,7 +6,7 @@ import { openForm } from "../parts/dialog.js";
 import { command, count, number, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { oneOf } from "../parts/search.js";
-import { describeChildren } from "./device_forms.js";
+import { describeAllChildren } from "./device_forms.js";
 import { createJob } from "./job_forms.js";
 
 /** Browsers open six connections to a host, and the page needs some for itself. */
@@ -40,7 +40,7 @@ export function act(name, target, onDone) {
   openForm({
     title: `${verb} ${subject}`,
     text: target.count > 1000 ? `${text} Keep this page open until all are done.` : text,
-    effect: name === "disable" && ids?.length === 1 ? (signal) => describeChildren(ids[0], signal) : undefined,
+    effect: name === "disable" ? (signal) => describeAllChildren(condition ?? oneOf(ids), signal) : undefined,
     fields: name === "disable" ? [{ name: "reason", label: "Reason", hint: "Optional. It is shown with each device." }] : [],
     submit: `${verb} ${count(target.count, "device")}`,
     isDangerous: name !== "enable",

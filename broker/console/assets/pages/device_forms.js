@@ -1,6 +1,6 @@
 // The dialogs about one device.
 
-import { call, countRows, ifMatch, path } from "../parts/api.js";
+import { call, countRows, ifMatch, path, runQuery } from "../parts/api.js";
 import { snippet } from "../parts/controls.js";
 import { confirmDeletion, openDialog, openForm, readJson, readLines, readProperties } from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
@@ -64,9 +64,17 @@ export function createDevice() {
 
 /** The devices that connect through a gateway. @param {string} id @param {AbortSignal} signal */
 export async function describeChildren(id, signal) {
-  const { capabilities, deviceScope } = await call("GET", path`/devices/${id}`, { signal });
-  const children = capabilities?.iotEdge ? await countRows(`ARRAY_CONTAINS(parentScopes, ${literal(deviceScope)})`, signal) : 0;
-  return children ? `This also cuts off ${count(children, "device")} behind it.` : "";
+  return describeAllChildren(`deviceId = ${literal(id)}`, signal);
+}
+
+/** For the gateways that meet a condition. @param {string} condition @param {AbortSignal} signal */
+export async function describeAllChildren(condition, signal) {
+  const GATEWAYS_MAX = 20;
+  const query = `SELECT deviceScope FROM devices WHERE capabilities.iotEdge = true${condition === "*" ? "" : ` AND (${condition})`}`;
+  const { rows, next } = await runQuery(query, { size: GATEWAYS_MAX, signal });
+  const behind = rows.map(({ deviceScope }) => `ARRAY_CONTAINS(parentScopes, ${literal(deviceScope)})`).join(" OR ");
+  const children = behind ? await countRows(behind, signal) : 0;
+  return children || next ? `This also cuts off ${next ? "at least " : ""}${count(children, "device")} behind ${rows.length === 1 ? "it" : "them"}.` : "";
 }
 
 /** Replaces both keys, as after a theft. @param {string} id */

@@ -12,8 +12,13 @@ const EFFECTS = {
   "events.retention_hours": () => "A shorter time deletes all older events for good, also unread ones.",
   "events.retention_bytes": () => "A smaller size deletes the oldest events for good, also unread ones.",
   "upload.retention_hours": () => "A shorter time deletes all older uploaded files for good.",
-  "provisioning.id_scope": async () => `Devices with the old ID scope can no longer register: ${count((await call("GET", "/provisioning")).registrations, "registered device")}.`,
+  "provisioning.enabled": async () => `While this is false, devices cannot register: ${await countRegistered()}.`,
+  "provisioning.id_scope": async () => `Devices with the old ID scope can no longer register: ${await countRegistered()}.`,
 };
+
+async function countRegistered() {
+  return count((await call("GET", "/provisioning")).registrations, "registered device");
+}
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function settings(visit) {
