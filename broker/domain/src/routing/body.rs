@@ -8,8 +8,8 @@ use crate::event::SystemProperties;
 use crate::json;
 
 /// Parses the body of a message. Returns `None` unless the system properties declare JSON in UTF-8, UTF-16 or UTF-32,
-/// and the body is JSON, possibly with a zero byte at the end, as firmware in C sends it (see [`json`]). The maximum size
-/// of messages limits the memory.
+/// and the body is JSON, possibly with a zero byte at the end, as firmware in C sends it (see [`json`]). The result can
+/// need 33 MB, so each thread keeps at most one, and only while it evaluates the routes.
 pub fn parse(system: &SystemProperties, body: &[u8]) -> Option<Value> {
     let content_type = system.content_type.as_deref()?;
     let content_type = content_type.split(';').next().unwrap_or_default().trim();

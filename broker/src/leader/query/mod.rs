@@ -97,7 +97,9 @@ impl Queries {
             Some(token) => key.open(token, text)?,
             None => Continuation { at: Cursor::default(), rows_left: query.top },
         };
-        let caller = Caller::Service(self.policy_limits.acquire(policy)?);
+        let permit = self.policy_limits.acquire(policy)?;
+        let memory = permit.begin_page();
+        let caller = Caller::Service(permit);
         let selection = Selection::Query(query.clone());
         match query.aggregator() {
             Some(aggregator) => {
@@ -106,7 +108,7 @@ impl Queries {
             }
             None => {
                 let scan = Scan::new(self.contexts.clone(), selection, start.at);
-                let collector = PageCollector::new(&query, rows_max, start.rows_left);
+                let collector = PageCollector::new(&query, rows_max, start.rows_left, memory);
                 let ScanResult { sink, at } =
                     self.steps.run(scan, collector, &caller, true).await?;
                 let rows_left = sink.rows_left();

@@ -8,6 +8,7 @@ use ironhub_domain::twin::size::json_bytes;
 
 use super::access_path::Candidate;
 use super::device_row::Parts;
+use super::policy_limits::PageMemory;
 use super::scan::{RowSink, SinkStatus};
 use super::selection::output_parts;
 use super::steps::CountSink;
@@ -27,11 +28,16 @@ pub(super) struct PageCollector {
     /// The remaining rows of the TOP clause, including those of this page.
     top: Option<u64>,
     bytes: usize,
-    memory_bytes: usize,
+    memory: PageMemory,
 }
 
 impl PageCollector {
-    pub(super) fn new(query: &Query, rows_max: usize, top: Option<u64>) -> Self {
+    pub(super) fn new(
+        query: &Query,
+        rows_max: usize,
+        top: Option<u64>,
+        memory: PageMemory,
+    ) -> Self {
         Self {
             query: query.clone(),
             output_parts: output_parts(query),
@@ -39,7 +45,7 @@ impl PageCollector {
             rows_max,
             top,
             bytes: 0,
-            memory_bytes: 0,
+            memory,
         }
     }
 
@@ -67,7 +73,7 @@ impl RowSink for PageCollector {
     fn push(&mut self, row: Candidate) -> Result<SinkStatus, HubError> {
         let is_full = self.rows.len() >= self.rows_max
             || self.bytes >= BYTES_MAX
-            || self.memory_bytes >= MEMORY_BYTES_MAX;
+            || self.memory.is_full(MEMORY_BYTES_MAX);
         if is_full || self.rows_left() == Some(0) {
             return Ok(SinkStatus::Full);
         }
@@ -75,7 +81,7 @@ impl RowSink for PageCollector {
             (Select::All, Candidate::Twin(found)) => {
                 self.bytes += found.twin_bytes();
                 let view = Box::new(found.into_view());
-                self.memory_bytes += view.twin.memory_bytes();
+                self.memory.add(view.twin.memory_bytes());
                 QueryRow::Twin(view)
             }
             (Select::All, Candidate::Job(row)) => {
@@ -89,7 +95,7 @@ impl RowSink for PageCollector {
                     Candidate::Job(row) => self.query.project(&**row),
                 };
                 let columns = columns?.unwrap_or_default();
-                self.memory_bytes += object_bytes(&columns);
+                self.memory.add(object_bytes(&columns));
                 self.bytes += json_bytes(&columns);
                 QueryRow::Columns(columns)
             }

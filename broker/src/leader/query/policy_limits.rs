@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use ironhub_domain::HubError;
@@ -16,6 +17,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(super) const QUERIES_MAX: usize = 32;
 /// Maximum number of concurrent scans of a policy.
 pub(super) const SCANS_MAX: usize = 2;
+/// Memory of the parsed rows in all unfinished pages of a policy. Above it, each page ends after its first row.
+const MEMORY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The limits of all policies that have running queries.
 #[derive(Default)]
@@ -24,6 +27,7 @@ pub(super) struct PolicyLimits(Mutex<HashMap<String, Arc<PolicyLimit>>>);
 struct PolicyLimit {
     queries: Arc<Semaphore>,
     scans: Arc<Semaphore>,
+    memory_bytes: AtomicUsize,
 }
 
 impl Default for PolicyLimit {
@@ -31,6 +35,7 @@ impl Default for PolicyLimit {
         Self {
             queries: Arc::new(Semaphore::new(QUERIES_MAX)),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            memory_bytes: AtomicUsize::new(0),
         }
     }
 }
@@ -61,10 +66,58 @@ impl PolicyLimits {
     }
 }
 
+/// The memory of one page, which counts for its policy until it is dropped.
+pub(super) struct PageMemory {
+    policy_limit: Arc<PolicyLimit>,
+    bytes: usize,
+}
+
+impl PageMemory {
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.policy_limit.memory_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether the page has `page_bytes_max`, or must end early because of the other pages of its policy.
+    pub(super) fn is_full(&self, page_bytes_max: usize) -> bool {
+        let of_policy = self.policy_limit.memory_bytes.load(Ordering::Relaxed);
+        self.bytes >= page_bytes_max || self.bytes > 0 && of_policy >= MEMORY_BYTES_MAX
+    }
+}
+
+impl Drop for PageMemory {
+    fn drop(&mut self) {
+        self.policy_limit.memory_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 impl QueryPermit {
+    pub(super) fn begin_page(&self) -> PageMemory {
+        PageMemory { policy_limit: self.policy_limit.clone(), bytes: 0 }
+    }
+
     /// Waits until the policy may run another scan. Returns `None` at the deadline.
     pub(super) async fn scan(&self, deadline: Instant) -> Option<OwnedSemaphorePermit> {
         let permit = self.policy_limit.scans.clone().acquire_owned();
         tokio::time::timeout_at(deadline.into(), permit).await.ok()?.ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pages_of_a_policy_share_their_memory() {
+        let limits = PolicyLimits::default();
+        let [mut large, mut small, mut other] =
+            ["a", "a", "b"].map(|policy| limits.acquire(policy).unwrap().begin_page());
+        large.add(MEMORY_BYTES_MAX);
+        assert!(!small.is_full(usize::MAX), "each page gets a row");
+        small.add(1);
+        other.add(1);
+        assert!(small.is_full(usize::MAX) && !other.is_full(usize::MAX));
+        drop(large);
+        assert!(!small.is_full(usize::MAX));
     }
 }

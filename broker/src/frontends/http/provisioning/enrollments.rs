@@ -166,7 +166,10 @@ async fn query(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError>
     pages::answer(call, item_type, partitions, |Slice { partition, after, max }| async move {
         let partition = (kind == Individual).then_some(partition);
         let (views, last) = router.call(ListEnrollments { partition, after, max }).await?;
-        Ok((views.iter().map(|view| to_json(view, Secrets::Omit, router)).collect(), last))
+        Ok((
+            views.iter().map(|view| to_json(view, Secrets::Omit, router).to_string()).collect(),
+            last,
+        ))
     })
     .await
 }

@@ -4,7 +4,6 @@ use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
 use ironhub_domain::HubError;
 use ironhub_domain::provisioning::service_api::check_query;
-use serde_json::Value;
 
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -27,8 +26,8 @@ pub(super) struct Slice {
     pub(super) max: usize,
 }
 
-/// Answers a query with the items of one partition after the other. `read` returns items, and the key after which more
-/// follow. The C# SDK requires `item_type`.
+/// Answers a query with the items of one partition after the other. `read` returns items as text, which needs
+/// far less memory than parsed JSON, and the key after which more follow. The C# SDK requires `item_type`.
 pub(super) async fn answer<F>(
     call: Call<'_>,
     item_type: &'static str,
@@ -36,7 +35,7 @@ pub(super) async fn answer<F>(
     read: impl Fn(Slice) -> F,
 ) -> Result<Reply, HttpError>
 where
-    F: Future<Output = Result<(Vec<Value>, Option<String>), HubError>>,
+    F: Future<Output = Result<(Vec<String>, Option<String>), HubError>>,
 {
     check_query(&body::read(call.body, JSON_BODY_BYTES_MAX).await?)?;
     let max = read_size(&call.head.headers)?;
@@ -47,7 +46,7 @@ where
         && items.iter().map(String::len).sum::<usize>() < BYTES_MAX
     {
         let (found, last) = read(Slice { partition, after, max: max - items.len() }).await?;
-        items.extend(found.iter().map(Value::to_string));
+        items.extend(found);
         after = last;
         partition += u32::from(after.is_none());
     }

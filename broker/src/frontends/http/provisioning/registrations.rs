@@ -65,7 +65,7 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
         |Slice { partition, after, max }| async move {
             let request = ListRegistrations { partition, group: group.clone(), after, max };
             let (found, last) = router.call(request).await?;
-            Ok((found.iter().map(|registration| state_json(registration, router)).collect(), last))
+            Ok((found.iter().map(|it| state_json(it, router).to_string()).collect(), last))
         },
     )
     .await
