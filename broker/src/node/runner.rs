@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::calls::{self, Leave};
 use super::cluster::Cluster;
-use super::status;
+use super::{status, timekeeping};
 use crate::clock;
 use crate::hub::{Environment, Hub, StopMode};
 use crate::leader::context::LEASE_TIME;
@@ -23,6 +23,8 @@ const LEADERSHIP_LAG_MAX: Duration = Duration::from_secs(2);
 const CHECK: Duration = Duration::from_millis(20);
 /// Interval between checks whether a running hub must end.
 const RUNNING_CHECK: Duration = Duration::from_millis(200);
+/// Maximum time in which a node that stops stores the running time.
+const SAVE_TIME: Duration = Duration::from_millis(500);
 /// Maximum time in which other nodes take over when this one stops.
 const SUCCESSOR_TIME: Duration = Duration::from_secs(3);
 /// Time for clients to take the close of their protocol from a node without contact.
@@ -97,6 +99,10 @@ impl Runner {
     pub(super) async fn finish(mut self, patience: Duration) {
         // Clients whose connections are closed must not come back to this node.
         self.environment.listeners.close();
+        if self.cluster.leader() == Some(self.cluster.node) {
+            // Without a majority, the last seconds of the running time are lost, as in a crash.
+            let _ = timeout(SAVE_TIME, timekeeping::save(&self.cluster)).await;
+        }
         if !self.hand_over().await {
             return self.stop(StopMode::Graceful(patience)).await;
         }

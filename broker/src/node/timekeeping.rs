@@ -48,7 +48,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 }
 
 /// Stores the current history. Returns false if that is not possible now.
-async fn save(cluster: &Cluster) -> bool {
+pub(super) async fn save(cluster: &Cluster) -> bool {
     let change = cluster.change::<HubError>(|hub| {
         let current = clock::history().filter(|_| clock::is_current(&hub.clock));
         Ok(current.map(|history| hub.clock = history).is_some())
