@@ -91,7 +91,7 @@ def alter(certificate):
     return x509.load_der_x509_certificate(der).public_bytes(serialization.Encoding.PEM).decode()
 
 
-@pytest.mark.parametrize("imported", [False, True])
+@pytest.mark.parametrize("imported", [False, True, "without a serial number"])
 def test_altered_intermediate_does_not_escape_its_disabled_group(hub, tmp_path, imported):
     root = Certificate(tmp_path, new_id("root-of-two-lines"), ca=True)
     line, other = (Certificate(tmp_path, new_id("line"), issuer=root, ca=True) for _ in range(2))
@@ -99,6 +99,8 @@ def test_altered_intermediate_does_not_escape_its_disabled_group(hub, tmp_path, 
     attestation = by_certificate("signingCertificates", line)
     if imported:
         attestation["x509"]["signingCertificates"] = export_certificate(line)
+    if imported == "without a serial number":
+        del attestation["x509"]["signingCertificates"]["primary"]["info"]["serialNumber"]
     group = Enrollment(hub, group=True, attestation=attestation, provisioningStatus="disabled")
 
     def send_altered(issuer):

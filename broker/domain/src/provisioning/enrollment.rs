@@ -132,15 +132,18 @@ pub struct EnrolledCertificate {
 }
 
 impl EnrolledCertificate {
-    /// Whether both have the same issuer and serial number. Azure and this hub write names differently, so only the letters
-    /// and digits of the common name count.
+    /// Whether both have the same issuer and serial number, or the same subject if this one was imported without those. Azure
+    /// and this hub write names differently, so only the letters and digits of the common name count.
     pub(super) fn has_same_origin(&self, other: &Self) -> bool {
-        fn origin(certificate: &EnrolledCertificate) -> (String, String) {
-            let name = certificate.issuer.split_once("CN=").map_or("", |(_, rest)| rest);
-            let name = name.chars().take_while(|it| *it != ',').filter(|it| it.is_alphanumeric());
-            (name.collect(), certificate.serial.trim_start_matches('0').to_ascii_uppercase())
+        fn common_name(name: &str) -> String {
+            let name = name.split_once("CN=").map_or("", |(_, rest)| rest);
+            name.chars().take_while(|it| *it != ',').filter(|it| it.is_alphanumeric()).collect()
         }
-        !self.serial.is_empty() && origin(self) == origin(other)
+        if self.serial.is_empty() || self.issuer.is_empty() {
+            return common_name(&self.subject) == common_name(&other.subject);
+        }
+        let [own, others] = [self, other].map(|it| it.serial.trim_start_matches('0'));
+        own.eq_ignore_ascii_case(others) && common_name(&self.issuer) == common_name(&other.issuer)
     }
 }
 
