@@ -16,6 +16,9 @@ use x509_parser::x509::X509Version;
 
 use crate::x509;
 
+/// Characters of a name from the client that an error repeats.
+const NAME_CHARS_MAX: usize = 128;
+
 /// Verifies that the client's certificate chain leads to a verified authority in `authorities`, and that all its
 /// certificates are valid at `now` and for clients. Returns the authority's thumbprint, or a reason for logs and the
 /// device's owner. The certificate stores the result, so later calls for the same connection are cheap. Does not check
@@ -29,17 +32,29 @@ pub fn verify(authorities: &[Authority], peer: &PeerCertificate, now: UnixMs) ->
 }
 
 /// Returns the index of the certificate in `issuers` that is nearest to the client in its chain, if the chain is valid up
-/// to there. The caller has checked that the issuers have not expired.
+/// to there. The caller has checked that the issuers have not expired. The certificate stores the result, as in [`verify`].
 pub fn find_issuer(
     issuers: &[Bytes],
     peer: &PeerCertificate,
     now: UnixMs,
 ) -> Result<usize, String> {
+    /// A certificate ends with its signature, which identifies it.
+    const END_BYTES: usize = 32;
+    let mut hasher = DefaultHasher::new();
+    issuers.len().hash(&mut hasher);
+    for issuer in issuers {
+        issuer[issuer.len().saturating_sub(END_BYTES)..].hash(&mut hasher);
+    }
+    let index = peer.verification.outcome(hasher.finish(), now, || search(issuers, peer, now))?;
+    index.parse().map_err(|_| index)
+}
+
+/// The verdict has the index of the issuer.
+fn search(issuers: &[Bytes], peer: &PeerCertificate, now: UnixMs) -> Verdict {
     let authorities = issuers.iter().enumerate().map(|(index, certificate)| Authority {
         name: String::new(),
         certificate: certificate.clone(),
         subject: String::new(),
-        // The verdict contains it.
         thumbprint: index.to_string(),
         expires: UnixMs(u64::MAX),
         verified: true,
@@ -52,8 +67,9 @@ pub fn find_issuer(
     for length in 1..=peer.chain.len() {
         verdict = verdict.or_else(|_| verify_chain(&authorities, &peer.chain[..length], now));
     }
-    verdict.and_then(|index| index.parse().map_err(|_| index)).map_err(|why| {
+    verdict.map_err(|why| {
         let names = peer.chain.iter().filter_map(|der| x509::issuer(&der.as_ref().into()));
+        let names = names.map(|name| name.chars().take(NAME_CHARS_MAX).collect::<String>());
         let why = if issuers.is_empty() { "no group has a valid certificate" } else { &why };
         format!("{why}; the issuers in the chain of the device are {:?}", names.collect::<Vec<_>>())
     })
@@ -98,7 +114,8 @@ fn verify_chain(authorities: &[Authority], chain: &[Bytes], now: UnixMs) -> Verd
         .ok_or_else(|| "the certificate authority is not registered".into())
 }
 
-/// Verifies the chain of a client certificate of version 1, which webpki refuses (RFC 5280 6.1).
+/// Verifies the chain of a client certificate of version 1, which webpki refuses (RFC 5280 6.1). Signatures are verified
+/// from the authority downwards, so that a stranger cannot make the hub verify those of its own keys.
 fn verify_version_1<'a>(
     usable: &[&Authority],
     own: X509Certificate<'a>,
@@ -107,23 +124,24 @@ fn verify_version_1<'a>(
 ) -> Verdict {
     let seconds = i64::try_from(now.0 / 1000).unwrap_or(i64::MAX);
     let mut others = others.iter().filter_map(|der| X509Certificate::from_der(der).ok());
-    let mut current = own;
-    for below in 0.. {
+    let usable = usable.iter().filter_map(|authority| {
+        Some((&authority.thumbprint, X509Certificate::from_der(&authority.certificate).ok()?.1))
+    });
+    let usable: Vec<_> = usable.collect();
+    let mut path = vec![own];
+    while let Some(current) = path.last() {
         let validity = current.validity();
         if !(validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&seconds) {
             return Err("a certificate of the client is not valid at this time".into());
         }
-        let certifier = usable.iter().find(|authority| {
-            X509Certificate::from_der(&authority.certificate)
-                .is_ok_and(|(_, authority)| is_issued_by(&current, &authority))
-        });
-        if let Some(authority) = certifier {
-            return Ok(authority.thumbprint.clone());
+        if let Some((thumbprint, _)) = usable.iter().find(|(_, it)| is_issued_by(current, it)) {
+            if path.windows(2).rev().all(|pair| is_issued_by(&pair[0], &pair[1])) {
+                return Ok((*thumbprint).clone());
+            }
+            break;
         }
         match others.next() {
-            Some((_, next)) if may_certify(&next, below) && is_issued_by(&current, &next) => {
-                current = next;
-            }
+            Some((_, next)) if may_certify(&next, path.len() as u32 - 1) => path.push(next),
             _ => break,
         }
     }

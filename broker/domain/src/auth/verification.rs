@@ -7,13 +7,16 @@ use crate::time::UnixMs;
 /// A result is valid for this time, in milliseconds. Certificates that expire are noticed after it.
 const OUTCOME_MS: u64 = 60_000;
 
+/// A connection can alternate between the authorities of the hub, the issuers of enrollment groups, and copies of those.
+const OUTCOMES_MAX: usize = 3;
+
 /// The thumbprint of the authority that signed the client's certificate, or the reason why the chain is not valid.
 pub type Verdict = Result<String, String>;
 
-/// Caches the latest result, because verifying signatures is expensive and a client may authenticate with every
+/// Caches the latest results, because verifying signatures is expensive and a client may authenticate with every
 /// request.
 #[derive(Debug, Default)]
-pub struct Verification(Mutex<Option<Latest>>);
+pub struct Verification(Mutex<Vec<Latest>>);
 
 #[derive(Debug)]
 struct Latest {
@@ -33,19 +36,22 @@ impl Verification {
     ) -> Verdict {
         // The lock is not held during the verification, because other requests on this connection would block their
         // thread.
-        if let Some(latest) = self.latest().as_ref()
-            && latest.authorities == authorities
+        if let Some(latest) = self.latest().iter().find(|it| it.authorities == authorities)
             && now < latest.until
         {
             return latest.outcome.clone();
         }
         let outcome = verify();
         let until = UnixMs(now.0.saturating_add(OUTCOME_MS));
-        *self.latest() = Some(Latest { authorities, until, outcome: outcome.clone() });
+        let mut latest = self.latest();
+        latest.retain(|it| it.authorities != authorities);
+        latest.truncate(OUTCOMES_MAX - 1);
+        latest.reserve_exact(1);
+        latest.insert(0, Latest { authorities, until, outcome: outcome.clone() });
         outcome
     }
 
-    fn latest(&self) -> std::sync::MutexGuard<'_, Option<Latest>> {
+    fn latest(&self) -> std::sync::MutexGuard<'_, Vec<Latest>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

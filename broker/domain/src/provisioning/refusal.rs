@@ -6,6 +6,8 @@ use crate::error::ErrorClass;
 /// Seconds after which a device should repeat a request that failed during an election or an outage.
 const RETRY_SECONDS: u32 = 3;
 
+const DETAIL_BYTES_MAX: usize = 1024;
+
 macro_rules! causes {
     ($($name:ident: $label:literal, $code:literal, $summary:literal, $fix:literal;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +96,11 @@ impl RefusalCause {
     pub fn because(self, detail: impl Into<String>) -> Refusal {
         let is_temporary = matches!(self.code() / 1000, 429 | 503);
         let retry_seconds = is_temporary.then_some(RETRY_SECONDS);
-        Refusal { cause: self, detail: detail.into(), retry_seconds }
+        let mut detail = detail.into();
+        // A refusal can repeat input of a stranger, and stays in memory while its request waits.
+        detail.truncate(detail.floor_char_boundary(DETAIL_BYTES_MAX));
+        detail.shrink_to_fit();
+        Refusal { cause: self, detail, retry_seconds }
     }
 }
 

@@ -227,3 +227,15 @@ fn intermediates_above_version_1_follow_the_same_rules_as_others() {
     let other = sign_version_1("dev2", &root);
     check(&all, &[&sign_version_1("dev1", &other), &other], NOW, REFUSED);
 }
+
+#[test]
+fn a_connection_searches_the_same_issuers_only_once() {
+    let root = self_signed(authority("root"));
+    let peer = shown(&[&sign(device("dev1"), &root)]);
+    let issuers = [Bytes::copy_from_slice(&root.der)];
+    assert_eq!(find_issuer(&issuers, &peer, NOW), Ok(0));
+    assert!(verify(&[], &peer, NOW).is_err());
+    // A new search would find that the certificate is not valid yet.
+    assert_eq!(find_issuer(&issuers, &peer, UnixMs(0)), Ok(0));
+    assert!(find_issuer(&[], &peer, NOW).is_err());
+}

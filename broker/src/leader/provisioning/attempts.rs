@@ -13,20 +13,13 @@ const ENTRIES_MAX: usize = 1000;
 /// In a full queue, an address with this many entries displaces only its own.
 const ADDRESS_ENTRIES_MAX: usize = 100;
 
-/// Longest detail of a refusal, in bytes. Some repeat texts of clients.
-const DETAIL_BYTES_MAX: usize = 1024;
-
 /// Has separate queues for routine results, for problems of enrolled devices, and for clients without valid credentials.
 /// Neither a storm nor a stranger can then displace the problems of devices.
 #[derive(Default)]
 pub(super) struct AttemptLog(Mutex<[VecDeque<RegistrationAttempt>; 3]>);
 
 impl AttemptLog {
-    pub(super) fn push(&self, mut attempt: RegistrationAttempt) {
-        if let Err(refusal) = &mut attempt.result {
-            refusal.detail.truncate(refusal.detail.floor_char_boundary(DETAIL_BYTES_MAX));
-            refusal.detail.shrink_to_fit();
-        }
+    pub(super) fn push(&self, attempt: RegistrationAttempt) {
         let queue = match attempt.result.as_ref().map_err(|refusal| refusal.cause) {
             Ok(_) | Err(RefusalCause::Throttled) => 0,
             Err(cause) if cause.is_authenticated() => 1,
