@@ -5,6 +5,7 @@ import os
 import subprocess
 import threading
 from collections import Counter, defaultdict
+from itertools import pairwise
 
 from azure.core.exceptions import AzureError
 
@@ -41,6 +42,24 @@ def stored_events(hub):
     thread.join(30)
     # After a lost connection, the SDK reads some events again.
     return {partition: sorted(set(events)) for partition, events in found.items()}
+
+
+def close_gaps(requests, events, restores):
+    """Each restore lets the sequence numbers jump by millions. Renumbers the events and the requests of processors, as if it had
+    not. Any other gap remains."""
+    for partition, found in events.items():
+        numbers = [-1, *(number for number, _, _ in found)]
+        jumps = [(last, first) for last, first in pairwise(numbers) if first - last > 1_000_000][:restores]
+
+        def renumber(number, jumps=jumps):
+            return number and number - sum(first - last - 1 for last, first in jumps if number >= first - 1)
+
+        found[:] = [(renumber(number), *rest) for number, *rest in found]
+        for request in requests:
+            if request["key"] == partition and request["op"] in ("processed", "checkpoint"):
+                request["value"] = renumber(request["value"])
+            elif request["key"] == partition and request["op"] in ("resume", "last-checkpoint"):
+                request["result"] = renumber(request["result"])
 
 
 def check_telemetry(requests, events):
@@ -159,6 +178,7 @@ def check_all(cluster, faults):
     unreadable, last_reads = read_storage(cluster, requests)
     problems += unreadable
     requests += last_reads
+    close_gaps(requests, events, sum(fault["kind"] == "restore" for fault in faults))
     for name, (found, detail) in {
         "telemetry": check_telemetry(requests, events), "commands": check_commands(cluster, requests),
         "consumers": check_consumers(requests), "linearizable": check_order(histories),

@@ -124,18 +124,21 @@ def check_presence(sessions, requests, events):
 
 
 def check_reported(sessions, requests):
-    """Each acknowledged patch raises the version by one, and a patch with an unknown outcome by at most one."""
+    """Each acknowledged patch raises the version by one, and a patch with an unknown outcome by at most one. A restore
+    raises it by any number."""
     problems, acknowledged = [], 0
+    restores = [fault["whole"] for fault in sessions.faults if fault["kind"] == "restore"]
     for device, patches in select(requests, "report").items():
-        version, unknown = 1, 0
+        version, unknown, since = 1, 0, -math.inf
         for patch in patches:
             unknown += patch["outcome"] == UNKNOWN
             if patch["outcome"] == OK:
-                if not version < patch["result"] <= version + 1 + unknown:
+                is_restored = any(since < time < patch["t"] for time in restores)
+                if not version < patch["result"] <= (math.inf if is_restored else version + 1 + unknown):
                     cause = "applied twice" if patch["result"] > version else "lost or out of order"
                     problems.append(f"{device}: a reported patch was {cause}: version {patch['result']} follows {version} and "
                                     f"{unknown} unknown outcomes, {sessions.describe(patch['end'])}")
-                version, unknown = patch["result"], 0
+                version, unknown, since = patch["result"], 0, patch["t"]
                 acknowledged += 1
     return shorten(problems), {"acknowledged": acknowledged}
 

@@ -17,7 +17,8 @@ CONTACT, NODE, HUB = "contact", "node", "hub"
 @dataclass(frozen=True)
 class Fault:
     """The fault lasts until `recovery` returns, and then for the first or, now and then, for the second of `seconds`. Only an
-    `outage` permits a node to disconnect devices. A campaign injects each kind in proportion to its `weight`."""
+    `outage` permits a node to disconnect devices. A campaign injects each kind in proportion to its `weight`. With
+    `stops_clients`, all clients finish their requests before the fault, and start again after it."""
 
     name: str
     about: str
@@ -26,6 +27,7 @@ class Fault:
     outage: str | None = None
     recovery: Callable | None = None
     weight: int = 1
+    stops_clients: bool = False
 
 
 FAULTS = {}
@@ -201,6 +203,33 @@ def full_disk(cluster, machine, random):
     return f"the disk of node {machine.number} is full"
 
 
+@fault("full-disk-at-start", "a node starts on a full disk", 1, 6, outage=NODE)
+def full_disk_at_start(cluster, machine, random):
+    machine.kill()
+    machine.disk.fill(leave=0)
+    machine.start(wait=False)
+    until(lambda: not machine.alive() or machine.status(), f"node {machine.number} starts on a full disk")
+    assert machine.alive(), f"node {machine.number} does not start on a full disk\n{machine.tail()}"
+    return f"node {machine.number} starts on a full disk"
+
+
+@fault("backup", "a backup goes to the disk of a node", 0, 0)
+def backup(cluster, machine, random):
+    cluster.command("backup", "create", f"{machine.disk.place}/backups/", "--keep", 1, limit=600)
+    return f"a backup goes to the disk of node {machine.number}"
+
+
+@fault("restore", "all disks are lost after a backup, which is then restored", 0, 0, outage=HUB, stops_clients=True)
+def restore(cluster, machine, random):
+    file = cluster.directory / "hub.backup"
+    cluster.command("backup", "create", file, limit=600)
+    for one in cluster.machines:
+        one.lose_disk()
+    cluster.command("backup", "restore", file, "--data-dir", cluster.machines[0].data, machine=machine, limit=600)
+    file.unlink()
+    return "the hub is restored from a backup"
+
+
 @fault("slow-disk", "each write of a node takes up to 0.8 s", 5, 10)
 def slow_disk(cluster, machine, random):
     machine.disk.slow_down(random.uniform(0.1, 0.8))
@@ -267,11 +296,13 @@ def lost_files(cluster, machine, random):
     return f"node {machine.number} loses {', '.join(lost)}"
 
 
-@fault("clock-minutes", "a node's clock is five minutes off", 2, 8)
+@fault("clock-minutes", "the clock of one node or of all is five minutes off", 2, 8)
 def clock_minutes(cluster, machine, random):
+    machines = random.choice([[machine], cluster.machines])
     seconds = random.choice([-MINUTES, MINUTES])
-    machine.clock.set(seconds)
-    return f"the clock of node {machine.number} is off by {seconds} s"
+    for one in machines:
+        one.clock.set(seconds)
+    return f"the clocks of nodes {[one.number for one in machines]} are off by {seconds} s"
 
 
 @fault("clock-days", "a node's clock jumps by two days", 2, 8)
@@ -315,7 +346,7 @@ def old_disk(cluster, machine, random):
 @fault("clocks-at-start", "nodes start with a wrong clock", 3, 8, outage=HUB)
 def clocks_at_start(cluster, machine, random):
     machines = [machine, *random.sample(cluster.others(machine), random.randint(0, 2))]
-    seconds = random.choice([-HOURS, HOURS, -DAYS, DAYS, 60 - time.time()])
+    seconds = random.choice([-MINUTES, MINUTES, -HOURS, HOURS, -DAYS, DAYS, 60 - time.time()])
     for one in machines:
         one.kill()
         one.clock.set(seconds)

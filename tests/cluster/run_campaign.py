@@ -110,6 +110,8 @@ class Campaign:
                   "stopped": [one.number for one in stopped], "isolated": [machine.number] if fault.outage == CONTACT else []}
         damaged = {one: one.count_rebuilds() for one in self.cluster.machines if self.has_flipped_bit(one)}
         try:
+            if fault.stops_clients:
+                self.clients.stop()
             description = record["description"] = fault.inject(self.cluster, machine, self.random)
             show(description, len(self.state["faults"]) + 1, faults)
             if fault.recovery:
@@ -118,6 +120,10 @@ class Campaign:
             self.cluster.heal()
             self.cluster.until_whole(description)
             record["whole"] = self.clients.now()
+            if fault.stops_clients:
+                self.state["runs"] += 1
+                self.save()
+                self.start_clients()
             if fault.name in ("flipped-bit", "damaged-file"):
                 # The hub may find the damage hours later. Until then, the loss of another disk would be a second fault.
                 until(lambda: self.cluster.verify(check=False).returncode == 0, "all replicas are equal", 300)
