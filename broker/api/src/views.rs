@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ironhub_domain::auth::{CredentialMark, PeerCertificate};
 use ironhub_domain::c2d::LockToken;
-use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, StoredSession};
+use ironhub_domain::device::{DeviceIdentity, GroupTag, ModuleIdentity, StoredSession};
 use ironhub_domain::device_log::Client;
 use ironhub_domain::edge::ScopePosition;
 use ironhub_domain::event::AuthMethod;
@@ -47,8 +47,10 @@ pub struct Connected {
     pub resumed: Option<StoredSession>,
     /// The `$edgeHub` to which the credential belongs, if a gateway connects the identity.
     pub gateway: Option<Box<IdentityId>>,
+    /// The enrollment group that has created the device.
+    pub group: Option<GroupTag>,
 }
-message!(Connected { 1 auth, 2 credential, 3 token_expires, 4 resumed, 5 gateway });
+message!(Connected { 1 auth, 2 credential, 3 token_expires, 4 resumed, 5 gateway, 6 group });
 
 /// The login of an adapter of the gateway API as an edge device. The adapter may connect the identities below this device
 /// without their credentials.

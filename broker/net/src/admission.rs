@@ -7,7 +7,8 @@
 //! the new one. Connections with a login are never closed to make room.
 //!
 //! The key of an enrollment group is valid for any number of ids. Connections for provisioning therefore count for their
-//! enrollment, have a common limit, and end after [`ENROLLED_TIME_MAX`].
+//! enrollment, have a common limit, and end after [`ENROLLED_TIME_MAX`]. The devices that a group has created leave room
+//! for other clients, too.
 
 mod acceptance;
 mod connection_memory;
@@ -28,6 +29,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ironhub_domain::device::GroupTag;
 use ironhub_domain::ids::IdentityId;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -219,6 +221,7 @@ impl Gate {
             number,
             source: AtomicU64::new(self.hasher.hash_one(source)),
             identity: AtomicU64::new(PENDING),
+            group: Mutex::default(),
             requests: AtomicU32::new(0),
             bulk_transfers: AtomicU8::new(0),
             is_surplus: AtomicBool::new(false),
@@ -265,6 +268,8 @@ struct Entry {
     source: AtomicU64,
     /// Hash of the identity that logged in, or [`PENDING`]. Changes only while the ledger is locked.
     identity: AtomicU64,
+    /// Changes with the identity.
+    group: Mutex<Option<GroupTag>>,
     requests: AtomicU32,
     /// See [`Login::begin_bulk_transfer`]. A connection has only a few requests at a time.
     bulk_transfers: AtomicU8,
@@ -351,6 +356,7 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut ledger = self.entry.gate.ledger.lock();
+        ledger.change_group(self.entry.group.lock().take(), None);
         match self.entry.identity.load(Ordering::Relaxed) {
             PENDING => ledger.close_pending(self.entry.number),
             identity => ledger.close(identity),

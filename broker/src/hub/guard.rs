@@ -65,6 +65,7 @@ pub async fn watch(
         let resident = metrics::process::sample(disk, memory_max);
         // The clients that use most make room before others are refused.
         let excess = resident.saturating_sub(memory_max / 8 * 7);
+        condition.memory.set_low(excess > 0);
         if excess > 0 && released_at.is_none_or(|at| at.elapsed() >= RELEASE_PAUSE) {
             let closed = condition.memory.release(usize::try_from(excess).unwrap_or(usize::MAX));
             if closed > 0 {

@@ -13,6 +13,7 @@ use ironhub_api::requests::provisioning::{
     RenewCertificate, select_attempts,
 };
 use ironhub_domain::auth::PeerCertificate;
+use ironhub_domain::device::GroupTag;
 use ironhub_domain::device_log::Client;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::provisioning::device_api::{
@@ -74,7 +75,8 @@ impl Router {
         match &result {
             // Above the limit, the connection keeps the deadline and the limits of one without a login.
             Ok(applicant) => {
-                drop(login.complete(Identity::Enrollment(applicant.enrollment.share())))
+                let share = applicant.enrollment.share();
+                drop(login.complete_in(Identity::Enrollment(share), GroupTag::of(share)));
             }
             Err(_) => sleep_until(earliest).await,
         }

@@ -2,7 +2,7 @@
 
 use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::device::{
-    Authentication, DeviceIdentity, DeviceStatus, ModuleIdentity, Presence, Thumbprints,
+    Authentication, DeviceIdentity, DeviceStatus, GroupTag, ModuleIdentity, Presence, Thumbprints,
 };
 use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, Fresh, IfMatch, ModuleRequest, PolicyKey, PutDevice,
@@ -21,9 +21,10 @@ choice!(AuthenticationRequest {
     1 Sas(..keys), 2 SelfSigned(..thumbprints), 3 CertificateAuthority, 4 None
 });
 
+through!(GroupTag, u32, |tag| tag.0, |tag| Ok(GroupTag(tag)));
 message!(DeviceIdentity {
     1 id, 2 generation, 3 etag, 4 status, 5 status_reason, 6 status_updated, 7 authentication,
-    8 iot_edge, 9 device_scope, 10 parent_scopes, 11 created
+    8 iot_edge, 9 device_scope, 10 parent_scopes, 11 created, 12 group
 });
 message!(ModuleIdentity {
     1 device, 2 id, 3 generation, 4 etag, 5 authentication, 6 managed_by, 7 created
@@ -31,9 +32,10 @@ message!(ModuleIdentity {
 message!(Presence { 1 connected, 2 connection_updated, 3 last_activity, 4 sequence, 5 model_id, 6 login_received });
 
 // In the commands, `Fresh` takes the four numbers after those of a request. The next field of `DeviceRequest` is
-// therefore 12, and that of `ModuleRequest` 9.
+// therefore 13, and that of `ModuleRequest` 9.
 message!(DeviceRequest {
-    1 id, 2 status, 3 status_reason, 4 authentication, 5 iot_edge, 6 device_scope, 7 parent_scopes
+    1 id, 2 status, 3 status_reason, 4 authentication, 5 iot_edge, 6 device_scope, 7 parent_scopes,
+    12 group
 });
 message!(ModuleRequest { 1 device, 2 id, 3 authentication, 4 managed_by });
 message!(Fresh { 1 generation, 2 etag, 3 keys, 4 now });

@@ -40,7 +40,9 @@ use hyper::body::Body;
 use hyper::header::EXPECT;
 use hyper::{Request, Response};
 use ironhub_domain::blob::{Blob, Stamp};
+use ironhub_domain::device::GroupTag;
 use ironhub_domain::time::UnixMs;
+use ironhub_net::Identity;
 use ironhub_net::metrics::http::count_response;
 use ironhub_net::{Abort, Login};
 use tokio::time::Instant;
@@ -206,7 +208,10 @@ async fn admit(
         Target::Account | Target::Container(_) => None,
     };
     if let Some(login) = head.extensions.get::<Login>() {
-        login.complete(target.identity()).map_err(|_| BlobError::Busy)?;
+        // The token of an upload does not name the group of its device, so all uploads count as one group.
+        let identity = target.identity();
+        let group = GroupTag::of("$uploads").filter(|_| matches!(identity, Identity::Device(_)));
+        login.complete_in(identity, group).map_err(|_| BlobError::Busy)?;
     }
     Ok((operation, target, Call { head, query, grant, now, started: Instant::now() }, bearer))
 }

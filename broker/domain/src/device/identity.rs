@@ -1,6 +1,8 @@
 //! Device identities (service-protocols.md 2.4). They do not contain the connection state, see
 //! [`Presence`](super::Presence).
 
+use sha2::{Digest, Sha256};
+
 use crate::auth::SymmetricKeys;
 use crate::ids::DeviceId;
 use crate::time::UnixMs;
@@ -73,6 +75,19 @@ impl Authentication {
     }
 }
 
+/// Stands for an enrollment group, whose devices share a limit of connections. It is shorter than the id, because the hub keeps
+/// it for each connected device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct GroupTag(pub u32);
+
+impl GroupTag {
+    /// The tag for a [share](crate::provisioning::EnrollmentId::share). Individual enrollments have none.
+    pub fn of(share: &str) -> Option<Self> {
+        let hash = Sha256::digest(share);
+        (!share.is_empty()).then(|| Self(u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]])))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceIdentity {
     pub id: DeviceId,
@@ -95,6 +110,8 @@ pub struct DeviceIdentity {
     /// `parentScopes`
     pub parent_scopes: Vec<String>,
     pub created: UnixMs,
+    /// The enrollment group that has created the device. Clients do not see it.
+    pub group: Option<GroupTag>,
 }
 
 impl DeviceIdentity {
@@ -112,6 +129,7 @@ impl DeviceIdentity {
             device_scope: None,
             parent_scopes: Vec::new(),
             created: UnixMs::default(),
+            group: None,
         }
     }
 

@@ -7,7 +7,7 @@ pub mod presence;
 pub mod session;
 
 pub use fence::SessionTable;
-pub use identity::{Authentication, DeviceIdentity, DeviceStatus, Thumbprints};
+pub use identity::{Authentication, DeviceIdentity, DeviceStatus, GroupTag, Thumbprints};
 pub use module::ModuleIdentity;
 pub use presence::{Presence, is_outdated_login};
 pub use session::{FilterKind, StoredSession, Subscription};

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::auth::SymmetricKeys;
-use crate::device::{Authentication, DeviceIdentity, DeviceStatus, Thumbprints};
+use crate::device::{Authentication, DeviceIdentity, DeviceStatus, GroupTag, Thumbprints};
 use crate::error::{HubError, refuse};
 use crate::ids::DeviceId;
 use crate::limits::{PARENT_SCOPES_MAX, RECORD_TEXT_BYTES_MAX, STATUS_REASON_CHARS_MAX};
@@ -65,6 +65,8 @@ pub struct DeviceRequest {
     pub device_scope: Option<String>,
     /// `parentScopes`
     pub parent_scopes: Vec<String>,
+    /// Only provisioning sets it, and no update changes it.
+    pub group: Option<GroupTag>,
 }
 
 impl DeviceRequest {
@@ -78,6 +80,7 @@ impl DeviceRequest {
             iot_edge: false,
             device_scope: None,
             parent_scopes: Vec::new(),
+            group: None,
         }
     }
 
@@ -98,6 +101,7 @@ impl DeviceRequest {
             iot_edge: device.iot_edge,
             device_scope: device.device_scope,
             parent_scopes: device.parent_scopes,
+            group: None,
         }
     }
 
@@ -120,6 +124,7 @@ impl DeviceRequest {
             device_scope,
             parent_scopes,
             created: existing.map_or(fresh.now, |device| device.created),
+            group: existing.map_or(self.group, |device| device.group),
         }
     }
 
@@ -194,6 +199,7 @@ pub(super) fn read_members(
         parent_scopes: parent_scopes.ok_or_else(|| {
             HubError::Malformed("parentScopes must be an array of strings".into())
         })?,
+        group: None,
     })
 }
 

@@ -1,9 +1,11 @@
 //! The numbers behind a [`Gate`](super::Gate): pending connections by age and source, and other connections by
 //! identity.
 
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 
+use ironhub_domain::device::GroupTag;
 use ironhub_domain::device_log::Cause;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -13,6 +15,11 @@ use super::{Limits, PENDING, is_enrollment, is_policy};
 /// Most connections that were told to close but still exist. They close as soon as their worker runs. Above this
 /// number, new connections are refused until then.
 const CLOSING_MAX: usize = 256;
+
+/// An enrollment group may have this many times the places that remain free: 7/8 of those that other clients leave.
+const GROUP_FACTOR: usize = 7;
+/// A group with fewer connections is not the reason if memory is low.
+const LARGE_GROUP_MIN: usize = 1000;
 
 /// The source of a connection: an IPv4 address or an IPv6 network of 64 bits, because an IPv6 client can use all
 /// addresses of its network.
@@ -93,6 +100,8 @@ pub(super) struct Ledger {
     identities: HashMap<u64, usize>,
     /// The connections of all enrollments.
     enrolled: usize,
+    /// The connections of the devices of each enrollment group, also while they register.
+    groups: HashMap<GroupTag, usize>,
 }
 
 impl Ledger {
@@ -107,6 +116,7 @@ impl Ledger {
             largest: BTreeSet::new(),
             identities: HashMap::new(),
             enrolled: 0,
+            groups: HashMap::new(),
         }
     }
 
@@ -219,6 +229,27 @@ impl Ledger {
         self.identities.insert(identity, held + 1);
         self.enrolled += usize::from(is_enrollment(identity));
         true
+    }
+
+    /// Whether one more connection of a group leaves places and memory for other clients.
+    pub(super) fn has_room(&self, group: GroupTag, is_memory_low: bool) -> bool {
+        let held = self.groups.get(&group).copied().unwrap_or(0);
+        let logged_in = self.open - self.closing - self.pending.len();
+        let is_large = held >= LARGE_GROUP_MIN && held > logged_in / 2;
+        held < GROUP_FACTOR * self.limits.connections.saturating_sub(logged_in)
+            && !(is_memory_low && is_large)
+    }
+
+    pub(super) fn change_group(&mut self, former: Option<GroupTag>, new: Option<GroupTag>) {
+        if let Some(Entry::Occupied(mut held)) = former.map(|it| self.groups.entry(it)) {
+            *held.get_mut() -= 1;
+            if *held.get() == 0 {
+                held.remove();
+            }
+        }
+        if let Some(new) = new {
+            *self.groups.entry(new).or_default() += 1;
+        }
     }
 
     /// Returns whether a device or policy has more than half of its permitted connections.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ironhub_domain::HubError;
+use ironhub_domain::device::GroupTag;
 use tokio::time::Instant;
 
 use super::ledger::{Refused, Source};
@@ -23,6 +24,15 @@ impl Login {
     ///
     /// Errors: `Busy` if the identity has reached its limit, or if this connection is being closed.
     pub fn complete(&self, identity: Identity<'_>) -> Result<(), HubError> {
+        self.complete_in(identity, None)
+    }
+
+    /// Like [`Login::complete`], and also counts the connection for an enrollment group, which has a limit, too.
+    pub fn complete_in(
+        &self,
+        identity: Identity<'_>,
+        group: Option<GroupTag>,
+    ) -> Result<(), HubError> {
         let Some(entry) = &self.0 else { return Ok(()) };
         self.note_acceptance(identity);
         if !may_replace(entry.identity.load(Ordering::Relaxed), identity) {
@@ -35,13 +45,15 @@ impl Login {
         if !may_replace(former, identity) {
             return Ok(());
         }
-        if !ledger.log_in(entry.number, former, hash) {
+        let has_room = group.is_none_or(|it| ledger.has_room(it, entry.gate.memory.is_low()));
+        if !has_room || !ledger.log_in(entry.number, former, hash) {
             // A device that registers continues with the limits of a pending connection.
             if !is_enrollment(hash) {
                 connections::count_refusal("identity");
             }
             return Err(HubError::Busy);
         }
+        ledger.change_group(std::mem::replace(&mut entry.group.lock(), group), group);
         entry.is_surplus.store(ledger.is_crowded(hash), Ordering::Relaxed);
         entry.identity.store(hash, Ordering::Relaxed);
         drop(ledger);

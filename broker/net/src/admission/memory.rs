@@ -30,6 +30,7 @@ const RELEASED_MIN: usize = CLIENT_BYTES / 2;
 pub struct ClientMemory {
     per_identity: usize,
     accounts: Mutex<Accounts>,
+    is_low: AtomicBool,
     is_exhausted: AtomicBool,
 }
 
@@ -46,6 +47,7 @@ impl ClientMemory {
         Self {
             per_identity: (all / IDENTITY_PART).max(2 * CLIENT_BYTES),
             accounts: Mutex::new(Accounts { limit: all, ..Accounts::default() }),
+            is_low: AtomicBool::new(false),
             is_exhausted: AtomicBool::new(false),
         }
     }
@@ -53,6 +55,15 @@ impl ClientMemory {
     /// The counted memory in bytes.
     pub fn bytes(&self) -> usize {
         self.accounts.lock().bytes
+    }
+
+    /// Sets whether the node is near its memory limit. A large enrollment group then gets no further connections.
+    pub fn set_low(&self, is_low: bool) {
+        self.is_low.store(is_low, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_low(&self) -> bool {
+        self.is_low.load(Ordering::Relaxed)
     }
 
     /// Sets whether the node has no memory for further clients. Returns whether this is a change.

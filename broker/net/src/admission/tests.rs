@@ -253,3 +253,20 @@ async fn enrollments_share_a_quarter_of_the_places_for_a_limited_time() {
     drop(slots);
     assert_eq!(fill("f").len(), 8);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_devices_of_an_enrollment_group_leave_places_and_memory_for_others() {
+    let gate = gate(1600, 100, 100);
+    let fill = |group: &str| {
+        let logins = (0..).map_while(|number| {
+            let slot = admit(&gate, "192.0.2.1").ok()?;
+            let device = format!("{group}{number}");
+            slot.login().complete_in(Identity::Device(&device), GroupTag::of(group)).ok()?;
+            Some(slot)
+        });
+        logins.collect::<Vec<Slot>>()
+    };
+    assert_eq!(["a", "b", ""].map(fill).map(|slots| slots.len()), [1400, 175, 25]);
+    gate.memory.set_low(true);
+    assert_eq!(["a", "b"].map(fill).map(|slots| slots.len()), [1000, 525]);
+}

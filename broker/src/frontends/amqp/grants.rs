@@ -90,7 +90,7 @@ impl Grants {
         valid_token: &ValidToken,
         now: UnixMs,
     ) -> Result<(), TooManyTokens> {
-        let ValidToken { audience, token, bearer, credential, gateway, expires } = valid_token;
+        let ValidToken { audience, token, bearer, credential, gateway, expires, .. } = valid_token;
         self.grants.retain(|grant| {
             let same = grant.audience.eq_ignore_ascii_case(audience);
             !(same && grant.bearer.is_replaced_by(bearer)) && now < grant.device_links_end
@@ -229,6 +229,7 @@ mod tests {
             audience: "hub/devices/dev1".into(),
             token: "token".into(),
             bearer: Bearer::Identity(device.clone()),
+            group: None,
             credential: None,
             gateway: None,
             expires: UnixMs(expires),

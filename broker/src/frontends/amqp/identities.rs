@@ -53,10 +53,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     pub(super) fn work_devices(&mut self) {
         self.devices.work(&mut self.connection);
         if self.token_due.is_some()
-            && let Some(identity) = self.devices.first_open()
+            && let Some((identity, connected)) = self.devices.first_open()
         {
             self.token_due = None;
-            if self.login.complete(identity.into()).is_err() {
+            if self.login.complete_in(identity.into(), connected.group).is_err() {
                 self.record_too_many(identity.clone());
                 let text = format!("too many connections of {identity}");
                 return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));

@@ -77,7 +77,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Records a refused link, unless it is that of a service.
     pub(super) fn record_link(&self, address: &str, error: &Error) {
         let named = find_identity(address);
-        let own = self.devices.first_open().or_else(|| self.grants.first_identity());
+        let own = self
+            .devices
+            .first_open()
+            .map(|(identity, _)| identity)
+            .or_else(|| self.grants.first_identity());
         let is_unauthorized = error.condition == condition::UNAUTHORIZED_ACCESS;
         let cause = match (&named, own) {
             (None, None) => return,

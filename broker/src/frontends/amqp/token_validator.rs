@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use ironhub_api::requests::device::AuthenticateClient;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{CredentialMark, Principal};
+use ironhub_domain::device::GroupTag;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::amqp::LinkId;
@@ -50,6 +51,7 @@ pub(super) struct ValidToken {
     /// The module whose key was used, if a gateway sent the token for another identity.
     pub(super) gateway: Option<Box<IdentityId>>,
     pub(super) expires: UnixMs,
+    pub(super) group: Option<GroupTag>,
 }
 
 impl ValidToken {
@@ -58,7 +60,7 @@ impl ValidToken {
         let PresentedToken { audience, token, .. } = presented;
         let expires = principal.expires;
         let bearer = Bearer::Policy(principal);
-        Self { audience, token, bearer, credential: None, gateway: None, expires }
+        Self { audience, token, bearer, credential: None, gateway: None, expires, group: None }
     }
 }
 
@@ -163,8 +165,17 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
                 let expires = connected.token_expires.unwrap_or_default();
                 let bearer = policy.map_or(Bearer::Identity(identity.clone()), Bearer::Policy);
                 let credential = Some(connected.credential);
+                let group = connected.group.filter(|_| matches!(bearer, Bearer::Identity(_)));
                 let gateway = connected.gateway;
-                return Ok(ValidToken { audience, token, bearer, credential, gateway, expires });
+                return Ok(ValidToken {
+                    audience,
+                    token,
+                    bearer,
+                    credential,
+                    gateway,
+                    expires,
+                    group,
+                });
             }
             // The token has a valid signature for the disabled device, so it belongs to no other identity.
             Err(_) if matches!(refused, HubError::DeviceDisabled(_)) => {}

@@ -145,7 +145,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             Bearer::Policy(principal) => Identity::Policy(&principal.policy),
             Bearer::Identity(identity) => identity.into(),
         };
-        let login = self.login.complete(identity);
+        let login = self.login.complete_in(identity, token.group);
         login.map_err(|error| {
             if let Bearer::Identity(identity) = &token.bearer {
                 self.record_too_many(identity.clone());

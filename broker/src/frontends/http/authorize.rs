@@ -86,8 +86,8 @@ async fn authenticate(
     // from an invalid token (device-protocols.md 4.5).
     let authenticate = Authenticate { identity: identity.clone(), credentials };
     let connected = context.router.call(authenticate).await?;
-    context.login.complete(identity.into()).inspect_err(|_| {
-        let detail = "the device and its modules have too many";
+    context.login.complete_in(identity.into(), connected.group).inspect_err(|_| {
+        let detail = "the device with its modules, or its enrollment group, has too many";
         reports::record_login(identity, Cause::TooManyConnections, detail, head, context);
     })?;
     Ok(connected)

@@ -317,7 +317,10 @@ async fn log_in(
         () = client_end => return Err(Refusal::EndOfStream),
         opened = context.router.connect(request) => opened.map_err(|error| Refusal::hub(&error))?,
     };
-    peer.login.complete((&id).into()).map_err(|error| Refusal::too_many_connections(&error))?;
+    let group = device.info().group;
+    peer.login
+        .complete_in((&id).into(), group)
+        .map_err(|error| Refusal::too_many_connections(&error))?;
     tracing::debug!(
         device = %identity.device,
         module = identity.module(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ironhub_api::views::Credentials;
 use ironhub_domain::HubError;
-use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
+use ironhub_domain::device::{DeviceIdentity, GroupTag, ModuleIdentity};
 use ironhub_domain::edge::is_edge_hub;
 use ironhub_domain::event::{AuthMethod, MessageSource, Origin};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
@@ -51,6 +51,10 @@ impl Identities {
 
     pub(super) fn device(&self) -> Result<&DeviceIdentity, HubError> {
         self.device.as_deref().ok_or_else(|| self.not_found(None))
+    }
+
+    pub(super) fn group(&self) -> Option<GroupTag> {
+        self.device.as_ref()?.group
     }
 
     /// The error for an identity that is not registered.

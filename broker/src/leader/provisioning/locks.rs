@@ -11,72 +11,89 @@ use tokio::sync::OwnedMutexGuard;
 /// Requests of one device that run or wait.
 const USERS_MAX: usize = 16;
 
-/// The locks of one id.
-#[derive(Clone, Default)]
-struct Queue {
-    /// Only requests of the device take it. They hold it while they wait for their turn.
-    device: Arc<tokio::sync::Mutex<()>>,
-    /// Held while a request reads and writes the records.
-    records: Arc<tokio::sync::Mutex<()>>,
-    /// The number of requests that hold a lock or wait for one.
-    users: usize,
-}
+/// The id, and the [share](ironhub_domain::provisioning::EnrollmentId::share) of a device's enrollment, because the key of each
+/// group is valid for any id. `None` stands for the records of the id.
+type Key = (DeviceId, Option<String>);
 
 /// The locks that are in use. Only authenticated requests get here, and the limits of connections bound their number.
 #[derive(Default)]
-pub(super) struct RegistrationLocks(Mutex<HashMap<DeviceId, Queue>>);
+pub(super) struct RegistrationLocks(Mutex<HashMap<Key, Queue>>);
 
-/// The place of one request in the queue of an id.
-pub(super) struct RegistrationLock<'a> {
+#[derive(Clone, Default)]
+struct Queue {
+    lock: Arc<tokio::sync::Mutex<()>>,
+    /// The number of requests that hold the lock or may wait for it.
+    users: usize,
+}
+
+/// The place of one request in a queue.
+struct Place<'a> {
     locks: &'a RegistrationLocks,
-    key: DeviceId,
+    key: Key,
     queue: Queue,
-    device: Option<OwnedMutexGuard<()>>,
-    records: Option<OwnedMutexGuard<()>>,
+    guard: Option<OwnedMutexGuard<()>>,
+}
+
+/// The locks of one request.
+pub(super) struct RegistrationLock<'a> {
+    /// Only requests of the device take it. They hold it while they wait for their turn.
+    _device: Option<Place<'a>>,
+    /// Held while a request reads and writes the records.
+    records: Place<'a>,
 }
 
 impl RegistrationLocks {
     /// Waits for the earlier requests of the device. The caller then needs [`RegistrationLock::lock_records`].
-    pub(super) async fn lock(&self, id: &RegistrationId) -> Result<RegistrationLock<'_>, Refusal> {
-        let mut lock = self.join(id);
-        if lock.queue.users > USERS_MAX {
+    pub(super) async fn lock(
+        &self,
+        id: &RegistrationId,
+        share: &str,
+    ) -> Result<RegistrationLock<'_>, Refusal> {
+        let mut device = self.join(id, Some(share));
+        if device.queue.users > USERS_MAX {
             let why = format!("more than {USERS_MAX} requests of this device at the same time");
             return Err(RefusalCause::Throttled.because(why));
         }
-        lock.device = Some(lock.queue.device.clone().lock_owned().await);
-        Ok(lock)
+        device.lock().await;
+        Ok(RegistrationLock { _device: Some(device), records: self.join(id, None) })
     }
 
     /// Waits only for the request that is running, so that a device cannot delay its revocation by filling the queue.
     pub(super) async fn lock_for_service(&self, id: &RegistrationId) -> RegistrationLock<'_> {
-        let mut lock = self.join(id);
+        let mut lock = RegistrationLock { _device: None, records: self.join(id, None) };
         lock.lock_records().await;
         lock
     }
 
     /// The result exists before any wait, so that a caller that stops waiting leaves the queue.
-    fn join(&self, id: &RegistrationId) -> RegistrationLock<'_> {
-        let key = id.key().clone();
+    fn join(&self, id: &RegistrationId, share: Option<&str>) -> Place<'_> {
+        let key = (id.key().clone(), share.map(str::to_owned));
         let mut locks = self.0.lock();
         let queue = locks.entry(key.clone()).or_default();
         queue.users += 1;
-        RegistrationLock { locks: self, key, queue: queue.clone(), device: None, records: None }
+        Place { locks: self, key, queue: queue.clone(), guard: None }
     }
 }
 
 impl RegistrationLock<'_> {
     pub(super) async fn lock_records(&mut self) {
-        self.records = Some(self.queue.records.clone().lock_owned().await);
+        self.records.lock().await;
     }
 
     pub(super) fn unlock_records(&mut self) {
-        self.records = None;
+        self.records.guard = None;
     }
 }
 
-impl Drop for RegistrationLock<'_> {
+impl Place<'_> {
+    async fn lock(&mut self) {
+        self.guard = Some(self.queue.lock.clone().lock_owned().await);
+    }
+}
+
+impl Drop for Place<'_> {
     fn drop(&mut self) {
-        drop((self.records.take(), self.device.take()));
+        self.guard = None;
         let mut locks = self.locks.0.lock();
         if let Some(queue) = locks.get_mut(&self.key) {
             queue.users -= 1;
@@ -97,11 +114,13 @@ mod tests {
     fn requests_with_one_id_wait_for_each_other_and_leave_nothing_behind() {
         let locks = RegistrationLocks::default();
         let [lower, upper, other] = ["a", "A", "b"].map(|id| RegistrationId::new(id).unwrap());
-        let first = locks.lock(&lower).now_or_never().unwrap().unwrap();
-        assert!(locks.lock(&other).now_or_never().is_some());
-        let mut waiting: Vec<_> = (1..USERS_MAX).map(|_| Box::pin(locks.lock(&upper))).collect();
+        let first = locks.lock(&lower, "g").now_or_never().unwrap().unwrap();
+        assert!(locks.lock(&other, "g").now_or_never().is_some());
+        let mut waiting: Vec<_> =
+            (1..USERS_MAX).map(|_| Box::pin(locks.lock(&upper, "g"))).collect();
         assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
-        assert!(matches!(locks.lock(&lower).now_or_never(), Some(Err(_))));
+        assert!(matches!(locks.lock(&lower, "g").now_or_never(), Some(Err(_))));
+        assert!(matches!(locks.lock(&lower, "other group").now_or_never(), Some(Ok(_))));
         drop(first);
         assert!(matches!((&mut waiting[0]).now_or_never(), Some(Ok(_))));
         drop(waiting);

@@ -132,7 +132,7 @@ impl Leader {
         enrollment: &EnrollmentId,
     ) -> Result<RegistrationLock<'_>, Refusal> {
         let state = &self.state.provisioning;
-        let mut lock = state.locks.lock(id).await?;
+        let mut lock = state.locks.lock(id, enrollment.share()).await?;
         let rate = self.facts().settings.load().provisioning.registrations_per_second;
         let turn = state.throttle.lock().admit(enrollment.share(), state.started.elapsed(), rate);
         let wait = turn.map_err(|seconds| {

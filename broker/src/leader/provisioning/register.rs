@@ -4,6 +4,7 @@
 //! registers again without a change causes no write.
 
 use hyper::Request;
+use ironhub_domain::device::GroupTag;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::provisioning::device_api::RegisterRequest;
 use ironhub_domain::provisioning::webhook::WebhookCall;
@@ -122,7 +123,9 @@ impl Registrar<'_> {
         if may_stray && existing.is_none() {
             self.registration.add_stray(target.clone(), &authentication);
         }
-        if self.request.csr.is_some() || may_stray && existing.is_none() {
+        // The limits count registrations, and a client can cancel its request between two steps.
+        let is_first = self.stored.is_none();
+        if self.request.csr.is_some() || (may_stray || is_first) && existing.is_none() {
             self.registration.enrollment.clone_from(&enrollment.id);
             self.store().await?;
         }
@@ -145,6 +148,7 @@ impl Registrar<'_> {
             Some(identity) => identity.device.clone(),
             None => DeviceRequest {
                 iot_edge: enrollment.iot_edge || before.is_some_and(|device| device.iot_edge),
+                group: GroupTag::of(enrollment.id.share()),
                 ..DeviceRequest::new(target.device.clone())
             },
         };

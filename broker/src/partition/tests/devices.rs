@@ -170,6 +170,7 @@ fn all_fields_of_a_device_are_stored() {
             device_scope: Some("ms-azure-iot-edge://d-1".into()),
             parent_scopes: vec!["one".into()],
             created: UnixMs(7),
+            group: None,
             ..DeviceIdentity::new(id("d"))
         };
         assert_eq!(stored(&rig, "d"), Some(expected));

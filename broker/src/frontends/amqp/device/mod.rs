@@ -25,6 +25,7 @@ mod twin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ironhub_api::views::Connected;
 use ironhub_domain::ids::IdentityId;
 use ironhub_wire::amqp::{Attach, Connection, DeliveryState, Error, LinkId, condition};
 use tokio::time::Instant;
@@ -125,10 +126,10 @@ impl Devices {
         self.devices.iter().flatten().any(|device| device.session().is_some())
     }
 
-    /// Returns an identity that is logged in.
-    pub(super) fn first_open(&self) -> Option<&IdentityId> {
-        let open = self.devices.iter().flatten().find(|device| device.session().is_some());
-        open.map(|device| &device.identity)
+    /// Returns an identity that is logged in, with the result of its login.
+    pub(super) fn first_open(&self) -> Option<(&IdentityId, &Connected)> {
+        let mut devices = self.devices.iter().flatten();
+        devices.find_map(|device| Some((&device.identity, device.session()?.info())))
     }
 
     /// The reason for which the hub has removed an identity, if that was the last one. Returns it only once.

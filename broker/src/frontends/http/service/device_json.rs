@@ -100,6 +100,7 @@ pub fn read(id: DeviceId, body: &[u8]) -> Result<DeviceRequest, HttpError> {
         iot_edge: body.capabilities.and_then(|c| c.0.iot_edge).unwrap_or(false),
         device_scope: body.device_scope,
         parent_scopes: body.parent_scopes.unwrap_or_default(),
+        group: None,
     })
 }
 

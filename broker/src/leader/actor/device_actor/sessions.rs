@@ -35,7 +35,7 @@ impl DeviceActor {
         credentials: &Credentials,
     ) -> Result<Connected, HubError> {
         let (login, _) = self.identities.verify(module, credentials, None)?;
-        Ok(login.to_connected(None))
+        Ok(login.to_connected(None, self.identities.group()))
     }
 
     /// Opens a session. If the identity has an older session that can still hand over received messages, the new
@@ -68,19 +68,19 @@ impl DeviceActor {
         };
         let origin = self.identities.to_origin(module.cloned(), generation, login.auth, model_id);
         let session = Session::new(port, origin, login.proof, credentials.client, now(), start);
+        let group = self.identities.group();
         match stored {
             Err(error) => reply.send(Err(error)),
             Ok(Some(_)) if start == SessionStart::Clean => {
                 let delete = stored::encode_put(&self.identities, module, None);
                 self.change(delete, ctx, move |actor, outcome, ctx| {
-                    reply.send(
-                        outcome
-                            .map(|_| actor.open(session, login.to_connected(None), received, ctx)),
-                    );
+                    reply.send(outcome.map(|_| {
+                        actor.open(session, login.to_connected(None, group), received, ctx)
+                    }));
                 });
             }
             Ok(stored) => {
-                reply.send(Ok(self.open(session, login.to_connected(stored), received, ctx)))
+                reply.send(Ok(self.open(session, login.to_connected(stored, group), received, ctx)))
             }
         }
     }
@@ -136,7 +136,7 @@ impl DeviceActor {
         if gateway_login.is_some() {
             self.identities.note_gateway_renewal();
         }
-        Ok(SessionReply::Renewed(Box::new(login.to_connected(None))))
+        Ok(SessionReply::Renewed(Box::new(login.to_connected(None, self.identities.group()))))
     }
 
     pub(super) fn store_session(

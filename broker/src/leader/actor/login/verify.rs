@@ -5,7 +5,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::{
     KeyMark, PeerCertificate, RegisteredIds, SasToken, SymmetricKeys, authenticate_device,
 };
-use ironhub_domain::device::{Authentication, StoredSession, Thumbprints};
+use ironhub_domain::device::{Authentication, GroupTag, StoredSession, Thumbprints};
 use ironhub_domain::event::{AuthMethod, AuthScope, AuthType};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
@@ -43,7 +43,11 @@ impl VerifiedLogin {
     }
 
     /// The result of the login for the frontend.
-    pub(crate) fn to_connected(self, resumed: Option<StoredSession>) -> Connected {
+    pub(crate) fn to_connected(
+        self,
+        resumed: Option<StoredSession>,
+        group: Option<GroupTag>,
+    ) -> Connected {
         let credential = self.proof.mark();
         Connected {
             auth: self.auth,
@@ -51,6 +55,7 @@ impl VerifiedLogin {
             token_expires: self.expires,
             resumed,
             gateway: None,
+            group,
         }
     }
 

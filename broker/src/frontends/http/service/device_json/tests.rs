@@ -43,6 +43,7 @@ fn reads_all_members_that_clients_can_set() {
         iot_edge: true,
         device_scope: Some("ms-azure-iot-edge://e-1".into()),
         parent_scopes: vec!["a".into(), "b".into()],
+        group: None,
         ..sas("cA==", "cw==")
     };
     check(body, Ok(expected));
