@@ -28,6 +28,9 @@ pub enum SasError {
     Expiry,
 }
 
+/// Provisioning hashes the expiry with the keys of all groups, so it must not be padded.
+const EXPIRY_DIGITS_MAX: usize = 32;
+
 /// Length of an HMAC-SHA256 in bytes.
 pub(crate) const SIGNATURE_BYTES: usize = 32;
 
@@ -121,7 +124,9 @@ fn parse_signature(raw: &str) -> Result<[u8; SIGNATURE_BYTES], SasError> {
 
 /// If the number is too large, the token never expires.
 fn parse_expiry(raw: &str) -> Result<UnixMs, SasError> {
-    if raw.is_empty() || !raw.bytes().all(|byte| byte.is_ascii_digit()) {
+    if !(1..=EXPIRY_DIGITS_MAX).contains(&raw.len())
+        || !raw.bytes().all(|byte| byte.is_ascii_digit())
+    {
         return Err(SasError::Expiry);
     }
     Ok(UnixMs(raw.parse::<u64>().unwrap_or(u64::MAX).saturating_mul(1000)))

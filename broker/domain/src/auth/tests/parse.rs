@@ -58,7 +58,7 @@ fn expiry_is_a_number_of_seconds() {
         |se: &str| SasToken::parse(&format!("SharedAccessSignature sr=h&sig={SIG}&se={se}"));
     assert_eq!(token("1900000000").unwrap().expires(), UnixMs(1_900_000_000_000));
     assert_eq!(token("99999999999999999999999").unwrap().expires(), UnixMs(u64::MAX));
-    for se in ["", "-1", "+1", "1.5", "0x10", "soon"] {
+    for se in ["", "-1", "+1", "1.5", "0x10", "soon", &format!("{:0>33}", 1_900_000_000)] {
         assert_eq!(token(se), Err(SasError::Expiry), "{se}");
     }
 }
