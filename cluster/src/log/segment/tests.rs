@@ -38,3 +38,20 @@ fn writes_survive_a_restart() {
     assert_eq!(log.groups()[0].1.start, LogStart { index: 150, term: 1 });
     assert_eq!(log.entries(GroupId(1), 151, 200, u64::MAX).unwrap().len(), 49);
 }
+
+#[test]
+fn a_large_segment_is_replaced_after_a_start_with_smaller_ones() {
+    let disk = SimDisk::new(1);
+    let open = |segment_bytes| {
+        let options = LogOptions { segment_bytes, ..LogOptions::default() };
+        SegmentLog::open(Arc::new(disk.clone()), options).unwrap()
+    };
+    drop(open(1 << 20));
+    let log = open(4096);
+    for index in 1..200 {
+        let group = GroupWrite { entries: vec![entry(index, 1, "bytes")], ..GroupWrite::default() };
+        log.write(&LogWrite { groups: vec![(GroupId(1), group)] }).unwrap();
+        log.compact(GroupId(1), index - 1).unwrap();
+    }
+    assert!(log.bytes() <= 2 * 4096, "{} bytes", log.bytes());
+}

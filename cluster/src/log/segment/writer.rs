@@ -232,6 +232,12 @@ impl SegmentLog {
         let bytes = frame_bytes(write);
         if !writer.fits(bytes) {
             self.make_space(writer, bytes)?;
+        } else if writer.offset > self.options.segment_bytes {
+            // The segment is from a start with larger ones, and would keep the log too long. A full disk keeps it in use.
+            match self.make_space(writer, bytes) {
+                Err(LogError::Full { .. }) if writer.fits(bytes) => {}
+                other => other?,
+            }
         }
         let mut frame = std::mem::take(&mut writer.frame);
         if frame.capacity() > BUFFER_BYTES_KEPT {
