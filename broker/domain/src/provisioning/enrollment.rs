@@ -140,7 +140,8 @@ impl EnrolledCertificate {
             name.chars().take_while(|it| *it != ',').filter(|it| it.is_alphanumeric()).collect()
         }
         if self.serial.is_empty() || self.issuer.is_empty() {
-            return common_name(&self.subject) == common_name(&other.subject);
+            let name = common_name(&self.subject);
+            return !name.is_empty() && name == common_name(&other.subject);
         }
         let [own, others] = [self, other].map(|it| it.serial.trim_start_matches('0'));
         own.eq_ignore_ascii_case(others) && common_name(&self.issuer) == common_name(&other.issuer)
