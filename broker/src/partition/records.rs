@@ -81,6 +81,15 @@ pub fn twin(
     store.read(&keys::twin(group, identity))
 }
 
+/// Returns the length of a stored twin without parsing it, or 0 if the twin was never changed.
+pub fn twin_bytes(
+    store: &dyn StateStore,
+    group: GroupId,
+    identity: &IdentityId,
+) -> Result<usize, StorageError> {
+    Ok(store.get_bytes(&keys::twin(group, identity).bytes)?.map_or(0, |value| value.len()))
+}
+
 /// Returns up to `max` devices of a partition in the order of their ids, starting after `after`.
 pub fn list_devices(
     store: &dyn StateStore,

@@ -17,6 +17,7 @@ mod resumes;
 mod rounds;
 mod routes;
 mod taps;
+mod twin_turns;
 
 pub(super) use append::EventContext;
 pub(super) use configurations::{Configurations, target as configuration_target};
@@ -32,3 +33,4 @@ pub(super) use recent_activity::{FetchActivity, UnsavedActivity};
 pub(crate) use rounds::UsedShare;
 pub(super) use routes::Routes;
 pub(super) use taps::{Activity, Note, Tap, Telemetry};
+pub(super) use twin_turns::Turn;

@@ -1,5 +1,7 @@
 //! Reads and changes of twins. The mailbox pauses during each of them.
 
+use actix::fut::wrap_future;
+use actix::{ActorFutureExt, AsyncContext};
 use ironhub_api::session::DeviceTwin;
 use ironhub_api::views::TwinView;
 use ironhub_domain::HubError;
@@ -18,13 +20,36 @@ use crate::leader::actor::twin::ConfigurationRun;
 use crate::leader::actor::twin::changes::{
     encode_job_update, encode_reported, encode_update, into_change,
 };
+use crate::leader::context::Turn;
+use crate::partition::records;
 
 impl DeviceActor {
+    /// Calls `work` when a request of the device may use its twin. The mailbox pauses until then.
+    pub(super) fn in_turn(
+        &mut self,
+        module: Option<ModuleId>,
+        patch_bytes: usize,
+        ctx: &mut Ctx,
+        work: impl FnOnce(&mut Self, Option<ModuleId>, Turn, &mut Ctx) + 'static,
+    ) {
+        let context = self.identities.context();
+        let identity = self.identities.id(module.as_ref());
+        // The request itself reports a twin that cannot be read.
+        let stored = context.read(|store, group| records::twin_bytes(store, group, &identity));
+        match context.twin_turns().enqueue(stored.unwrap_or(0) + patch_bytes) {
+            None => work(self, module, None, ctx),
+            Some(turn) => ctx.wait(
+                wrap_future(turn).map(|turn, actor: &mut Self, ctx| work(actor, module, turn, ctx)),
+            ),
+        }
+    }
+
     /// Returns the twin in the form for devices.
     pub(super) fn device_twin(
         &mut self,
         module: Option<ModuleId>,
         reply: Reply<DeviceTwin>,
+        turn: Turn,
         ctx: &mut Ctx,
     ) {
         self.after_barrier(ctx, move |actor, passed| {
@@ -35,6 +60,7 @@ impl DeviceActor {
                 passed.and_then(|()| actor.identities.load_twin(module.as_ref())).map(|twin| {
                     DeviceTwin { desired_version: twin.desired.version, body: twin.device_view() }
                 });
+            drop(turn);
             let _ = reply.send(twin);
         });
     }
@@ -60,7 +86,7 @@ impl DeviceActor {
         patch: &[u8],
         if_version: Option<u64>,
         number: Option<PatchNumber>,
-        reply: Reply<u64>,
+        (reply, turn): (Reply<u64>, Turn),
         ctx: &mut Ctx,
     ) {
         let command =
@@ -70,6 +96,7 @@ impl DeviceActor {
             };
         let watched = self.tap().map(|tap| (tap, patch.to_vec()));
         self.change(command, ctx, move |actor, outcome, ctx| {
+            drop(turn);
             let version = into_change(outcome).map(|TwinChange { twin, .. }| {
                 actor.update_configured_twins(module.as_ref(), Some(&twin.assigned), ctx);
                 twin.reported.version

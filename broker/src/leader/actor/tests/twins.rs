@@ -1,6 +1,12 @@
+use std::cell::RefCell;
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use ironhub_domain::HubError;
 use ironhub_domain::hub_settings::HubSettings;
+use ironhub_domain::ids::{DeviceId, IdentityId};
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
@@ -189,5 +195,40 @@ fn a_slow_session_is_closed_and_receives_all_changes_when_it_reconnects() {
         let next = hub.connect(device()).await;
         next.want(DESIRED);
         assert_eq!(json(&next.next_desired().await.body), json!({ "a": 1, "b": 1, "$version": 3 }));
+    });
+}
+
+#[test]
+fn large_patches_take_turns_and_let_a_small_one_pass() {
+    run(|| async {
+        let disks = Disks::new();
+        let hub = TestHub::start(&disks, Default::default()).await;
+        let mut clients = Vec::new();
+        for name in (0..200).map(|number| format!("d{number}")) {
+            hub.create(&name).await;
+            clients.push(hub.connect(&IdentityId::device(DeviceId::new(&name).unwrap())).await);
+        }
+        let small = clients.pop().unwrap();
+        let large: serde_json::Map<_, _> =
+            (0..5).map(|number| (format!("p{number}"), "x".repeat(4000).into())).collect();
+        let large = Bytes::from(Value::Object(large).to_string());
+        let order = &RefCell::new(Vec::new());
+        let patch = |client: &Client, patch: Bytes| {
+            let bytes = patch.len();
+            let version = client.session.patch_reported(patch, None).unwrap();
+            async move {
+                assert_eq!(version.await.unwrap(), Ok(2));
+                order.borrow_mut().push(bytes);
+            }
+        };
+        disks.set_stalled(true);
+        let patches: FuturesUnordered<_> =
+            clients.iter().map(|client| patch(client, large.clone())).collect();
+        patches.push(patch(&small, Bytes::from_static(b"{}")));
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        disks.set_stalled(false);
+        patches.count().await;
+        let place = order.borrow().iter().position(|bytes| *bytes == 2).unwrap();
+        assert!(place < 100, "{place} large patches came first");
     });
 }
