@@ -22,6 +22,8 @@ UNAUDITED = {
     "put_module_below", "get_module_below", "list_modules_below", "delete_module_below",
     "explain_routes", "query_enrollments", "query_enrollment_groups", "query_registrations", "register", "look_up_registration",
 }
+# These are in the log only for an id that exists.
+KEY_READS = {"get_policy": "reader", "get_enrollment_group_keys": "sensors", "get_enrollment_keys": "meter"}
 
 
 def call(hub, method, path, token=None, body=({"primaryKey": SECRET},)):
@@ -46,7 +48,7 @@ def test_each_administrative_request_is_logged(tmp_path):
         for path, methods in paths.items():
             for method, description in methods.items():
                 operation = re.sub(r"_\d+$", "", description["operationId"])
-                if method != "get" and operation not in UNAUDITED:
+                if method != "get" and operation not in UNAUDITED | set(KEY_READS):
                     status, _ = call(hub, method.upper(), re.sub(r"{\w+}", "x", path), token)
                     expected.setdefault(operation, set()).add(status)
         assert len(expected) > 25
@@ -56,6 +58,9 @@ def test_each_administrative_request_is_logged(tmp_path):
         hub.run("enrollment", "group", "create", "sensors")
         groups = [{"enrollmentGroupId": name, "attestation": {"type": "symmetricKey"}} for name in ("sensors", "pumps")]
         assert call(hub, "POST", "/enrollmentGroups", token, {"mode": "create", "enrollmentGroups": groups})[0] == 200
+        hub.run("enrollment", "create", "meter")
+        for path in ("/enrollmentGroups/sensors", "/enrollments/meter"):
+            assert call(hub, "POST", f"{path}/attestationmechanism", token)[0] == 200
         devices = [{"id": name, "importMode": "create"} for name in ("valve-1", "valve-2", "no id")]
         assert call(hub, "POST", "/devices", token, devices)[0] == 400
         assert call(hub, "DELETE", "/devices/pump-17")[0] == 401
@@ -72,7 +77,8 @@ def test_each_administrative_request_is_logged(tmp_path):
     assert not missing, missing
     assert [line["status"] for line in audit if (line["operation"], line["ids"]) == ("put_policy", "reader")] == [201]
     assert [line["operation"] for line in audit if line["ids"] == "pump-17"] == ["put_device"]
+    assert {line["operation"]: line["ids"] for line in audit if line["message"] == "keys read"} == KEY_READS
     results = [(line["ids"], line["message"]) for line in audit if line["ids"].startswith(("sensors", "pumps", "valve", "no id", "reader"))]
     assert results == [("reader", "hub changed"), ("reader", "keys read"), ("sensors", "hub changed"), ("pumps", "hub changed"),
-                       ("sensors", "change refused"), ("valve-1,valve-2", "device changed"), ("no id", "change refused")]
+                       ("sensors", "change refused"), ("sensors", "keys read"), ("valve-1,valve-2", "device changed"), ("no id", "change refused")]
     assert SECRET not in text and key not in text and "sig=" not in text

@@ -5,6 +5,7 @@ import base64
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from azure.eventhub import EventHubConsumerClient, TransportType
@@ -131,7 +132,9 @@ def send(device, count):
             await connection.send_acked(device.topic, f"{number}")
         await connection.disconnect()
 
-    asyncio.run(run())
+    # The thread of a test with a browser already has an event loop.
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(asyncio.run, run()).result()
 
 
 def last_numbers(hub):

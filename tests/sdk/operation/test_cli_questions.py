@@ -10,7 +10,6 @@ from certificates import Certificate
 from enrollments import Enrollment, ironhub, new_key
 from rollouts import count_desired, create_fleet, roll_out, until_applied
 from waiting import LIMIT, until
-from webhook import SECRET
 
 FIRMWARE = {"deviceContent": {"properties.desired.firmware": "4.3.0", "properties.desired.setpoint": -20}}
 
@@ -108,7 +107,7 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
         ("endpoint delete hook", "hook with 2 waiting messages"),
         ("route create r --endpoint hook --condition false --replace", "acknowledged and dropped"),
         ("endpoint create webhook hook --url https://example.test --replace", "its secret. A server that checks this refuses 2 waiting messages"),
-        (f"endpoint create webhook hook --url https://example.test --replace --secret {SECRET}", "loses its header"),
+        (f"endpoint create webhook hook --url https://example.test --replace --secret {new_key()}", "loses its header"),
         ("job create method reboot --where deviceId='gw'", "This calls reboot on 1 device."),
         ('configuration create new --where deviceId="gw" --desired {"a":{"b":1}}', "This sets a.b on 1 device."),
         (f"import {tmp_path}/devices.txt", "in 1 line, and can overwrite its keys or twin in 1 line"),
