@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 use ironhub_client::Target;
 use serde_json::{Map, Value};
 
+use super::confirmation::{Confirmation, configurations};
 use super::connection::ConnectionArgs;
 use super::json_argument::parse_json_object;
 use super::output::{escape, print_json, println, text};
@@ -91,6 +92,8 @@ pub struct UpdateArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
@@ -106,7 +109,11 @@ pub async fn run(args: &TwinArgs) -> Result<(), CommandError> {
             let rest = args.connection.rest()?;
             let target = Target { device: &args.id, module: args.module.as_deref() };
             let etag = args.if_match.as_deref();
-            let twin = rest.update_twin(target, &patch(args), args.replace, etag).await?;
+            let body = patch(args);
+            if args.replace {
+                args.confirmation.ask(configurations::replace_twin(&rest, target, &body)).await?;
+            }
+            let twin = rest.update_twin(target, &body, args.replace, etag).await?;
             print(&twin, args.json)?;
             hint(
                 "\nThe device receives the desired properties immediately, or when it connects and reads its twin.",

@@ -61,6 +61,7 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
         ironhub(hub, "device", "create", name, "--parent", "gw")
     gateway.add_module("camera")
     ironhub(hub, "c2d", "send", "gw", "hello")
+    ironhub(hub, "twin", "update", "gw", "--tags", '{"site": {"hall": 1, "row": 2}}', "--desired", '{"mode": 1}')
     authority = Certificate(tmp_path, "factory", ca=True).files[0]
     ironhub(hub, "ca", "create", "factory", authority)
     ironhub(hub, "device", "create", "signed", "--auth", "ca")
@@ -91,6 +92,7 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
         ("device update gw --no-edge", "cuts off 2 devices"),
         ("device update child-1 --no-parent", "no longer connect through its present gateway"),
         ("module delete gw camera", "the module gw/camera with its keys and its twin"),
+        ('twin update gw --replace --tags {"site":{"hall":2}}', "This removes tags.site.row from gw."),
         ("c2d purge gw", "1 queued message of gw"),
         ("ca delete factory", "up to 1 device."),
         (f"ca create factory {authority} --replace", "This replaces the authority factory"),

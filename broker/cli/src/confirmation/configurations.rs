@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ironhub_client::RestClient;
+use ironhub_client::{RestClient, Target};
 use ironhub_domain::configuration::{ConfigurationTarget, TargetCondition, TargetSource};
 use serde_json::{Map, Value};
 
@@ -101,6 +101,24 @@ pub(crate) async fn change(rest: &RestClient, before: &Value, after: &Value) -> 
         sentences.push(format!("This sets {} on {twins}.", name(&new_names)));
     }
     Ok(join(sentences))
+}
+
+/// `body` replaces the sections of a twin that it contains.
+pub(crate) async fn replace_twin(rest: &RestClient, target: Target<'_>, body: &Value) -> Effect {
+    let twin = rest.twin(target).await?;
+    let sections = [("/tags", "tags"), ("/properties/desired", "desired")];
+    let [before, after] = [&twin, body].map(|document| {
+        let mut names = BTreeSet::new();
+        for (pointer, name) in sections.iter().filter(|(it, _)| body.pointer(it).is_some()) {
+            let values = document.pointer(pointer).map(members).unwrap_or_default();
+            for (key, value) in values.iter().filter(|(key, _)| !key.starts_with('$')) {
+                add_leaves(&format!(".{name}.{key}"), value, &mut names);
+            }
+        }
+        names
+    });
+    let removed = &before - &after;
+    Ok((!removed.is_empty()).then(|| format!("This removes {} from {target}.", name(&removed))))
 }
 
 fn members(object: &Value) -> Map<String, Value> {
