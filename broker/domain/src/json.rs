@@ -120,6 +120,15 @@ pub fn check_spelling(object: &Map<String, Value>, names: &[&str]) -> Result<(),
     Ok(())
 }
 
+/// Like [`check_spelling`], but does not parse the values. Ignores a text that is not an object.
+pub fn check_spelling_in_text(text: &[u8], names: &[&str]) -> Result<(), HubError> {
+    let members: BTreeMap<String, Option<Box<RawValue>>> =
+        read(text, |text| serde_json::from_slice(text)).unwrap_or_default();
+    let present =
+        members.into_iter().filter_map(|(name, value)| value.map(|_| (name, true.into())));
+    check_spelling(&present.collect(), names)
+}
+
 /// Converts the payload of a direct method to valid JSON without surrounding white space. An empty payload stays empty.
 /// Returns `None` for other text.
 pub fn payload(text: &Bytes) -> Option<Bytes> {

@@ -34,6 +34,8 @@ REFUSED = [
     ("PUT /enrollmentGroups/g", KEYS | {"provisioningState": "disabled"}, "use provisioningStatus"),
     ("PUT /enrollmentGroups/g", KEYS | {"maxDevice": 10}, "use maxDevices"),
     ("PUT /enrollments/e", KEYS | {"status": "disabled"}, "use provisioningStatus"),
+    ("PUT /devices/new", {"deviceId": "new", "state": "disabled"}, "use status"),
+    ("PUT /devices/new", {"deviceId": "new", "authentification": {"type": "certificateAuthority"}}, "use authentication"),
     ("PATCH /twins/{}", {"desired": {"a": 1}}, "member of properties"),
     ("PATCH /twins/{}", {"properties": {"mode": 1}}, "mode"),
 ]

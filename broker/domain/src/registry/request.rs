@@ -6,12 +6,16 @@ use crate::auth::SymmetricKeys;
 use crate::device::{Authentication, DeviceIdentity, DeviceStatus, GroupTag, Thumbprints};
 use crate::error::{HubError, refuse};
 use crate::ids::DeviceId;
+use crate::json::check_spelling;
 use crate::limits::{PARENT_SCOPES_MAX, RECORD_TEXT_BYTES_MAX, STATUS_REASON_CHARS_MAX};
 use crate::registry::create::authentication;
 use crate::registry::import::item::{excerpt, inner, member, text};
 use crate::registry::scope::scopes;
 use crate::time::UnixMs;
 use crate::twin::Object;
+
+/// The members of a device whose default would hide a misspelled name.
+pub const DEVICE_OPTIONS: [&str; 4] = ["status", "authentication", "capabilities", "parentScopes"];
 
 /// `authentication` in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -169,6 +173,7 @@ pub(super) fn read_members(
     id: DeviceId,
     authentication: AuthenticationRequest,
 ) -> Result<DeviceRequest, HubError> {
+    check_spelling(object, &DEVICE_OPTIONS)?;
     let status = match text(object, "status")? {
         None => DeviceStatus::default(),
         Some(word) => DeviceStatus::parse(&word).ok_or_else(|| {
