@@ -8,7 +8,9 @@ use bytes::Bytes;
 use ironhub_api::Request;
 use ironhub_api::requests::device::{Authenticate, AuthenticateClient};
 use ironhub_api::requests::edge::LogInEdgeDevice;
-use ironhub_api::requests::provisioning::{CompareEnrollment, GetAssignment, RegisterDevice};
+use ironhub_api::requests::provisioning::{
+    CompareEnrollment, GetAssignment, RegisterDevice, RenewCertificate,
+};
 use ironhub_api::session::{Control, SessionReply, SessionRequest};
 use ironhub_api::wire::{self, Member};
 use ironhub_domain::HubError;
@@ -18,13 +20,14 @@ use tokio::sync::oneshot;
 use super::{Attach, Outbox, SessionPort, Terms, ToCaller, ToLeader};
 
 /// The calls that clients can cause without a session, and so without its budgets. They yield to the frames of sessions.
-const YIELDING: [u32; 6] = [
+const YIELDING: [u32; 7] = [
     Authenticate::KIND,
     AuthenticateClient::KIND,
     LogInEdgeDevice::KIND,
     CompareEnrollment::KIND,
     RegisterDevice::KIND,
     GetAssignment::KIND,
+    RenewCertificate::KIND,
 ];
 
 /// The outcome of sending a request once.
@@ -61,9 +64,6 @@ impl Link {
         terms: Terms,
         request: Bytes,
     ) -> Attempt<T> {
-        if YIELDING.contains(&kind) && !self.outbox.wait_for_room(request.len()).await {
-            return Attempt::Refused;
-        }
         let number = self.next_number();
         let _cancel = Cancellation { link: self, number };
         self.ask(number, ToLeader::Call { number, kind, terms, request }).await
@@ -83,10 +83,22 @@ impl Link {
     async fn ask<T: Member>(&self, number: u64, frame: ToLeader) -> Attempt<T> {
         let (answer, reply) = oneshot::channel();
         self.calls.lock().insert(number, answer);
-        if !self.outbox.send(&frame) {
+        let is_yielding = match &frame {
+            ToLeader::Call { kind, .. } => YIELDING.contains(kind),
+            // The credentials of a login are not checked yet.
+            ToLeader::Attach { request, .. } => matches!(request, Attach::Open(_)),
+            _ => false,
+        };
+        let send = |frame| {
+            if is_yielding {
+                self.outbox.send_yielding(number, frame)
+            } else {
+                self.outbox.send(&frame)
+            }
+        };
+        if !send(frame) {
             return Attempt::Refused;
         }
-        drop(frame);
         match reply.await {
             Ok(Some(reply)) => {
                 Attempt::Answered(wire::decode(reply).unwrap_or_else(|error| Err(error.into())))
@@ -139,7 +151,8 @@ struct Cancellation<'a> {
 
 impl Drop for Cancellation<'_> {
     fn drop(&mut self) {
-        if self.link.calls.lock().remove(&self.number).is_some() {
+        let is_unanswered = self.link.calls.lock().remove(&self.number).is_some();
+        if is_unanswered && !self.link.outbox.withdraw(self.number) {
             self.link.outbox.send(&ToLeader::Cancel { number: self.number });
         }
     }
@@ -153,13 +166,6 @@ pub(crate) struct RemoteSession {
 
 impl RemoteSession {
     pub(crate) async fn attach(&self, term: u64, request: Attach) -> Attempt<SessionReply> {
-        // The credentials of a login are not checked yet.
-        if let Attach::Open(login) = &request {
-            let bytes = wire::encode(&**login).len();
-            if !self.link.outbox.wait_for_room(bytes).await {
-                return Attempt::Refused;
-            }
-        }
         self.link.ask(self.number, ToLeader::Attach { number: self.number, term, request }).await
     }
 
@@ -180,7 +186,9 @@ impl RemoteSession {
 
 impl Drop for RemoteSession {
     fn drop(&mut self) {
-        self.control(Control { end: true, ..Control::default() });
+        if !self.link.outbox.withdraw(self.number) {
+            self.control(Control { end: true, ..Control::default() });
+        }
         self.link.calls.lock().remove(&self.number);
         let port = self.link.sessions.lock().remove(&self.number);
         drop(port);

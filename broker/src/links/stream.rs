@@ -1,27 +1,26 @@
 //! Writes and reads the frames of a link. Each frame follows its length, which has four bytes.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use ironhub_api::wire::{self, Member};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
 
-use super::Stream;
+use super::{Stream, ToLeader};
 use crate::metrics::leaders as meters;
 
 /// The largest frame, and the most bytes that wait for a link on a node with much memory.
 pub(super) const BYTES_MAX: usize = 512 << 20;
 
-/// Most bytes of [yielding](Outbox::wait_for_room) frames that wait for a link, and so in front of a frame of a session.
+/// A write takes no further [yielding](Outbox::send_yielding) frame after this many bytes or frames of them. This limits the work
+/// in front of the next frame of a session.
 const YIELDING_BYTES_MAX: usize = 256 << 10;
-
-/// A yielding frame counts at least this much, which limits their number.
-const YIELDING_BYTES_MIN: usize = 512;
+const YIELDING_FRAMES_MAX: usize = 512;
 
 /// Bytes that are read at once, and that an idle buffer keeps.
 const BUFFER_BYTES: usize = 128 << 10;
@@ -35,16 +34,39 @@ pub(crate) struct Outbox {
     buffer: Mutex<Option<Frames>>,
     /// The link breaks if more bytes wait. Budgets keep telemetry below it, so only a node that does not read reaches it.
     bytes_max: usize,
-    /// One permit for each byte of yielding frames.
-    room: Arc<Semaphore>,
     wake: Notify,
 }
 
 #[derive(Default)]
 struct Frames {
     bytes: Vec<u8>,
-    /// The room of the yielding ones. It is free again when they are written, even if their callers have left before.
-    rooms: Vec<OwnedSemaphorePermit>,
+    /// By the number of their call, and so in the order of their arrival.
+    yielding: BTreeMap<u64, ToLeader>,
+}
+
+impl Frames {
+    /// Moves the frames for the next write into the empty `batch`. Returns whether any remain.
+    fn take_batch(&mut self, batch: &mut Vec<u8>) -> bool {
+        std::mem::swap(&mut self.bytes, batch);
+        let end = batch.len() + YIELDING_BYTES_MAX;
+        for _ in 0..YIELDING_FRAMES_MAX {
+            let Some(next) = self.yielding.first_entry().filter(|_| batch.len() < end) else {
+                break;
+            };
+            append(&next.remove(), batch);
+        }
+        !self.yielding.is_empty()
+    }
+}
+
+/// Returns the length of the frame.
+fn append(frame: &impl Member, buffer: &mut Vec<u8>) -> usize {
+    let start = buffer.len();
+    buffer.extend([0; 4]);
+    frame.put(1, buffer);
+    let length = buffer.len() - start - 4;
+    buffer[start..start + 4].copy_from_slice(&(length as u32).to_be_bytes());
+    length
 }
 
 impl Default for Outbox {
@@ -55,16 +77,25 @@ impl Default for Outbox {
 
 impl Outbox {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let room = Arc::new(Semaphore::new(YIELDING_BYTES_MAX));
-        Self { buffer: Mutex::new(Some(Frames::default())), bytes_max, room, wake: Notify::new() }
+        Self { buffer: Mutex::new(Some(Frames::default())), bytes_max, wake: Notify::new() }
     }
 
-    /// Waits until a frame of about this size may be sent. For frames that any client can cause, such as logins: they wait in
-    /// the task of their connection, end with it, and let the frames of sessions pass. Returns `false` if the link has ended.
-    pub(super) async fn wait_for_room(&self, bytes: usize) -> bool {
-        let bytes = bytes.clamp(YIELDING_BYTES_MIN, YIELDING_BYTES_MAX) as u32;
-        let Ok(room) = self.room.clone().acquire_many_owned(bytes).await else { return false };
-        self.buffer.lock().as_mut().map(|frames| frames.rooms.push(room)).is_some()
+    /// Queues a frame that any client can cause, such as a login. It lets the frames of sessions pass, and the caller must
+    /// [withdraw](Self::withdraw) it when its client leaves. Returns `false` if the link has ended.
+    ///
+    /// The writer takes these frames itself. If their callers waited for room, one that has used up its processor time would
+    /// hold up all others.
+    pub(super) fn send_yielding(&self, number: u64, frame: ToLeader) -> bool {
+        let mut guard = self.buffer.lock();
+        let Some(frames) = &mut *guard else { return false };
+        frames.yielding.insert(number, frame);
+        self.wake.notify_one();
+        true
+    }
+
+    /// Removes a yielding frame. Returns `false` if it was already written.
+    pub(super) fn withdraw(&self, number: u64) -> bool {
+        self.buffer.lock().as_mut().is_some_and(|frames| frames.yielding.remove(&number).is_some())
     }
 
     /// Queues a frame, from any thread. Returns `false` if the link has ended.
@@ -72,10 +103,7 @@ impl Outbox {
         let mut guard = self.buffer.lock();
         let Some(Frames { bytes: buffer, .. }) = &mut *guard else { return false };
         let start = buffer.len();
-        buffer.extend([0; 4]);
-        frame.put(1, buffer);
-        let length = buffer.len() - start - 4;
-        buffer[start..start + 4].copy_from_slice(&(length as u32).to_be_bytes());
+        let length = append(frame, buffer);
         if start > self.bytes_max || length > BYTES_MAX {
             *guard = None;
         }
@@ -93,7 +121,6 @@ impl Outbox {
     /// Ends the link.
     pub(crate) fn close(&self) {
         *self.buffer.lock() = None;
-        self.room.close();
     }
 }
 
@@ -121,18 +148,17 @@ pub(crate) async fn exchange<F: Member>(
 }
 
 async fn write(mut writer: impl AsyncWrite + Unpin, outbox: &Outbox) -> io::Result<Infallible> {
-    let mut frames = Frames::default();
+    let mut batch = Vec::new();
     loop {
         outbox.wake.notified().await;
-        if let Some(waiting) = &mut *outbox.buffer.lock() {
-            std::mem::swap(waiting, &mut frames);
+        if outbox.buffer.lock().as_mut().is_some_and(|frames| frames.take_batch(&mut batch)) {
+            outbox.wake.notify_one();
         }
-        writer.write_all(&frames.bytes).await?;
+        writer.write_all(&batch).await?;
         writer.flush().await?;
-        meters::count_sent(frames.bytes.len());
-        frames.rooms.clear();
-        frames.bytes.clear();
-        frames.bytes.shrink_to(BUFFER_BYTES);
+        meters::count_sent(batch.len());
+        batch.clear();
+        batch.shrink_to(BUFFER_BYTES);
     }
 }
 
@@ -171,18 +197,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_that_any_client_can_cause_wait_outside_of_a_link_that_is_not_read() {
+    fn frames_that_any_client_can_cause_yield_and_need_no_help_from_their_callers() {
         for (size, expected) in [(1, 512), (64 << 10, 4)] {
-            let outbox = Outbox::default();
-            let frame = Bytes::from(vec![1; size]);
-            let try_send =
-                || outbox.wait_for_room(size).now_or_never().map(|_| outbox.send(&frame));
-            assert_eq!(std::iter::from_fn(try_send).count(), expected);
-            assert!(outbox.send(&frame), "the frame of a session");
+            let outbox = Outbox::new(1000);
+            let request = Bytes::from(vec![1; size]);
+            for number in 0..1000 {
+                let request = request.clone();
+                let frame = ToLeader::Call { number, kind: 1, terms: Default::default(), request };
+                assert!(outbox.send_yielding(number, frame));
+            }
+            assert!(outbox.send(&Bytes::from_static(b"session")) && !outbox.is_closed());
+            let mut batch = Vec::new();
+            assert!(outbox.buffer.lock().as_mut().unwrap().take_batch(&mut batch));
+            assert!(batch[..16].windows(7).any(|it| it == b"session"));
+            assert!(!outbox.withdraw(expected - 1) && outbox.withdraw(expected));
             assert!(write(tokio::io::sink(), &outbox).now_or_never().is_none());
-            assert_eq!(std::iter::from_fn(try_send).count(), expected);
-            outbox.close();
-            assert_eq!(outbox.wait_for_room(size).now_or_never(), Some(false));
+            assert!(!outbox.withdraw(999));
         }
     }
 
