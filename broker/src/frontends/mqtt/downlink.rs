@@ -88,6 +88,11 @@ impl Downlink {
         self.requests.is_none()
     }
 
+    /// The memory of the requests that wait for their response.
+    pub(super) fn bytes(&self) -> usize {
+        self.requests.as_ref().map_or(0, |requests| requests.bytes())
+    }
+
     /// The next time at which `poll` has work to do.
     pub(super) fn due(&self) -> Option<Instant> {
         let again = self.requests.as_ref().and_then(|requests| requests.due());
@@ -186,12 +191,15 @@ impl Downlink {
                 let (acknowledge, reply) = oneshot::channel();
                 let rid = rid.into();
                 let version = version.map(Into::into);
-                self.enqueue(Request::Patch { rid, version, patch: payload, acknowledge });
+                // A slice would keep the whole read buffer while the request waits.
+                let patch = Bytes::copy_from_slice(&payload);
+                self.enqueue(Request::Patch { rid, version, patch, acknowledge });
                 return Some(reply);
             }
             IothubTopic::IssueCertificate { rid } => {
-                let responses = renewal::renew(self.renewer.as_deref(), rid, payload);
-                self.enqueue(Request::Renew { responses });
+                let bytes = rid.len() + payload.len();
+                let responses = renewal::renew(self.renewer.as_deref(), rid, &payload);
+                self.enqueue(Request::Renew { responses, bytes });
             }
             IothubTopic::MethodResponse { status, rid } => {
                 match (status, u32::from_str_radix(rid, 16)) {

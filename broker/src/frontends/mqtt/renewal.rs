@@ -40,7 +40,8 @@ impl Renewer {
 }
 
 /// Answers a request for a certificate. SDKs expect the status 202 before the result.
-pub(super) fn renew(renewer: Option<&Renewer>, rid: &str, body: Bytes) -> Responses {
+pub(super) fn renew(renewer: Option<&Renewer>, rid: &str, body: &[u8]) -> Responses {
+    let body = Bytes::copy_from_slice(body);
     let renewer = renewer.cloned();
     let rid = rid.to_owned();
     Box::pin(async move {

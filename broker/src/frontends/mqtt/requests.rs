@@ -61,6 +61,7 @@ pub(super) enum Request {
     /// The request for a certificate, which does not go to the device actor.
     Renew {
         responses: Responses,
+        bytes: usize,
     },
     /// No request, only a reply that must keep its place in the order.
     Ack {
@@ -75,6 +76,7 @@ enum PendingRequest {
     },
     Patch {
         rid: Box<str>,
+        patch_bytes: usize,
         reply: Pending<u64>,
         acknowledge: Option<oneshot::Sender<D2cReply>>,
     },
@@ -90,6 +92,7 @@ enum PendingRequest {
     },
     Renew {
         responses: Responses,
+        bytes: usize,
     },
     /// Refused before it was sent.
     Refused {
@@ -123,6 +126,27 @@ impl Requests {
 
     pub(super) fn is_full(&self) -> bool {
         WAITING_MAX <= self.waiting.len()
+    }
+
+    /// The bytes of the client's texts in all requests.
+    pub(super) fn bytes(&self) -> usize {
+        let waiting = self.waiting.iter().map(|request| match request {
+            Request::Twin { rid } => rid.len(),
+            Request::Patch { rid, version, patch, .. } => {
+                rid.len() + version.as_deref().map_or(0, str::len) + patch.len()
+            }
+            Request::Renew { bytes, .. } => *bytes,
+            Request::Settle { .. } | Request::Store { .. } | Request::Ack { .. } => 0,
+        });
+        let pending = self.pending.iter().map(|request| match request {
+            PendingRequest::Twin { rid, .. } | PendingRequest::Refused { rid, .. } => rid.len(),
+            PendingRequest::Patch { rid, patch_bytes, .. } => rid.len() + patch_bytes,
+            PendingRequest::Renew { bytes, .. } => *bytes,
+            PendingRequest::Settle { .. }
+            | PendingRequest::Store { .. }
+            | PendingRequest::Ack { .. } => 0,
+        });
+        waiting.chain(pending).sum()
     }
 
     /// Whether subscriptions are being stored.
@@ -167,7 +191,7 @@ impl Requests {
                     let was_sent = respond(rid, response, subscriptions, write_buffer);
                     progress.sent_desired = progress.sent_desired.max(version.filter(|_| was_sent));
                 }),
-                PendingRequest::Patch { rid, reply, acknowledge } => {
+                PendingRequest::Patch { rid, reply, acknowledge, .. } => {
                     poll_reply(reply, cx).map(|version| {
                         let error = version.as_ref().err().cloned();
                         let response = version.map(|version| (204, Some(version), Bytes::new()));
@@ -180,7 +204,7 @@ impl Requests {
                     acknowledge_with(acknowledge, acknowledgement(Some(error.clone()), was_sent));
                     Poll::Ready(())
                 }
-                PendingRequest::Renew { responses } => responses.as_mut().poll(cx).map(|all| {
+                PendingRequest::Renew { responses, .. } => responses.as_mut().poll(cx).map(|all| {
                     for (topic, body) in all.iter().filter(|(topic, _)| subscriptions.cover(topic))
                     {
                         publish_at_most_once(write_buffer, topic, body.as_bytes());
@@ -247,9 +271,12 @@ fn send_request(request: Request, device: &DeviceSession) -> Result<PendingReque
                 Err(_) => Err(HubError::InvalidArgument("$version must be an integer".into())),
             };
             match pending {
-                Ok(reply) => {
-                    Ok(PendingRequest::Patch { rid, reply, acknowledge: Some(acknowledge) })
-                }
+                Ok(reply) => Ok(PendingRequest::Patch {
+                    rid,
+                    patch_bytes: patch.len(),
+                    reply,
+                    acknowledge: Some(acknowledge),
+                }),
                 Err(HubError::Busy) => Err(Request::Patch { rid, version, patch, acknowledge }),
                 Err(error) => {
                     Ok(PendingRequest::Refused { rid, error, acknowledge: Some(acknowledge) })
@@ -266,7 +293,7 @@ fn send_request(request: Request, device: &DeviceSession) -> Result<PendingReque
             Err(HubError::Busy) => Err(Request::Store { session, ack }),
             Err(error) => Ok(PendingRequest::Store { reply: error_reply(error), ack }),
         },
-        Request::Renew { responses } => Ok(PendingRequest::Renew { responses }),
+        Request::Renew { responses, bytes } => Ok(PendingRequest::Renew { responses, bytes }),
         Request::Ack { ack } => Ok(PendingRequest::Ack { ack }),
     }
 }
@@ -341,6 +368,17 @@ impl SubscriptionAck {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn counts_the_memory_of_requests_that_wait() {
+        let mut requests = Requests::default();
+        let (patch, acknowledge) = (Bytes::from_static(b"{}"), oneshot::channel().0);
+        requests.enqueue(Request::Patch { rid: "1".into(), version: None, patch, acknowledge });
+        requests.enqueue(Request::Twin { rid: "x".repeat(100).into() });
+        let responses = Box::pin(std::future::pending());
+        requests.pending.push_back(PendingRequest::Renew { responses, bytes: 1000 });
+        assert_eq!(requests.bytes(), 1103);
+    }
 
     #[test]
     fn acknowledges_patches_unless_the_client_should_retry() {

@@ -188,7 +188,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         {
             return Err(std::mem::replace(&mut closing.cause, Cause::Disconnect));
         }
-        let waiting = self.busy.as_ref().map_or(0, |busy| busy.batch.bytes);
+        let waiting = self.busy.as_ref().map_or(0, |busy| busy.batch.bytes) + self.downlink.bytes();
         self.login.set_memory(self.pending_acks.bytes() + self.read_buffer.len() + waiting);
         let timed = self.check_deadlines(cx, timer);
         self.close_on_error(timed, false, cx);
