@@ -220,11 +220,12 @@ async fn verify_chain(
     verify: Arc<dyn Fn(&PeerCertificate) + Send + Sync>,
 ) -> Arc<PeerCertificate> {
     let certificate = Arc::new(certificate);
-    let presented = certificate.clone();
-    let turn = VERIFICATIONS.acquire().await;
-    let verifying = tokio::task::spawn_blocking(move || {
-        verify(&presented);
-        drop(turn);
+    let presented = Arc::downgrade(&certificate);
+    // A connection that has used up its processor time must not hold the turn, so another task waits for it.
+    let verifying = tokio::spawn(async move {
+        let _turn = VERIFICATIONS.acquire().await;
+        let presented = presented.upgrade()?;
+        tokio::task::spawn_blocking(move || verify(&presented)).await.ok()
     });
     // If the verification panics, there is no result. It is then repeated when the client names a device.
     let _ = verifying.await;

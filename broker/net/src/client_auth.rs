@@ -11,6 +11,8 @@ use x509_parser::prelude::FromDer as _;
 
 /// Longest certificate chain that a client may send.
 pub(super) const CLIENT_CHAIN_MAX: usize = 10;
+/// Bytes of all its certificates. Requests copy and hash them, also on other nodes.
+pub(super) const CLIENT_CHAIN_BYTES_MAX: usize = 24 << 10;
 
 /// Requests a certificate from each client, but does not require one. Accepts every certificate if the client has its
 /// private key. The login decides to which device it belongs and whether it is valid: certificates that are registered
@@ -46,7 +48,8 @@ impl ClientCertVerifier for AnyClient {
         others: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if others.len() >= CLIENT_CHAIN_MAX {
+        let bytes = own.len() + others.iter().map(|other| other.len()).sum::<usize>();
+        if others.len() >= CLIENT_CHAIN_MAX || bytes > CLIENT_CHAIN_BYTES_MAX {
             return Err(Error::General("the client's certificate chain is too long".into()));
         }
         public_key(own)?;

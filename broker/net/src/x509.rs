@@ -81,6 +81,15 @@ pub(crate) fn common_name(name: &X509Name<'_>) -> Option<String> {
     last.as_str().ok().map(str::to_owned)
 }
 
+/// A very long name is reduced to its common name, because the time to format an object identifier grows with its square.
+fn format_name(name: &X509Name<'_>) -> String {
+    const BYTES_MAX: usize = 1024;
+    if name.as_raw().len() <= BYTES_MAX {
+        return name.to_string();
+    }
+    format!("CN={}", common_name(name).unwrap_or_default())
+}
+
 pub(crate) fn thumbprint(algorithm: &'static Algorithm, der: &[u8]) -> String {
     hex::encode_upper(digest::digest(algorithm, der))
 }
@@ -143,7 +152,7 @@ impl UploadedAuthority {
         if expires <= now {
             return Err(UploadError::Expired);
         }
-        let subject = parsed.subject().to_string();
+        let subject = format_name(parsed.subject());
         let thumbprint = thumbprint(&digest::SHA1_FOR_LEGACY_USE_ONLY, &der);
         Ok(Self { subject, thumbprint, expires, certificate: der.into() })
     }
@@ -171,8 +180,8 @@ pub fn parse_signing(text: &str) -> Result<EnrolledCertificate, UploadError> {
 pub fn describe(der: &[u8]) -> Option<EnrolledCertificate> {
     let Ok(([], parsed)) = X509Certificate::from_der(der) else { return None };
     Some(EnrolledCertificate {
-        subject: parsed.subject().to_string(),
-        issuer: parsed.issuer().to_string(),
+        subject: format_name(parsed.subject()),
+        issuer: format_name(parsed.issuer()),
         sha1: thumbprint(&digest::SHA1_FOR_LEGACY_USE_ONLY, der),
         sha256: thumbprint(&digest::SHA256, der),
         serial: hex::encode_upper(parsed.raw_serial()),

@@ -275,6 +275,10 @@ fn list_copies<'a>(
     certificate: &PeerCertificate,
     enrollments: Enrollments<'a>,
 ) -> Vec<(&'a Enrollment, EnrolledCertificate)> {
+    let mut enrolled = enrollments.groups.iter().flat_map(|it| it.attestation.certificates());
+    if enrolled.all(|it| !it.der.is_empty()) {
+        return Vec::new();
+    }
     let sent = certificate.chain.iter().skip(1).filter_map(|der| (enrollments.describe)(der));
     let mut copies = Vec::new();
     for sent in sent {

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::client_auth::CLIENT_CHAIN_MAX;
+use crate::client_auth::{CLIENT_CHAIN_BYTES_MAX, CLIENT_CHAIN_MAX};
 use crate::test_certificates::{TestCertificate, VERSION_1, authority, device, self_signed, sign};
 use crate::{certificates, handshake};
 
@@ -163,6 +163,10 @@ async fn what_is_no_certificate_and_endless_chains_are_refused() {
         assert!(server.meet(&client).await.is_err());
         let many: Vec<_> = [&own; CLIENT_CHAIN_MAX + 1].into();
         let client = Arc::new(server.client(version, shows(&many, &own)));
+        let error = server.meet(&client).await.unwrap_err();
+        assert!(error.to_string().contains("too long"), "{error}");
+        let large = self_signed(device(&"x".repeat(CLIENT_CHAIN_BYTES_MAX / 2)));
+        let client = Arc::new(server.client(version, shows(&[&own, &large], &own)));
         let error = server.meet(&client).await.unwrap_err();
         assert!(error.to_string().contains("too long"), "{error}");
         let client = Arc::new(server.client(version, shows(&many[1..], &own)));

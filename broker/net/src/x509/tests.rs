@@ -94,3 +94,10 @@ fn what_is_no_authority_is_refused() {
     without_usage.key_usages.clear();
     assert!(UploadedAuthority::parse(&self_signed(without_usage).pem(), NOW).is_ok());
 }
+
+#[test]
+fn a_very_long_name_is_reduced_to_its_common_name() {
+    let mut params = device("dev1");
+    params.distinguished_name.push(DnType::CustomDnType(vec![1; 2000]), "x");
+    assert_eq!(describe(&self_signed(params).der).unwrap().subject, "CN=dev1");
+}

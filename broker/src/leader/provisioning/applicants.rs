@@ -10,8 +10,8 @@ use ironhub_domain::auth::Authority;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::provisioning::device_api::RegisterRequest;
 use ironhub_domain::provisioning::{
-    Attested, Claim, Enrollment, Enrollments, JsonText, Refusal, RefusalCause, Registration,
-    RegistrationId, attest,
+    Attested, Claim, Credential, Enrollment, Enrollments, JsonText, Refusal, RefusalCause,
+    Registration, RegistrationId, attest,
 };
 
 use super::records::decode;
@@ -65,10 +65,16 @@ impl Leader {
             let why = format!("{} is disabled", enrollment.id);
             return Err(RefusalCause::EnrollmentDisabled.because(why));
         }
+        let mut credentials = credentials.clone();
+        // Each request carries them to its leader.
+        match attested.credential {
+            Credential::Key(_) => credentials.certificate = None,
+            Credential::Certificate(_) => credentials.token = None,
+        }
         Ok(Applicant {
             id_scope: id_scope.to_owned(),
             id: id.clone(),
-            credentials: credentials.clone(),
+            credentials,
             enrollment: enrollment.id.clone(),
             etag: enrollment.etag.clone(),
             has_webhook: enrollment.active_webhook().is_some(),
@@ -141,7 +147,7 @@ impl Leader {
             find_issuer: |issuers, _, _| {
                 issuers.first().map(|_| 0).ok_or_else(|| "the issuer is no longer valid".to_owned())
             },
-            describe: crate::net::x509::describe,
+            describe: |_| None,
         };
         attest(to_claim(id_scope, id, credentials), enrollments, clock::now())
     }
