@@ -1,12 +1,15 @@
 """The hub issues, renews and revokes the certificates of devices."""
 
+import asyncio
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from azure.iot.device import X509, IoTHubDeviceClient
 from cryptography import x509
 
+from certificates import Certificate
 from enrollments import Applicant, Enrollment, IssuedCertificate, Requester, fill_queue, ironhub, new_id
 from hub import Device
 
@@ -132,6 +135,22 @@ async def test_devices_keep_their_certificates_while_the_authority_is_renewed(hu
     second.chain[0].verify_directly_issued_by(new)
     assert second.chain[1] == new
     await (await connect(device, second)).disconnect()
+
+
+async def test_forged_certificate_takes_no_turn_of_its_victim(hub, group, tmp_path):
+    victim = group.device()
+    issued = request_certificate(victim, tmp_path)
+    forger = SimpleNamespace(certificate=issued.chain[1], key=Certificate(tmp_path, "forger").key, issuer=None)
+    forged = Certificate(tmp_path, "forged", victim.id, issuer=forger)
+    thieves = [hub.device(new_id()) for _ in range(20)]
+    clients = [await connect(thief, forged, password=thief.token()) for thief in thieves]
+    ironhub(hub, "hub", "set", "provisioning.registrations_per_second=1")
+    try:
+        responses = await asyncio.gather(*(client.ask(RENEW, {"csr": issued.csr}) for client in clients))
+    finally:
+        ironhub(hub, "hub", "set", "provisioning.registrations_per_second=default")
+    assert all("no registration with this certificate" in body["message"] for _, body in responses), responses
+    await asyncio.gather(*(client.disconnect() for client in clients))
 
 
 async def test_device_cannot_delay_its_revocation_with_requests(hub, group, tmp_path):

@@ -266,7 +266,12 @@ impl Registration {
     pub fn may_renew(&self, sha256: &str, identity: &DeviceRequest) -> bool {
         identity.status == DeviceStatus::Enabled
             && list_thumbprints(&identity.authentication).contains(&sha256)
-            && self.find_status(sha256).is_some_and(|status| status != CertificateStatus::Revoked)
+            && self.is_valid(sha256)
+    }
+
+    /// Whether this registration has issued a certificate, and has not revoked it.
+    pub fn is_valid(&self, sha256: &str) -> bool {
+        self.find_status(sha256).is_some_and(|status| status != CertificateStatus::Revoked)
     }
 
     /// Revokes the certificate with this serial number, or all. Returns the number of certificates that match.
