@@ -16,6 +16,7 @@ use super::provisioning::ProvisioningFacts;
 use super::rounds::Rounds;
 use super::routes::Routes;
 use super::taps::Taps;
+use super::twin_turns::TwinTurns;
 use crate::config::LiveSettings;
 use crate::net::ClientMemory;
 
@@ -33,6 +34,7 @@ pub(crate) struct NodeCondition {
     pub(crate) old_nodes: Arc<AtomicBool>,
     pub(crate) lease: Arc<FactsLease>,
     pub(crate) rounds: Arc<Rounds>,
+    pub(crate) twin_turns: Arc<TwinTurns>,
 }
 
 impl NodeCondition {

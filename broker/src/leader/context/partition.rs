@@ -16,7 +16,6 @@ use super::in_flight::Budget;
 use super::recent_activity::FetchActivity;
 use super::recent_activity::RecentActivity;
 use super::resumes::Resumes;
-use super::twin_turns::TwinTurns;
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, commands, records};
 
@@ -29,7 +28,6 @@ pub(crate) struct PartitionContext {
     budget: Arc<Budget>,
     recent_activity: Arc<RecentActivity>,
     resumes: Resumes,
-    twin_turns: TwinTurns,
 }
 
 impl PartitionContext {
@@ -43,8 +41,7 @@ impl PartitionContext {
         let resumes = Resumes::new(awaits_sessions);
         let recent_activity = Arc::default();
         let budget = Budget::new(facts.condition.rounds.clone());
-        let twin_turns = TwinTurns::default();
-        Arc::new(Self { partition, store, facts, budget, recent_activity, resumes, twin_turns })
+        Arc::new(Self { partition, store, facts, budget, recent_activity, resumes })
     }
 
     /// The context for one query, which reads `store`, and gets the recent activity from the leader.
@@ -56,7 +53,6 @@ impl PartitionContext {
             budget: self.budget.clone(),
             recent_activity: Arc::new(RecentActivity::of_leader(fetch)),
             resumes: Resumes::new(true),
-            twin_turns: TwinTurns::default(),
         })
     }
 
@@ -90,10 +86,6 @@ impl PartitionContext {
     /// Limits the unfinished telemetry of the partition.
     pub(crate) fn budget(&self) -> &Arc<Budget> {
         &self.budget
-    }
-
-    pub(crate) fn twin_turns(&self) -> &TwinTurns {
-        &self.twin_turns
     }
 
     /// Activity that is not yet in the records.

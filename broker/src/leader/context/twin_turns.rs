@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use ironhub_domain::json::memory::parsed_bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The smallest size of each class in bytes, and its concurrent requests in a partition. Smaller requests do not wait.
-const CLASSES: [(usize, usize); 3] = [(4 << 10, 16), (16 << 10, 4), (64 << 10, 1)];
+/// The smallest size of each class in bytes, and its concurrent requests on a node. Smaller requests do not wait.
+const CLASSES: [(usize, usize); 4] = [(4 << 10, 32), (16 << 10, 8), (64 << 10, 2), (256 << 10, 1)];
 
 /// A request is in progress until this is dropped.
 pub(crate) type Turn = Option<OwnedSemaphorePermit>;
@@ -23,8 +24,14 @@ impl Default for TwinTurns {
 }
 
 impl TwinTurns {
-    /// Returns `None` if the request need not wait. `bytes` is the length of the stored twin plus that of a patch.
-    pub(crate) fn enqueue(&self, bytes: usize) -> Option<impl Future<Output = Turn> + use<>> {
+    /// Returns `None` if the request need not wait. `stored_bytes` is the length of the twin's record.
+    pub(crate) fn enqueue(
+        &self,
+        stored_bytes: usize,
+        patch: &[u8],
+    ) -> Option<impl Future<Output = Turn> + use<>> {
+        // A patch with many objects costs far more than its length suggests.
+        let bytes = stored_bytes + patch.len().max(parsed_bytes(patch) / 4);
         let class = CLASSES.iter().rposition(|(least, _)| bytes >= *least)?;
         let queue = self.0[class].clone();
         Some(async { queue.acquire_owned().await.ok() })

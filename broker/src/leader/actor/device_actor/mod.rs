@@ -113,20 +113,25 @@ impl DeviceActor {
             }
             SessionRequest::GetTwin => {
                 let reply = Reply::Session(port, number, SessionReply::Twin);
-                self.in_turn(session.module, 0, ctx, |actor, module, turn, ctx| {
+                self.in_turn(session.module, &[], ctx, |actor, module, turn, ctx| {
                     actor.device_twin(module, reply, turn, ctx);
                 });
             }
             SessionRequest::PatchReported { patch, if_version, number: id, is_repeated } => {
                 let reply = Reply::Session(port, number, SessionReply::Version);
-                self.in_turn(session.module, patch.len(), ctx, move |actor, module, turn, ctx| {
-                    match actor.find_patch(module.as_ref(), id.filter(|_| is_repeated)) {
+                self.in_turn(
+                    session.module,
+                    &patch.clone(),
+                    ctx,
+                    move |actor, module, turn, ctx| match actor
+                        .find_patch(module.as_ref(), id.filter(|_| is_repeated))
+                    {
                         Some(result) => drop(reply.send(result)),
                         None => {
                             actor.patch_reported(module, &patch, if_version, id, (reply, turn), ctx)
                         }
-                    }
-                });
+                    },
+                );
             }
             SessionRequest::Store(stored) => {
                 self.store_session(session.module, stored, Reply::Session(port, number, done), ctx);

@@ -28,7 +28,7 @@ impl DeviceActor {
     pub(super) fn in_turn(
         &mut self,
         module: Option<ModuleId>,
-        patch_bytes: usize,
+        patch: &[u8],
         ctx: &mut Ctx,
         work: impl FnOnce(&mut Self, Option<ModuleId>, Turn, &mut Ctx) + 'static,
     ) {
@@ -36,7 +36,7 @@ impl DeviceActor {
         let identity = self.identities.id(module.as_ref());
         // The request itself reports a twin that cannot be read.
         let stored = context.read(|store, group| records::twin_bytes(store, group, &identity));
-        match context.twin_turns().enqueue(stored.unwrap_or(0) + patch_bytes) {
+        match context.facts().condition.twin_turns.enqueue(stored.unwrap_or(0), patch) {
             None => work(self, module, None, ctx),
             Some(turn) => ctx.wait(
                 wrap_future(turn).map(|turn, actor: &mut Self, ctx| work(actor, module, turn, ctx)),
