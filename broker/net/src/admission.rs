@@ -168,14 +168,16 @@ impl Gate {
 
     /// A gate that counts the memory of its clients, and refuses new connections while the node has no memory for them.
     pub fn within(limits: Limits, memory: Arc<ClientMemory>) -> Arc<Self> {
-        Arc::new(Self {
+        let gate = Arc::new(Self {
             login_time: limits.login_time,
             ledger: Mutex::new(Ledger::new(limits)),
             hasher: RandomState::new(),
             closed: watch::Sender::new(false),
             acceptance: Acceptance::default(),
             memory,
-        })
+        });
+        gate.memory.gate.get_or_init(|| Arc::downgrade(&gate));
+        gate
     }
 
     /// Refuses all connections from now on, and ends the accept loops.
@@ -356,7 +358,7 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut ledger = self.entry.gate.ledger.lock();
-        ledger.change_group(self.entry.group.lock().take(), None);
+        ledger.change_group(&self.entry, None);
         match self.entry.identity.load(Ordering::Relaxed) {
             PENDING => ledger.close_pending(self.entry.number),
             identity => ledger.close(identity),

@@ -67,7 +67,11 @@ pub async fn watch(
         let excess = resident.saturating_sub(memory_max / 8 * 7);
         condition.memory.set_low(excess > 0);
         if excess > 0 && released_at.is_none_or(|at| at.elapsed() >= RELEASE_PAUSE) {
-            let closed = condition.memory.release(usize::try_from(excess).unwrap_or(usize::MAX));
+            let mut closed =
+                condition.memory.release(usize::try_from(excess).unwrap_or(usize::MAX));
+            if closed == 0 && excess > memory_max / 16 {
+                closed = condition.memory.release_group(excess as f64 / resident as f64);
+            }
             if closed > 0 {
                 released_at = Some(Instant::now());
                 tracing::warn!(

@@ -4,6 +4,7 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::{Arc, Weak};
 
 use ironhub_domain::device::GroupTag;
 use ironhub_domain::device_log::Cause;
@@ -101,7 +102,7 @@ pub(super) struct Ledger {
     /// The connections of all enrollments.
     enrolled: usize,
     /// The connections of the devices of each enrollment group, also while they register.
-    groups: HashMap<GroupTag, usize>,
+    groups: HashMap<GroupTag, BTreeMap<u64, Weak<super::Entry>>>,
 }
 
 impl Ledger {
@@ -233,22 +234,35 @@ impl Ledger {
 
     /// Whether one more connection of a group leaves places and memory for other clients.
     pub(super) fn has_room(&self, group: GroupTag, is_memory_low: bool) -> bool {
-        let held = self.groups.get(&group).copied().unwrap_or(0);
-        let logged_in = self.open - self.closing - self.pending.len();
-        let is_large = held >= LARGE_GROUP_MIN && held > logged_in / 2;
-        held < GROUP_FACTOR * self.limits.connections.saturating_sub(logged_in)
-            && !(is_memory_low && is_large)
+        let held = self.groups.get(&group).map_or(0, BTreeMap::len);
+        held < GROUP_FACTOR * self.limits.connections.saturating_sub(self.logged_in())
+            && !(is_memory_low && self.is_large(held))
     }
 
-    pub(super) fn change_group(&mut self, former: Option<GroupTag>, new: Option<GroupTag>) {
+    fn logged_in(&self) -> usize {
+        self.open - self.closing - self.pending.len()
+    }
+
+    fn is_large(&self, held: usize) -> bool {
+        held >= LARGE_GROUP_MIN && held > self.logged_in() / 2
+    }
+
+    /// The connections of the group that has most of all, if it has at least `least`. The newest is the first.
+    pub(super) fn list_large_group(&self, least: usize) -> Vec<Weak<super::Entry>> {
+        let large = self.groups.values().find(|it| it.len() >= least && self.is_large(it.len()));
+        large.into_iter().flat_map(|group| group.values().rev().cloned()).collect()
+    }
+
+    pub(super) fn change_group(&mut self, entry: &Arc<super::Entry>, new: Option<GroupTag>) {
+        let former = std::mem::replace(&mut *entry.group.lock(), new);
         if let Some(Entry::Occupied(mut held)) = former.map(|it| self.groups.entry(it)) {
-            *held.get_mut() -= 1;
-            if *held.get() == 0 {
+            held.get_mut().remove(&entry.number);
+            if held.get().is_empty() {
                 held.remove();
             }
         }
         if let Some(new) = new {
-            *self.groups.entry(new).or_default() += 1;
+            self.groups.entry(new).or_default().insert(entry.number, Arc::downgrade(entry));
         }
     }
 

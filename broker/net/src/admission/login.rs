@@ -53,7 +53,7 @@ impl Login {
             }
             return Err(HubError::Busy);
         }
-        ledger.change_group(std::mem::replace(&mut entry.group.lock(), group), group);
+        ledger.change_group(entry, group);
         entry.is_surplus.store(ledger.is_crowded(hash), Ordering::Relaxed);
         entry.identity.store(hash, Ordering::Relaxed);
         drop(ledger);

@@ -4,13 +4,14 @@
 //! uses most loses its largest connections. A connection reports only changes of at least [`STEP_BYTES`], so an
 //! ordinary device never takes the lock.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
-use super::{Entry, is_policy};
+use super::{Entry, Gate, is_policy};
 use crate::budget::CLIENT_BYTES;
 use crate::metrics::connections;
 
@@ -24,6 +25,8 @@ const ALL_PART: usize = 4;
 const IDENTITY_PART: usize = 4;
 /// When the memory of the process runs out, only identities that use more than this lose connections.
 const RELEASED_MIN: usize = CLIENT_BYTES / 2;
+/// About the most that a connection can use without being counted, with its certificates and the buffers of TLS.
+const UNCOUNTED_BYTES_MAX: usize = 2 * STEP_BYTES;
 
 /// The memory of all clients of a node.
 #[derive(Debug)]
@@ -32,6 +35,7 @@ pub struct ClientMemory {
     accounts: Mutex<Accounts>,
     is_low: AtomicBool,
     is_exhausted: AtomicBool,
+    pub(super) gate: OnceLock<Weak<Gate>>,
 }
 
 impl Default for ClientMemory {
@@ -49,6 +53,7 @@ impl ClientMemory {
             accounts: Mutex::new(Accounts { limit: all, ..Accounts::default() }),
             is_low: AtomicBool::new(false),
             is_exhausted: AtomicBool::new(false),
+            gate: OnceLock::new(),
         }
     }
 
@@ -88,6 +93,20 @@ impl ClientMemory {
         }
         close(&closing);
         closing.len()
+    }
+
+    /// Closes this `part` of the connections of an enrollment group that has most connections of the node, beginning with the
+    /// largest. Each of them may be too small to be counted. None closes if they are too few to fill the memory for clients.
+    /// Returns their number.
+    pub fn release_group(&self, part: f64) -> usize {
+        let Some(gate) = self.gate.get().and_then(Weak::upgrade) else { return 0 };
+        let least = self.accounts.lock().limit / UNCOUNTED_BYTES_MAX;
+        let mut group = gate.ledger.lock().list_large_group(least);
+        let bytes = |entry: Arc<Entry>| entry.memory.bytes.load(Ordering::Relaxed);
+        group.sort_by_cached_key(|entry| Reverse(entry.upgrade().map(bytes)));
+        group.truncate((group.len() as f64 * part) as usize);
+        close(&group);
+        group.len()
     }
 
     /// Takes over the current count of a connection.
@@ -212,7 +231,7 @@ impl Accounts {
 mod tests {
     use std::time::Duration;
 
-    use super::super::{Gate, Identity, Limits, Slot};
+    use super::super::{Identity, Limits, Slot};
     use super::*;
 
     const MB: usize = 1024 * 1024;
@@ -280,6 +299,25 @@ mod tests {
         let devices: Vec<_> = (0..5).map(|n| connect(&gate, &format!("d{n}"), 5 * MB)).collect();
         assert!(owner.login().must_close() && !service.login().must_close());
         assert_eq!(closed(&devices), [false; 5]);
+    }
+
+    #[tokio::test]
+    async fn a_large_enrollment_group_loses_connections_that_are_not_counted() {
+        for (memory_mb, expected) in [(256, 300), (1024, 0)] {
+            let memory = Arc::new(ClientMemory::new(memory_mb * MB as u64));
+            let limits = Limits::new(10_000, 100, 100, Duration::from_secs(30));
+            let gate = Gate::within(limits, memory.clone());
+            let other = connect(&gate, "other", STEP_BYTES - 1);
+            let slots: Vec<_> = (0..1200).map(|_| gate.admit(None).unwrap()).collect();
+            for (number, slot) in slots.iter().enumerate() {
+                let group = ironhub_domain::device::GroupTag::of("group");
+                slot.login().complete_in(Identity::Device(&number.to_string()), group).unwrap();
+                slot.login().set_memory(1200 - number);
+            }
+            assert_eq!((memory.release(usize::MAX), memory.release_group(0.25)), (0, expected));
+            assert_eq!(closed(&slots), (0..1200).map(|it| it < expected).collect::<Vec<_>>());
+            assert!(!other.login().must_close());
+        }
     }
 
     #[tokio::test]
