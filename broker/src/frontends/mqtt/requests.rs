@@ -372,7 +372,8 @@ mod tests {
     #[test]
     fn counts_the_memory_of_requests_that_wait() {
         let mut requests = Requests::default();
-        let (patch, acknowledge) = (Bytes::from_static(b"{}"), oneshot::channel().0);
+        let patch = Bytes::from_static(b"{}");
+        let acknowledge = oneshot::channel().0;
         requests.enqueue(Request::Patch { rid: "1".into(), version: None, patch, acknowledge });
         requests.enqueue(Request::Twin { rid: "x".repeat(100).into() });
         let responses = Box::pin(std::future::pending());
