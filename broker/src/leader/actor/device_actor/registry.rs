@@ -1,5 +1,6 @@
 //! Changes the identities of a device and its modules, and closes sessions that are no longer permitted after a change.
 
+use bytes::Bytes;
 use ironhub_api::session::CloseReason;
 use ironhub_api::views::{DeviceView, ModuleView};
 use ironhub_domain::HubError;
@@ -13,7 +14,7 @@ use crate::clock::now;
 use crate::leader::actor::events::{lifecycle_event, put_event};
 use crate::leader::actor::login::{Proof, RegisteredCredentials};
 use crate::leader::actor::reply::Reply;
-use crate::leader::context::unexpected_outcome;
+use crate::leader::context::{Turn, unexpected_outcome};
 
 impl DeviceActor {
     pub(crate) fn put(&mut self, put: Box<PutDevice>, reply: Reply<DeviceView>, ctx: &mut Ctx) {
@@ -69,7 +70,15 @@ impl DeviceActor {
     pub(crate) fn put_with_twin(&mut self, put: Box<PutWithTwin>, reply: Reply<()>, ctx: &mut Ctx) {
         let event = put_event(&self.identities, &put);
         let command = self.identities.context().encode(&Command::PutWithTwin(put), event);
+        // The command contains the twin as text. Each registration of a group can bring a large one.
+        self.in_turn(None, &command.clone(), ctx, |actor, _, turn, ctx| {
+            actor.store_with_twin(command, turn, reply, ctx);
+        });
+    }
+
+    fn store_with_twin(&mut self, command: Bytes, turn: Turn, reply: Reply<()>, ctx: &mut Ctx) {
         self.change(command, ctx, move |actor, outcome, ctx| {
+            drop(turn);
             let done = outcome.and_then(|outcome| {
                 let (module, mut change) = match outcome {
                     Outcome::DeviceWithTwin(identity, change) => {

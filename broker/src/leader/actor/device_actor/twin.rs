@@ -24,7 +24,7 @@ use crate::leader::context::Turn;
 use crate::partition::records;
 
 impl DeviceActor {
-    /// Calls `work` when a request of the device may use its twin. The mailbox pauses until then.
+    /// Calls `work` when a request may use the twin. The mailbox pauses until then.
     pub(super) fn in_turn(
         &mut self,
         module: Option<ModuleId>,
