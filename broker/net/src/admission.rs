@@ -39,11 +39,12 @@ use crate::background::Ticket;
 use crate::budget::ANONYMOUS_BYTES;
 use acceptance::Acceptance;
 use connection_memory::ConnectionMemory;
-use ledger::{Ledger, Source};
+use ledger::Ledger;
 
 pub use connection_memory::Held;
 pub(super) use expired::Expired;
 pub(super) use ledger::Refused;
+pub use ledger::Source;
 pub use login::Login;
 pub use memory::ClientMemory;
 pub use probes::ProbeLane;

@@ -26,7 +26,7 @@ pub mod x509;
 #[cfg(test)]
 mod test_certificates;
 
-pub use admission::{ClientMemory, Identity, Login};
+pub use admission::{ClientMemory, Identity, Login, Source};
 pub use gradual_close::GradualClose;
 pub use peer::Peer;
 pub use raw_socket::{Abort, DeliveryTracker, RawSocket};

@@ -21,6 +21,7 @@ mod requests;
 mod route;
 mod session;
 mod state;
+mod suspects;
 mod waiting_room;
 
 use std::sync::Arc;

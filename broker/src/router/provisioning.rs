@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Router;
 use super::request::Credentials;
-use crate::net::{Identity, Login};
+use crate::net::{Identity, Login, Source};
 use crate::{clock, metrics};
 
 /// No response is sent earlier. The time of a refusal then does not reveal whether an enrollment exists, and the Java SDK,
@@ -121,7 +121,15 @@ impl Router {
             return Err(RefusalCause::TurnedOff.because("provisioning.enabled is false"));
         }
         let guess = self.leader.guess_enrollment(id);
+        let is_search = guess.is_none() && credentials.token.is_some();
+        let source = credentials.client.filter(|_| is_search).map(|it| Source::of(it.address.ip()));
+        if let Some(source) = source {
+            self.wait_for_search(source).await?;
+        }
         let result = self.leader.check_applicant(id_scope, id, credentials, guess.as_ref());
+        if let Some(source) = source.filter(|_| result.is_err()) {
+            self.waiting_room.suspects.note_refusal(source, Instant::now());
+        }
         if result.is_ok() && !must_be_current {
             return result;
         }
@@ -141,6 +149,18 @@ impl Router {
                 self.leader.check_applicant(id_scope, id, credentials, current.as_ref())
             }
         }
+    }
+
+    /// Waits until a token from this address may be tried with the keys of all groups.
+    async fn wait_for_search(&self, source: Source) -> Result<(), Refusal> {
+        let now = Instant::now();
+        let turn = self.waiting_room.suspects.admit(source, self.leader.count_groups(), now);
+        let why = "this address has sent a wrong token, and too many such addresses wait";
+        let turn = turn.ok_or_else(|| RefusalCause::Throttled.because(why))?;
+        if turn > now {
+            sleep_until(turn).await;
+        }
+        Ok(())
     }
 
     async fn execute(

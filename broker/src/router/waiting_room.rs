@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::suspects::Suspects;
+
 /// Places of all requests with valid credentials. A group may use half, which is enough for ten seconds at the default rate.
 const PLACES_MAX: usize = 4096;
 
@@ -19,12 +21,13 @@ pub(super) struct WaitingRoom {
     places: Mutex<HashMap<String, usize>>,
     /// One for each device partition, so that one without a leader does not block the others.
     pub(super) lookups: Vec<Semaphore>,
+    pub(super) suspects: Suspects,
 }
 
 impl WaitingRoom {
     pub(super) fn new(partitions: u32) -> Self {
         let lookups = (0..partitions).map(|_| Semaphore::new(LOOKUPS_MAX)).collect();
-        Self { places: Mutex::default(), lookups }
+        Self { places: Mutex::default(), lookups, suspects: Suspects::default() }
     }
 
     /// Takes the places for a request until the result is dropped. A share gets at most as many as remain free.

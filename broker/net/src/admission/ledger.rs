@@ -25,10 +25,11 @@ const LARGE_GROUP_MIN: usize = 1000;
 /// The source of a connection: an IPv4 address or an IPv6 network of 64 bits, because an IPv6 client can use all
 /// addresses of its network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Source(IpAddr);
+pub struct Source(IpAddr);
 
 impl Source {
-    pub(super) fn of(address: IpAddr) -> Self {
+    /// The source to which an address belongs.
+    pub fn of(address: IpAddr) -> Self {
         Self(match address.to_canonical() {
             IpAddr::V6(address) => {
                 let network = address.to_bits() & (u128::MAX << 64);

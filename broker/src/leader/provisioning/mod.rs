@@ -102,6 +102,11 @@ impl Leader {
         self.facts().provisioning.linked_hubs.load_full()
     }
 
+    /// The number of enrollment groups.
+    pub(crate) fn count_groups(&self) -> usize {
+        self.facts().provisioning.groups.load().len()
+    }
+
     /// The authority that issues the certificates of devices, if the hub has created it.
     pub(crate) fn device_issuer(&self) -> Option<Arc<DeviceIssuer>> {
         self.facts().provisioning.issuer.load_full()
