@@ -63,8 +63,9 @@ class Java:
         root = java_directory()
         with open(self.log, "wb") as errors:
             self.process = subprocess.Popen(
-                # A small heap, because the hub and the tests need memory too.
-                ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp",
+                # A small heap, because the hub and the tests need memory too. With the policy "batch", a thread that wakes up
+                # does not interrupt the one that woke it, so the SDK loses fewer twin responses (test_java.py).
+                ["chrt", "--batch", "0", "java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp",
                  f"{root}/classes:{root}/jars/*", "Driver", hub.ca],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, text=True, encoding="utf-8",
             )

@@ -236,6 +236,7 @@ def test_file_upload_notifies_the_service(hub, java, device_client):
 
 
 @pytest.mark.parametrize("protocol", STREAMING)
+@LOSES_TWIN_RESPONSES
 def test_module_has_its_own_identity_and_twin(hub, java, device, protocol):
     path = hub.registry.path(device.id) + "/modules/mod1"
     answer = hub.registry.request("PUT", path, {"deviceId": device.id, "moduleId": "mod1"})
@@ -256,6 +257,7 @@ def test_module_has_its_own_identity_and_twin(hub, java, device, protocol):
 
 
 @pytest.mark.parametrize("protocol", ["AMQPS", "AMQPS_WS"])
+@LOSES_TWIN_RESPONSES
 def test_multiplexed_devices_share_one_connection(hub, java, protocol):
     devices = [hub.device(f"mux-{protocol.lower()}-{number}") for number in range(10)]
     assert java.ask("multiplex", name=protocol, hostName=HOSTNAME, protocol=protocol, devices=[
