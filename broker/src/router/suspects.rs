@@ -1,7 +1,7 @@
 //! Slows down the addresses that have just sent a wrong token for provisioning.
 //!
-//! A token does not name its group, so a wrong one is tried with the keys of all. Each address has a share of the processor,
-//! but a thousand addresses would together take all of it.
+//! A token does not name its group, so a wrong one is tried with the keys of all. The processor time of one address is
+//! limited, but a thousand addresses together could keep every worker thread busy.
 
 use std::collections::HashMap;
 use std::time::Duration;
