@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -48,6 +49,19 @@ def run_setup(script):
 def inside():
     """Returns whether this process runs in the namespaces of `enter`."""
     return "IRONHUB_CLUSTER_NAMESPACE" in os.environ
+
+
+def leave_terminal():
+    """Continues in a session of its own, and leaves a process behind that passes signals on. A terminal sends Ctrl-C to all
+    processes of a command, so that it would also end the nodes, their networks and the load balancer."""
+    child = os.fork()
+    if child == 0:
+        os.setsid()
+        return
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda received, _: os.kill(child, received))
+    status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    sys.exit(status if status >= 0 else 128 - status)
 
 
 def describe_faults():
