@@ -15,6 +15,9 @@ pub const DEPTH_MAX: u8 = 16;
 /// [`crate::amqp::Value`], so the frame size alone does not limit memory.
 pub const VALUES_MAX: u32 = 16_384;
 
+/// Elements of one array that take no bytes, such as nulls. It keeps the work for a frame in proportion to its size.
+pub const EMPTY_ELEMENTS_MAX: usize = 16;
+
 /// Longest delivery tag (OASIS AMQP 1.0 2.8.7).
 pub const TAG_BYTES_MAX: usize = 32;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Array, DecodeError, Described, Fields, Map, Symbol, Text, Value};
-use crate::amqp::limits::{DEPTH_MAX, VALUES_MAX};
+use crate::amqp::limits::{DEPTH_MAX, EMPTY_ELEMENTS_MAX, VALUES_MAX};
 
 #[derive(Debug)]
 pub struct Decoder<'a> {
@@ -197,8 +197,7 @@ impl<'a> Decoder<'a> {
         if code == 0x00 {
             return Err(DecodeError::UnknownConstructor(code));
         }
-        // Elements of some types take no bytes, so the input size does not limit this loop.
-        if count > self.values_left {
+        if count as usize > (self.end - self.at).max(EMPTY_ELEMENTS_MAX) {
             return Err(DecodeError::TooManyValues);
         }
         let mut values = Vec::new();

@@ -34,7 +34,7 @@ pub enum DecodeError {
     /// See [`super::limits::DEPTH_MAX`].
     #[error("values are nested too deeply")]
     TooDeep,
-    /// See [`super::limits::VALUES_MAX`].
+    /// See [`super::limits::VALUES_MAX`] and [`super::limits::EMPTY_ELEMENTS_MAX`].
     #[error("too many values")]
     TooManyValues,
     #[error("size of a list, map or array does not match its content")]

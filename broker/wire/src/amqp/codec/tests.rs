@@ -2,7 +2,7 @@ use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
 use super::*;
-use crate::amqp::limits::{DEPTH_MAX, VALUES_MAX};
+use crate::amqp::limits::{DEPTH_MAX, EMPTY_ELEMENTS_MAX, VALUES_MAX};
 
 fn encode(value: &Value) -> Bytes {
     let mut out = BytesMut::new();
@@ -167,10 +167,17 @@ fn rejects_values_beyond_the_depth_limit() {
 
 #[test]
 fn limits_the_number_of_elements_without_bytes() {
-    let mut nulls = vec![0xf0, 0, 0, 0, 5];
-    nulls.extend((VALUES_MAX + 1).to_be_bytes());
-    nulls.push(0x40);
-    check(&nulls, Err(DecodeError::TooManyValues));
+    for code in 0x40..=0x45 {
+        let array = |count: usize| Bytes::from(vec![0xe0, 2, count as u8, code]);
+        assert!(Decoder::new(&array(EMPTY_ELEMENTS_MAX)).value().is_ok());
+        check(&array(EMPTY_ELEMENTS_MAX + 1), Err(DecodeError::TooManyValues));
+    }
+}
+
+#[test]
+fn limits_the_number_of_values() {
+    let nulls = Value::List(vec![Value::Null; VALUES_MAX as usize]);
+    check(&encode(&nulls), Err(DecodeError::TooManyValues));
 }
 
 #[test]
