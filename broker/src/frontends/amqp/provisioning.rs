@@ -92,8 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 continue;
             }
             let is_over = Instant::now() >= applicant.deadline || *draining.borrow_and_update();
-            let is_within =
-                self.connection.set_budget(budget::ANONYMOUS_BYTES, self.socket.input.len());
+            let is_within = self.count_provisioning_memory(&applicant);
             if is_over || !is_within || applicant.responses.len() > REQUESTS_MAX {
                 self.connection
                     .close(Some(Error::new(condition::CONNECTION_FORCED, "connect again")));
@@ -121,6 +120,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 Ok(()) = draining.changed() => {}
             }
         }
+    }
+
+    /// Returns whether the connection, and all of its enrollment together, are within their limits.
+    fn count_provisioning_memory(&mut self, applicant: &Applicant) -> bool {
+        self.socket.shrink();
+        self.connection.shrink();
+        let responses: usize = applicant.responses.iter().map(Bytes::len).sum();
+        let input = self.socket.input.len();
+        self.login.set_memory(self.connection.memory_bytes() + input + responses);
+        self.connection.set_budget(budget::ANONYMOUS_BYTES, input) && !self.login.must_close()
     }
 
     async fn on_provisioning_event(&mut self, event: Event, applicant: &mut Applicant) {

@@ -10,6 +10,13 @@ pub(super) const SESSION_BYTES: usize = 256;
 /// Bytes counted for a link, without its `attach` frame: the state that this crate and the caller keep for it.
 pub(super) const LINK_BYTES: usize = 256;
 
+/// Frees the spare places of a list that has lost most of its items, because the budget counts only the items.
+pub(super) fn shrink_unused<T>(items: &mut Vec<T>) {
+    if items.len() < items.capacity() / 2 {
+        items.shrink_to(items.len() + items.len() / 2);
+    }
+}
+
 /// There is no limit until [`MemoryBudget::set`] is called.
 #[derive(Debug)]
 pub(super) struct MemoryBudget {

@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::budget::SESSION_BYTES;
+use super::budget::{SESSION_BYTES, shrink_unused};
 use super::codec::Text;
 use super::condition;
 use super::event::Event;
@@ -313,6 +313,7 @@ impl Connection {
             return Err(not_allowed(&format!("no session on channel {channel}")));
         };
         let mut session = self.sessions.remove(index);
+        shrink_unused(&mut self.sessions);
         session.flush_accepts(&mut self.shared);
         let error = end.error.map(|mut error| {
             // The error is copied for each link, and its info can be large.

@@ -8,7 +8,7 @@ mod outgoing;
 
 use std::collections::VecDeque;
 
-use super::budget::{LINK_BYTES, SESSION_BYTES};
+use super::budget::{LINK_BYTES, SESSION_BYTES, shrink_unused};
 use super::codec::Text;
 use super::condition;
 use super::delivery::{PendingDelivery, UnsettledDelivery};
@@ -43,7 +43,7 @@ pub(super) struct Session {
     remote_incoming_window: u32,
     next_delivery: u32,
     /// Sorted by handle.
-    links: Vec<Link>,
+    pub(super) links: Vec<Link>,
     pending: VecDeque<PendingDelivery>,
     unsettled: VecDeque<UnsettledDelivery>,
     /// The first and last delivery-id of accepted deliveries for which no disposition was sent yet. Consecutive ones
@@ -159,6 +159,8 @@ impl Session {
             shared.budget.release(self.links.remove(at).memory_bytes());
             shared.links -= 1;
         }
+        shrink_unused(&mut self.links);
+        self.shrink();
         Ok(())
     }
 
@@ -277,6 +279,7 @@ impl Session {
         self.pending.drain(..).for_each(|pending| shared.budget.release(pending.remaining.len()));
         self.unsettled.clear();
         self.accepts = None;
+        self.shrink();
     }
 
     /// Frees the buffers of an idle session.

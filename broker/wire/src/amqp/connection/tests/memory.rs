@@ -129,6 +129,22 @@ fn releases_the_memory_of_ended_sessions_and_detached_links() {
 }
 
 #[test]
+fn frees_the_places_of_ended_sessions_and_detached_links() {
+    let mut peer = limited();
+    for number in 0..100 {
+        peer.attach(number.into(), Role::Receiver, 0);
+        peer.begin(4 + number, 100);
+    }
+    for number in 0..100 {
+        peer.write(3, Performative::Detach(Detach { handle: number.into(), ..Detach::default() }));
+        peer.write(4 + number, Performative::End(End::default()));
+        peer.events();
+    }
+    let sessions = &peer.connection.sessions;
+    assert!(sessions.len() == 1 && sessions.capacity() < 4 && sessions[0].links.capacity() < 4);
+}
+
+#[test]
 fn does_not_copy_error_info_for_each_link_or_delivery() {
     let info = || Map::default().with("k", Value::List(vec![Value::Null; 10_000]));
     let error =
