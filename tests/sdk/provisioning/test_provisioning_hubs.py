@@ -165,6 +165,23 @@ def test_group_leaves_room_for_another_one_at_a_slow_linked_hub(hub, other):
         assert registration.result()["assignedHub"] == OTHER
 
 
+def test_request_for_the_device_of_another_group_does_not_lock_its_registration(hub, other):
+    device = Enrollment(hub, group=True, iotHubs=[OTHER]).device()
+    device.register()
+    thief = Enrollment(hub, group=True, iotHubs=[OTHER]).device(device.id)
+    with ThreadPoolExecutor(1) as pool:
+        freeze(other.process)
+        try:
+            attempt = pool.submit(thief.expect_refusal, 409202, "device_conflict")
+            # Nothing shows when the request has reached the linked hub.
+            wait([attempt], timeout=1)
+            assert hub.registry.request("DELETE", f"/registrations/{device.id}").status == 204
+        finally:
+            other.process.send_signal(signal.SIGCONT)
+        # With the lock, the deletion waits until the request has timed out.
+        attempt.result()
+
+
 @pytest.mark.parametrize("outwards", [True, False])
 @pytest.mark.parametrize(("update", "migrate", "substatus"), [
     (True, True, "deviceDataMigrated"), (True, False, "deviceDataReset"), (False, False, "initialAssignment")])

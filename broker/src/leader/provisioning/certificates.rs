@@ -101,7 +101,8 @@ impl Leader {
         let before: Option<Registration> = self.load(DocumentKind::Registration, id)?;
         // Anybody can write this id into a certificate, and must not use up the turns of its enrollment with it.
         let before = before.filter(|it| it.is_valid(sha256)).ok_or_else(refuse)?;
-        let _lock = self.wait_for_turn(id, &before.enrollment).await?;
+        let mut lock = self.wait_for_turn(id, &before.enrollment).await?;
+        lock.lock_records().await;
         let placement = Placement { hub: HubName::Own, device: device.clone() };
         let registration =
             self.load(DocumentKind::Registration, id)?.filter(|it: &Registration| {

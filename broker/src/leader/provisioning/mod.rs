@@ -130,14 +130,15 @@ impl Leader {
     }
 
     /// Waits until earlier requests with this id are complete, and the rate of registrations permits another one. A device
-    /// therefore has only one turn at a time, and cannot take those of others.
+    /// therefore has only one turn at a time, and cannot take those of others. The caller then needs
+    /// [`RegistrationLock::lock_records`].
     async fn wait_for_turn(
         &self,
         id: &RegistrationId,
         enrollment: &EnrollmentId,
     ) -> Result<RegistrationLock<'_>, Refusal> {
         let state = &self.state.provisioning;
-        let mut lock = state.locks.lock(id, enrollment.share()).await?;
+        let lock = state.locks.lock(id, enrollment.share()).await?;
         let rate = self.facts().settings.load().provisioning.registrations_per_second;
         let turn = state.throttle.lock().admit(enrollment.share(), state.started.elapsed(), rate);
         let wait = turn.map_err(|seconds| {
@@ -147,7 +148,6 @@ impl Leader {
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }
-        lock.lock_records().await;
         Ok(lock)
     }
 

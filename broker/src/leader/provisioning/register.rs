@@ -45,6 +45,8 @@ impl Leader {
             return Err(RefusalCause::CertificateRefused.because(why));
         }
         let mut lock = self.wait_for_turn(id, enrollment).await?;
+        self.check_owner(id, attested, request).await?;
+        lock.lock_records().await;
         self.check_unchanged(attested.enrollment)?;
         let stored: Option<Registration> = self.load(DocumentKind::Registration, id)?;
         self.check_room(attested.enrollment, stored.as_ref())?;
@@ -61,6 +63,27 @@ impl Leader {
         let issued = registration.certificates.first().filter(|_| request.csr.is_some());
         let serial = issued.map(|certificate| certificate.serial.clone());
         Ok((registration, serial))
+    }
+
+    /// Refuses a request for the device of another enrollment without the lock of its records. The key of each group is valid
+    /// for any id, and the requests of a busy group would keep the lock for seconds.
+    async fn check_owner(
+        &self,
+        id: &RegistrationId,
+        attested: &Attested<'_>,
+        request: &RegisterRequest,
+    ) -> Result<(), Refusal> {
+        let stored: Option<Registration> = self.load(DocumentKind::Registration, id)?;
+        let foreign = stored.filter(|stored| stored.enrollment != attested.enrollment.id);
+        let Some(registration) = foreign else { return Ok(()) };
+        let linked = self.linked_hubs();
+        let hubs = self.hubs(&linked);
+        let registrar =
+            Registrar { leader: self, hubs, attested, request, registration, stored: None };
+        match registrar.current_placement() {
+            Some(placement) => registrar.read_identity(&placement).await.map(drop),
+            None => Ok(()),
+        }
     }
 
     /// Checks that the hub and the group have room for a device. Registrations that run at the same time can exceed the limits
@@ -90,8 +113,8 @@ impl Registrar<'_> {
     async fn assign(&mut self, lock: &mut RegistrationLock<'_>) -> Result<(), Refusal> {
         let enrollment = self.attested.enrollment;
         let assigned = self.registration.assignment.clone();
-        let current = assigned.as_ref().map(|assignment| &assignment.placement);
-        let current = current.filter(|placement| self.hubs.contains(&placement.hub));
+        let current = self.current_placement();
+        let current = current.as_ref();
         let mut former = match current {
             Some(placement) => self.read_identity(placement).await?,
             None => None,
@@ -164,6 +187,12 @@ impl Registrar<'_> {
         let assignment = Assignment { placement: target, substatus, payload };
         self.registration.assign(assignment, &authentication, self.attested);
         self.store().await
+    }
+
+    /// Where the device is assigned, unless that hub is no longer linked.
+    fn current_placement(&self) -> Option<Placement> {
+        let placement = &self.registration.assignment.as_ref()?.placement;
+        self.hubs.contains(&placement.hub).then(|| placement.clone())
     }
 
     fn open_registry(&self, hub: &HubName) -> Result<Registry<'_>, Refusal> {
