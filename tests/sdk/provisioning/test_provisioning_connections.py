@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from enrollments import Applicant, Enrollment, new_id, new_key
 from hub import OneNodeHub
 
@@ -25,3 +27,9 @@ async def test_only_a_limited_number_of_connections_of_enabled_enrollments_stay(
             await client.disconnect()
     finally:
         hub.stop()
+
+
+async def test_stranger_cannot_subscribe_to_thousands_of_filters(hub):
+    client = await Applicant(hub, new_id(), new_key()).connect()
+    with pytest.raises(ConnectionError):
+        await client.subscribe(*["#"] * 20_000)

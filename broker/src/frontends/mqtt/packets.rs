@@ -21,7 +21,7 @@ use crate::router::DeviceSession;
 use crate::router::request::D2cReply;
 
 /// Maximum number of topic filters in a SUBSCRIBE or UNSUBSCRIBE. SDKs send up to five.
-const FILTERS_MAX: usize = 64;
+pub(super) const FILTERS_MAX: usize = 64;
 
 /// Maximum capacity that is reserved for messages in advance.
 const RESERVED_MAX: usize = 127;

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use super::MqttContext;
 use super::connect::is_hub_host;
 use super::deadlines::silence;
+use super::packets::FILTERS_MAX;
 use super::read_buffer::ReadBuffer;
 use crate::net::{Peer, turns};
 use crate::router::Admission;
@@ -150,6 +151,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
     async fn handle(&mut self, packet: Packet<'_>) -> io::Result<()> {
         match packet {
             Packet::Publish(publish) => return self.answer(publish).await,
+            Packet::Subscribe { filters, .. } if filters.clone().count() > FILTERS_MAX => {
+                return Err(io::Error::other("too many topic filters"));
+            }
             Packet::Subscribe { id, filters } => {
                 let codes = filters.map(|(filter, qos)| {
                     let is_valid = matches(filter, "$dps/registrations/res/200/?$rid=");
