@@ -113,13 +113,15 @@ impl DeviceActor {
             }
             SessionRequest::GetTwin => {
                 let reply = Reply::Session(port, number, SessionReply::Twin);
-                self.in_turn(session.module, &[], ctx, |actor, module, turn, ctx| {
+                let group = self.identities.group();
+                self.in_turn(group, session.module, &[], ctx, |actor, module, turn, ctx| {
                     actor.device_twin(module, reply, turn, ctx);
                 });
             }
             SessionRequest::PatchReported { patch, if_version, number: id, is_repeated } => {
                 let reply = Reply::Session(port, number, SessionReply::Version);
                 self.in_turn(
+                    self.identities.group(),
                     session.module,
                     &patch.clone(),
                     ctx,

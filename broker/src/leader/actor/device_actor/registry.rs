@@ -6,7 +6,7 @@ use ironhub_api::views::{DeviceView, ModuleView};
 use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::ids::ModuleId;
-use ironhub_domain::partition::{Command, Outcome, PutWithTwin};
+use ironhub_domain::partition::{Command, IdentityPut, Outcome, PutWithTwin};
 use ironhub_domain::registry::{IfMatch, PutDevice, PutModule};
 
 use super::{Ctx, DeviceActor};
@@ -69,10 +69,17 @@ impl DeviceActor {
     /// If the command replaces the key of a live session, the session is closed and does not receive the twin change.
     pub(crate) fn put_with_twin(&mut self, put: Box<PutWithTwin>, reply: Reply<()>, ctx: &mut Ctx) {
         let event = put_event(&self.identities, &put);
+        let group = match &put.identity {
+            IdentityPut::Device(put) => put.request.group,
+            IdentityPut::Module(_) => self.identities.group(),
+        };
         let command = self.identities.context().encode(&Command::PutWithTwin(put), event);
         // The command contains the twin as text. Each registration of a group can bring a large one.
-        self.in_turn(None, &command.clone(), ctx, |actor, _, turn, ctx| {
-            actor.store_with_twin(command, turn, reply, ctx);
+        self.in_turn(group, None, &command.clone(), ctx, |actor, _, turn, ctx| {
+            // Otherwise a group that cancels its registrations could queue them faster than they are stored.
+            if turn.is_none() || !reply.is_closed() {
+                actor.store_with_twin(command, turn, reply, ctx);
+            }
         });
     }
 

@@ -6,6 +6,7 @@ use ironhub_api::session::DeviceTwin;
 use ironhub_api::views::TwinView;
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::Assignments;
+use ironhub_domain::device::GroupTag;
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::job::JobId;
 use ironhub_domain::partition::Outcome;
@@ -24,9 +25,10 @@ use crate::leader::context::Turn;
 use crate::partition::records;
 
 impl DeviceActor {
-    /// Calls `work` when a request may use the twin. The mailbox pauses until then.
+    /// Calls `work` when a request of a device in `group` may use the twin. The mailbox pauses until then.
     pub(super) fn in_turn(
         &mut self,
+        group: Option<GroupTag>,
         module: Option<ModuleId>,
         patch: &[u8],
         ctx: &mut Ctx,
@@ -36,7 +38,7 @@ impl DeviceActor {
         let identity = self.identities.id(module.as_ref());
         // The request itself reports a twin that cannot be read.
         let stored = context.read(|store, group| records::twin_bytes(store, group, &identity));
-        match context.facts().condition.twin_turns.enqueue(stored.unwrap_or(0), patch) {
+        match context.facts().condition.twin_turns.enqueue(group, stored.unwrap_or(0), patch) {
             None => work(self, module, None, ctx),
             Some(turn) => ctx.wait(
                 wrap_future(turn).map(|turn, actor: &mut Self, ctx| work(actor, module, turn, ctx)),
