@@ -57,6 +57,7 @@ impl Login {
         entry.is_surplus.store(ledger.is_crowded(hash), Ordering::Relaxed);
         entry.identity.store(hash, Ordering::Relaxed);
         drop(ledger);
+        crate::turns::note_login(self.source());
         if entry.memory.reported.swap(0, Ordering::Relaxed) != 0 {
             entry.gate.memory.remove(former, entry);
         }

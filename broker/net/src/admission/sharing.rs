@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::{Entry, Login, PENDING, Slot, is_policy};
 use crate::background::note_device_turn;
-use crate::turns::{self, Group};
+use crate::turns::{self, Group, Kind};
 
 /// Bytes that a client may send before its login. The streams of an adapter can have 2 MB on their way.
 const ANONYMOUS_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -19,9 +19,10 @@ impl Entry {
     /// The connections of an identity belong together, and those of an address without a login.
     fn group(&self) -> Group {
         match self.identity.load(Ordering::Relaxed) {
-            PENDING => Group { hash: self.source.load(Ordering::Relaxed), is_policy: false },
+            PENDING => Group { hash: self.source.load(Ordering::Relaxed), kind: Kind::Stranger },
             // The last bits are flags.
-            identity => Group { hash: identity >> 2, is_policy: is_policy(identity) },
+            identity if is_policy(identity) => Group { hash: identity >> 2, kind: Kind::Policy },
+            identity => Group { hash: identity >> 2, kind: Kind::Device },
         }
     }
 }
@@ -37,7 +38,7 @@ impl Slot {
             return self.ticket.get_or_insert_default().poll(context, work);
         }
         let group = self.entry.group();
-        if self.pending.is_none() && !group.is_policy {
+        if self.pending.is_none() && group.kind != Kind::Policy {
             note_device_turn();
         }
         let result = turns::poll(group, context, work);

@@ -5,13 +5,17 @@
 //!
 //! Somebody with hundreds of busy connections would still get hundreds of turns. All connections of an identity
 //! therefore share their time, and so do those of an address without a login: once they have used it, they wait until
-//! all others had a turn.
+//! all others had a turn. Many such addresses also have a common limit ([`strangers`]).
+
+mod strangers;
 
 use std::cell::{Cell, RefCell};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use tokio::task::yield_now;
+
+use self::strangers::Strangers;
 
 /// Time after which a connection reads no more data in the same turn.
 const TURN: Duration = Duration::from_micros(500);
@@ -35,12 +39,19 @@ struct Turns {
     waiting: RefCell<Vec<Waker>>,
     /// Bytes that were read in the current turn.
     received: Cell<usize>,
+    strangers: RefCell<Strangers>,
 }
 
 impl Default for Turns {
     fn default() -> Self {
         let used = vec![Cell::new(0); PLACES].into_boxed_slice();
-        Self { began: Cell::new(None), used, waiting: RefCell::default(), received: Cell::new(0) }
+        Self {
+            began: Cell::new(None),
+            used,
+            waiting: RefCell::default(),
+            received: Cell::new(0),
+            strangers: RefCell::default(),
+        }
     }
 }
 
@@ -62,6 +73,7 @@ impl Turns {
         for used in &self.used {
             used.set(0);
         }
+        self.strangers.borrow_mut().begin_round();
         let waiting = self.waiting.take();
         for waker in waiting {
             waker.wake();
@@ -85,7 +97,21 @@ pub async fn pause() {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Group {
     pub(crate) hash: u64,
-    pub(crate) is_policy: bool,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// A device, or the devices of an enrollment that register.
+    Device,
+    Policy,
+    /// An address without a login.
+    Stranger,
+}
+
+/// Notes that a client with this hash of its address has logged in on the current thread.
+pub(crate) fn note_login(address: u64) {
+    TURNS.with(|turns| turns.strangers.borrow_mut().note_login(address));
 }
 
 /// Counts bytes that were read in the current turn.
@@ -107,8 +133,9 @@ pub(crate) fn poll<T>(
     TURNS.with(|turns| {
         turns.received.set(0);
         let used = &turns.used[group.hash as usize % PLACES];
-        let limit = if group.is_policy { POLICY_MICROS } else { DEVICE_MICROS };
-        if used.get() >= limit {
+        let limit = if group.kind == Kind::Policy { POLICY_MICROS } else { DEVICE_MICROS };
+        let is_stranger = group.kind == Kind::Stranger;
+        if used.get() >= limit || is_stranger && !turns.strangers.borrow().has_time(group.hash) {
             turns.wait(context.waker());
             return Poll::Pending;
         }
@@ -118,6 +145,9 @@ pub(crate) fn poll<T>(
         turns.began.set(None);
         let micros = u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX);
         used.set(used.get().saturating_add(micros));
+        if is_stranger {
+            turns.strangers.borrow_mut().charge(group.hash, micros, began);
+        }
         result
     })
 }
@@ -132,7 +162,7 @@ mod tests {
     /// A task of a group that always has work, until it is dropped.
     async fn work(hash: u64, turns: Rc<Cell<u32>>) {
         poll_fn::<(), _>(|context| {
-            poll(Group { hash, is_policy: false }, context, |context| {
+            poll(Group { hash, kind: Kind::Device }, context, |context| {
                 turns.set(turns.get() + 1);
                 while !is_over() {}
                 context.waker().wake_by_ref();
