@@ -46,7 +46,8 @@ impl TwinTurns {
         // A patch with many objects costs far more than its length suggests.
         let bytes = stored_bytes + patch.len().max(parsed_bytes(patch) / 4);
         let class = CLASSES.iter().rposition(|(least, _)| bytes >= *least)?;
-        let (group, node) = (self.group_queue(group, class), self.node.0[class].clone());
+        let group = self.group_queue(group, class);
+        let node = self.node.0[class].clone();
         Some(async {
             Some(Box::new([group.acquire_owned().await.ok()?, node.acquire_owned().await.ok()?]))
         })
