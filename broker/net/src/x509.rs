@@ -57,10 +57,7 @@ fn issuers<'a, 'd>(
     own: &X509Certificate<'_>,
     others: &'a [CertificateDer<'d>],
 ) -> Vec<&'a CertificateDer<'d>> {
-    let others: Vec<_> = others
-        .iter()
-        .filter_map(|der| Some((der, X509Certificate::from_der(der).ok()?.1)))
-        .collect();
+    let others: Vec<_> = others.iter().filter_map(|der| Some((der, parse_issuer(der)?))).collect();
     let mut subjects = vec![own.subject().as_raw()];
     let mut issuer = own.issuer().as_raw();
     let mut found = Vec::new();
@@ -73,6 +70,13 @@ fn issuers<'a, 'd>(
         issuer = next.issuer().as_raw();
     }
     found
+}
+
+/// Accepts only an encoding that both of our parsers read completely. With another one, a certificate could link a chain to its
+/// root, but stay unnoticed by the disabled enrollment group to which it belongs.
+fn parse_issuer<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+    let Ok(([], parsed)) = X509Certificate::from_der(der) else { return None };
+    webpki::anchor_from_trusted_cert(der).is_ok().then_some(parsed)
 }
 
 /// The most specific common name, as text.

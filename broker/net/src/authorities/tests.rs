@@ -229,6 +229,28 @@ fn intermediates_above_version_1_follow_the_same_rules_as_others() {
 }
 
 #[test]
+fn an_intermediate_in_another_encoding_links_no_chain() {
+    let root = self_signed(authority("root"));
+    let mut line = sign(authority("line"), &root);
+    let devices = [sign(device("dev1"), &line), sign_version_1("dev1", &line)];
+    let der = line.der.to_vec();
+    assert_eq!(der[..2], [0x30, 0x82]);
+    let with_trailing_byte = [&der[..], &[0]].concat();
+    let with_padded_length = [&[0x30, 0x83, 0], &der[2..]].concat();
+    for (encoding, is_valid) in
+        [(der, true), (with_trailing_byte, false), (with_padded_length, false)]
+    {
+        line.der = encoding.into();
+        for device in &devices {
+            assert_eq!(
+                verify(&[registered(&root)], &shown(&[device, &line]), NOW).is_ok(),
+                is_valid
+            );
+        }
+    }
+}
+
+#[test]
 fn a_connection_searches_the_same_issuers_only_once() {
     let root = self_signed(authority("root"));
     let peer = shown(&[&sign(device("dev1"), &root)]);
