@@ -64,11 +64,11 @@ def metric(name, **labels):
 class Stream:
     """A stream of an adapter. `events(device, kind)` is the queue of these events."""
 
-    def __init__(self, hub, metadata=None, certificate=None, reads=True):
+    def __init__(self, hub, metadata=None, certificate=None, reads=True, address=ADDRESS):
         with open(hub.ca, "rb") as file:
             ca = file.read()
         pair = [Path(name).read_bytes() for name in reversed(certificate.files)] if certificate else []
-        self.channel = grpc.secure_channel(ADDRESS, grpc.ssl_channel_credentials(ca, *pair))
+        self.channel = grpc.secure_channel(address, grpc.ssl_channel_credentials(ca, *pair))
         self.requests, self.last = queue.SimpleQueue(), 0
         self.inboxes, self.lock, self.error = {}, threading.Lock(), None
         metadata = policy_metadata(hub) if metadata is None else metadata

@@ -6,15 +6,19 @@ import http.client
 import pytest
 
 import eventhub
+from adapters import Stream, proto
 from chosen_nodes import NUMBERS, ChosenNodesHub, on_node
 from eventhub import Receiver
 from mqtt import Mqtt
+from raw_device import RawDevice
 from raw_http import Http
+from raw_websocket import PONG, WebSocket
 from three_nodes import NODES, leader
 from waiting import until
 
 # The default is 10.
 ISOLATION_SECONDS = 3
+NOT_ATTACHED = 404103
 
 
 class HUB(ChosenNodesHub):
@@ -54,20 +58,86 @@ async def test_drained_node_leads_nothing_and_keeps_its_clients(hub, devices, ro
         hub.at(others[1]).until_succeeds("node", "undrain", number)
 
 
-async def test_login_that_its_device_has_given_up_does_not_close_the_next_connection(hub, devices, roles):
+async def prepare_mqtt_login(device):
+    """Connects, and returns a function that sends a login and gives it up."""
+    client = await Mqtt.open(device.hub)
+
+    async def give_up():
+        client.send_connect(device.id, device.user, device.token())
+        client.writer.transport.abort()
+
+    return give_up
+
+
+async def prepare_websocket_login(device):
+    """The node needs several turns to reach the end of this connection."""
+    stream = await WebSocket.open(device.hub, "mqtt")
+
+    async def give_up():
+        Mqtt(stream, stream).send_connect(device.id, device.user, device.token())
+        for _ in range(2000):
+            stream.writer.write(stream.frame(PONG, b""))
+        stream.writer.transport.abort()
+
+    return give_up
+
+
+async def prepare_amqp_login(device):
+    """The node needs several turns for this one, too."""
+    client = await RawDevice.connect(device)
+
+    async def give_up():
+        attach = asyncio.create_task(client.telemetry())
+        await asyncio.sleep(0)
+        for _ in range(2000):
+            client.connection.send_frame(0, b"")
+        client.connection.abort()
+        attach.cancel()
+
+    return give_up
+
+
+@pytest.mark.parametrize("prepare", [prepare_mqtt_login, prepare_websocket_login, prepare_amqp_login])
+async def test_login_that_its_device_has_given_up_does_not_close_the_next_connection(hub, devices, roles, prepare):
     number, others = roles
     device = devices[1]
-    first = await Mqtt.open(hub.at(others[0]))
+    attempts = [await prepare(on_node(device, others[0])) for _ in range(8)]
     with hub.pause(others[0]):
-        first.send_connect(device.id, device.user, device.token())
-        first.writer.transport.abort()
+        for give_up in attempts:
+            await give_up()
         second = await Mqtt.connect(on_node(device, number))
-    # The node handles this login after the one that it has found in its sockets.
+    # The node handles this login after those that it has found in its sockets.
     later = await Mqtt.connect(on_node(devices[2], others[0]))
     await later.send_acked(devices[2].topic, "later")
     await second.send_acked(device.topic, "still connected")
     for client in (later, second):
         await client.disconnect()
+
+
+def test_login_that_its_adapter_has_given_up_opens_no_session(hub, devices, roles):
+    number, others = roles
+    device = devices[1]
+    node = hub.nodes[others[0] - 1]
+    module = device.add_module("given-up")
+
+    def count_logins():
+        lines = node.admin("/metrics")[1].splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith('ironhub_connects_total{protocol="gateway"'))
+
+    first, second = (Stream(hub, address=f"{node.address}:7443") for _ in range(2))
+    for stream in (first, second):
+        stream.send(device.id, b"the stream has logged in", expect=NOT_ATTACHED)
+    before = count_logins()
+    with hub.pause(number):
+        first.post(first.request(f"{device.id}/{module.module}", attach=proto.Attach(credentials=proto.Credentials(key=module.primary))))
+        first.send(device.id, b"the hub has begun the login", expect=NOT_ATTACHED)
+        first.close()
+        until(lambda: "ironhub_gateway_streams 1\n" in node.admin("/metrics")[1], "the end of the first stream and of its tasks")
+        hub.until_led(1, others)
+        second.attach(device)
+        second.send(device.id, b"after both logins")
+        assert count_logins() == before + 1
+    second.close()
 
 
 async def test_paused_leader_returns_no_stale_data_and_its_session_is_fenced(hub, devices, roles):

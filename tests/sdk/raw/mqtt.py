@@ -158,6 +158,8 @@ class Mqtt:
 
     async def send_acked(self, topic, payload, **options):
         """Sends a PUBLISH with QoS 1 and waits for its PUBACK."""
+        if self.closed.is_set():
+            raise ConnectionError("closed before the PUBLISH")
         await asyncio.wait_for(self.publish(topic, payload, **options), LIMIT)
 
     async def ping(self):

@@ -93,6 +93,16 @@ pub async fn pause() {
     }
 }
 
+/// Returns in a later turn that is not over. A read that the task has polled before in that turn is then pending only because
+/// the socket has nothing more: neither data nor its end.
+pub async fn wait_for_reads() {
+    // The thread looks for new data of its sockets in the meantime.
+    yield_now().await;
+    while is_over() {
+        yield_now().await;
+    }
+}
+
 /// The connections that share their time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Group {

@@ -160,6 +160,11 @@ impl Outbox {
         let _ = self.last.set(status);
     }
 
+    /// Resolves when the adapter has canceled its call or lost its connection, but not when it has only stopped sending.
+    pub(super) async fn wait_for_close(&self) {
+        self.events.closed().await;
+    }
+
     /// Resolves when events have waited for too long.
     pub(super) async fn wait_for_stall(&self) {
         self.stall.noticed.notified().await;

@@ -259,10 +259,16 @@ impl AdapterStream {
         self.tasks.spawn_local(async move {
             let _held = held;
             let expires = presented.as_ref().is_some_and(|(_, expires)| *expires);
-            // The semaphore is never closed.
-            let turn = logins.acquire().await.ok();
-            let opened = open(&context, &login, &outbox, identity, presented, model_id).await;
-            drop(turn);
+            // A login that its adapter has given up must not close the next session of the device.
+            let opened = tokio::select! {
+                biased;
+                () = outbox.wait_for_close() => return name,
+                opened = async {
+                    // The semaphore is never closed.
+                    let _turn = logins.acquire().await;
+                    open(&context, &login, &outbox, identity, presented, model_id).await
+                } => opened,
+            };
             match opened {
                 Ok(opened) => {
                     let attached = v1::Attached {

@@ -31,7 +31,7 @@ use super::{metrics, reports};
 use crate::clock;
 use crate::device_log::Cause as LogCause;
 use crate::frontends::session::Inbox;
-use crate::net::Peer;
+use crate::net::{Peer, turns};
 use crate::router::DeviceSession;
 use crate::router::request::{ConnectRequest, Credentials, SessionStart};
 
@@ -312,10 +312,14 @@ async fn log_in(
         sink: inbox.clone(),
     };
     // A login that its client has given up must not close the next connection of this client.
+    let login = async {
+        turns::wait_for_reads().await;
+        context.router.connect(request).await
+    };
     let device = tokio::select! {
         biased;
         () = client_end => return Err(Refusal::EndOfStream),
-        opened = context.router.connect(request) => opened.map_err(|error| Refusal::hub(&error))?,
+        opened = login => opened.map_err(|error| Refusal::hub(&error))?,
     };
     let group = device.info().group;
     peer.login

@@ -15,6 +15,7 @@ mod handover;
 pub(super) mod inbox;
 mod link;
 mod methods;
+mod opening;
 mod operation;
 mod reports;
 mod session;
@@ -38,6 +39,7 @@ use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionSt
 use address::Node;
 use inbox::{DeviceInbox, WakeQueue};
 use link::{DeviceLink, purpose};
+use opening::Opening;
 use session::{Device, LINKS_MAX, RemovalReason};
 use telemetry::IncomingDelivery;
 
@@ -206,9 +208,8 @@ impl Devices {
             protocol: "amqp",
             sink: inbox.clone(),
         };
-        let router = self.router.clone();
-        let task = tokio::task::spawn_local(async move { router.connect(request).await });
-        let mut device = Box::new(Device::new(identity, self.client, inbox, task));
+        let opening = Opening::new(self.router.clone(), request);
+        let mut device = Box::new(Device::new(identity, self.client, inbox, opening));
         device.faults = self.fault_injection.then(Box::default);
         self.devices[at] = Some(device);
         number
@@ -308,7 +309,10 @@ impl Devices {
 
     fn work_on(&mut self, number: u32, connection: &mut Connection, now: Instant) {
         let Some(Some(device)) = self.devices.get_mut(number as usize) else { return };
-        let result = device.work(connection, now);
+        let mut result = device.work(connection, now);
+        if !device.start_login(self.reading) {
+            result.wake_at = Some(now);
+        }
         self.held -= result.freed;
         if result.sent_desired {
             self.desired.send(0, now);

@@ -7,16 +7,13 @@
 //! Events only update the state. [`Device::work`] processes it whenever the identity is woken.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
 use ironhub_wire::amqp::{Attach, Connection, Error, LinkId, condition};
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::faults::Faults;
@@ -24,6 +21,7 @@ use super::handover::Handover;
 use super::inbox::DeviceInbox;
 use super::link::{self, DeviceLink, Purpose};
 use super::methods::{self, Nonce};
+use super::opening::Opening;
 use super::operation::{Operation, Progress};
 use super::telemetry::TelemetryQueue;
 use crate::device_log::Client;
@@ -75,11 +73,6 @@ enum State {
     Open(DeviceSession),
 }
 
-struct Opening {
-    task: JoinHandle<Result<DeviceSession, HubError>>,
-    waiting: Vec<(DeviceLink, Box<Attach>)>,
-}
-
 /// The reason for which an identity is removed from its connection.
 #[derive(Debug)]
 pub(super) enum RemovalReason {
@@ -109,7 +102,7 @@ impl Device {
         identity: IdentityId,
         client: Client,
         inbox: Arc<DeviceInbox>,
-        task: JoinHandle<Result<DeviceSession, HubError>>,
+        opening: Opening,
     ) -> Self {
         // Polls the task for the first time, so that it can wake this identity later.
         inbox.task_waker().wake();
@@ -124,7 +117,7 @@ impl Device {
             desired_sent: 0,
             nonce: methods::nonce(),
             faults: None,
-            state: State::Opening(Box::new(Opening { task, waiting: Vec::new() })),
+            state: State::Opening(Box::new(opening)),
             sent_features: Features::default(),
             busy_until: None,
             must_release_c2d: false,
@@ -248,15 +241,17 @@ impl Device {
         may && self.last_reads > 0
     }
 
-    /// Removes the identity. Messages that the client has already sent are still processed. A login that is not complete ends,
-    /// or a client could start any number of them by attaching and detaching.
+    /// Removes the identity. Messages that the client has already sent are still processed.
     pub(super) fn leave(self) {
-        match self.state {
-            State::Open(session) => {
-                Handover::new(session, self.telemetry, self.operations).start();
-            }
-            State::Opening(opening) => opening.task.abort(),
+        if let State::Open(session) = self.state {
+            Handover::new(session, self.telemetry, self.operations).start();
         }
+    }
+
+    /// Returns whether the login has started; see [`Opening::start`].
+    pub(super) fn start_login(&mut self, has_unread_input: bool) -> bool {
+        let State::Opening(opening) = &mut self.state else { return true };
+        opening.start(has_unread_input)
     }
 
     /// Processes everything that does not have to wait.
@@ -294,11 +289,9 @@ impl Device {
     /// Returns true when the session is open, false if the login was refused.
     fn open(&mut self, cx: &mut Context<'_>, connection: &mut Connection) -> Poll<bool> {
         let State::Opening(opening) = &mut self.state else { return Poll::Ready(true) };
-        let Poll::Ready(outcome) = Pin::new(&mut opening.task).poll(cx) else {
-            return Poll::Pending;
-        };
+        let outcome = ready!(opening.poll(cx));
         let waiting = std::mem::take(&mut opening.waiting);
-        match outcome.unwrap_or_else(|error| Err(HubError::Internal(error.to_string()))) {
+        match outcome {
             Ok(session) => {
                 self.state = State::Open(session);
                 for (link, attach) in waiting {
