@@ -6,6 +6,7 @@ pub(crate) enum Defect {
     OlderEpochAccepted,
     EpochReused,
     OutdatedLoginAccepted,
+    ResumingSessionOffline,
     HeldLockReleased,
     UnlistedLockKept,
     CreditDoubled,

@@ -171,6 +171,20 @@ fn a_call_does_not_report_a_device_as_offline_while_its_session_moves() {
 }
 
 #[test]
+fn a_call_does_not_report_a_device_as_offline_before_its_subscriptions_have_moved() {
+    const FROM_NEXT: Direction = Direction::Replies(3, 1);
+    check(&[(Defect::ResumingSessionOffline, "NotOnline")], async |cluster| {
+        let _client = connect(cluster, |client| client.want(METHODS)).await;
+        cluster.hold(FROM_NEXT);
+        cluster.move_leader(cluster.group(), 3).await;
+        cluster.wires.wait_for_traffic(FROM_NEXT).await;
+        let call = MethodCall { connect_timeout: Duration::from_secs(1), ..reboot() };
+        let called = cluster.node(3).router.invoke_method(device(), call).await;
+        assert_eq!(called.err(), Some(HubError::SessionUnreachable));
+    });
+}
+
+#[test]
 fn a_session_that_was_replaced_in_the_meantime_is_not_resumed() {
     check(
         &[(Defect::OlderEpochAccepted, "stays open"), (Defect::EpochReused, "stays open")],

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ironhub_domain::ids::ModuleId;
 
 use super::{Ctx, DeviceActor};
+use crate::defects::Defect;
 use crate::leader::actor::methods::{Invocation, PendingResponse, patience};
 use crate::leader::actor::reply::Reply;
 
@@ -29,7 +30,10 @@ impl DeviceActor {
 
     /// Whether the identity counts as connected, but this leader has no contact with its session.
     pub(crate) fn is_unreachable(&self, module: Option<&ModuleId>) -> bool {
-        let session = self.sessions.current(module);
-        session.map_or_else(|| self.is_awaited(module), |session| !session.is_reachable())
+        match self.sessions.current(module) {
+            Some(session) if session.is_resuming() => !Defect::ResumingSessionOffline.is_seeded(),
+            Some(session) => !session.is_reachable(),
+            None => self.is_awaited(module),
+        }
     }
 }

@@ -22,29 +22,30 @@ impl DeviceHandle {
         invocation: Invocation,
     ) -> Result<MethodAnswer, HubError> {
         let response = invocation.call.response_timeout;
-        let answer = self.dispatch_method(module, invocation).await?;
         let partition = self.context().partition();
+        let answer = match self.dispatch_method(module, invocation).await {
+            Err(HubError::NotOnline { .. }) if !self.confirm_lead().await => {
+                return Err(partition.no_leader());
+            }
+            dispatched => dispatched?,
+        };
         tokio::select! {
             biased;
             answer = timeout(response, answer) => match answer {
                 Ok(Ok(answer)) => answer,
                 // The session ended, and its pending calls with it.
-                Ok(Err(_)) => Err(self.explain_session_end().await),
+                Ok(Err(_)) if self.confirm_lead().await => Err(HubError::DeviceDisconnected),
+                Ok(Err(_)) => Err(HubError::OutcomeUnknown),
                 Err(_) => Err(HubError::MethodTimeout { waited_seconds: seconds(response) }),
             },
             () = partition.wait_for_end() => Err(HubError::OutcomeUnknown),
         }
     }
 
-    /// A session also ends here when it moves to a leader of which this node has not heard yet.
-    async fn explain_session_end(&self) -> HubError {
+    /// A session is also missing here if it has moved to a leader of which this node has not heard yet.
+    async fn confirm_lead(&self) -> bool {
         let partition = self.context().partition();
-        if partition.has_lead()
-            && (!partition.has_peers() || partition.read_barrier().await.is_ok())
-        {
-            return HubError::DeviceDisconnected;
-        }
-        HubError::OutcomeUnknown
+        partition.has_lead() && (!partition.has_peers() || partition.read_barrier().await.is_ok())
     }
 
     /// Waits until the call has been sent to the device.

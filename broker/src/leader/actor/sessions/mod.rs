@@ -196,6 +196,11 @@ impl Session {
         self.awaits_features
     }
 
+    /// Whether it has attached again, but its subscriptions have not arrived yet. They need another round trip.
+    pub(super) fn is_resuming(&self) -> bool {
+        self.awaits_features && self.login_received.is_none()
+    }
+
     pub(super) fn is_remote(&self) -> bool {
         self.port.is_remote()
     }
