@@ -290,7 +290,7 @@ answers! { leader:
 
     RenewFacts { node } => leader.grant_lease(node);
     LoadFacts { version } => leader.load_version(version).await;
-    GetEndpointHealth { endpoint } => Ok(leader.state.health.get(&endpoint));
+    GetEndpointHealth { endpoint } => Ok(leader.state.health.measure(&endpoint).await);
     GetKeyUse { devices } => Ok(leader.services()?.describe_key_use(devices));
     Administer { method, target, token } => {
         Ok(leader.services()?.administer(Administer { method, target, token }).await)

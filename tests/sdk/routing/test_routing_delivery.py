@@ -72,6 +72,13 @@ async def test_unresponsive_webhook_does_not_delay_other_endpoints(hub, device, 
     assert health(hub, "silent")["delivered"] == 0
 
 
+async def test_backlog_counts_each_acknowledged_message_at_once(hub, device, webhook):
+    put(hub, webhook_routing(webhook(lambda number, events: 503), maxDeliveryCount=100))
+    for count in range(1, 11):
+        await send(device, "waits")
+        assert health(hub, "hook")["backlog"] == count
+
+
 def storage(encoding, container, **settings):
     endpoint = {"name": "store", "containerName": container, "encoding": encoding, "batchFrequencyInSeconds": 5,
                 "maxChunkSizeInBytes": 10485760, **settings}

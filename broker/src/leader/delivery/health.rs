@@ -9,7 +9,9 @@ use ironhub_domain::event::MessageKey;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tokio::sync::{Notify, watch};
 
+use super::CHECK_INTERVAL;
 use super::receipts::{Receipts, Summary};
 use crate::clock;
 use crate::metrics::delivery as meters;
@@ -20,12 +22,21 @@ pub struct Health {
     records: Arc<Mutex<BTreeMap<String, EndpointHealth>>>,
     receipts: Arc<Mutex<BTreeMap<String, Receipts>>>,
     since: UnixMs,
+    /// Has a receiver for each request that waits for the next update of the backlogs.
+    updates: watch::Sender<()>,
+    is_update_wanted: Arc<Notify>,
 }
 
 /// Starts counting now.
 impl Default for Health {
     fn default() -> Self {
-        Self { records: Arc::default(), receipts: Arc::default(), since: clock::now() }
+        Self {
+            records: Arc::default(),
+            receipts: Arc::default(),
+            since: clock::now(),
+            updates: watch::Sender::new(()),
+            is_update_wanted: Arc::default(),
+        }
     }
 }
 
@@ -138,8 +149,22 @@ impl Health {
         self.keep(|_| false);
     }
 
-    /// The counters of an endpoint.
-    pub(crate) fn get(&self, endpoint: &str) -> EndpointHealth {
+    /// Announces that the backlogs are current, and returns when a request needs them again.
+    pub(super) async fn wait_for_request(&self) {
+        self.updates.send_replace(());
+        self.is_update_wanted.notified().await;
+    }
+
+    /// The counters of an endpoint with its current backlog, by which people decide whether to delete it.
+    pub(crate) async fn measure(&self, endpoint: &str) -> EndpointHealth {
+        let mut updates = self.updates.subscribe();
+        self.is_update_wanted.notify_one();
+        // Nothing updates the backlogs while the hub starts or ends.
+        let _ = tokio::time::timeout(CHECK_INTERVAL, updates.changed()).await;
+        self.get(endpoint)
+    }
+
+    fn get(&self, endpoint: &str) -> EndpointHealth {
         let record = self.records.lock().get(&endpoint.to_ascii_lowercase()).cloned();
         EndpointHealth { since: self.since, ..record.unwrap_or_default() }
     }

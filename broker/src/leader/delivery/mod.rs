@@ -96,7 +96,11 @@ impl Deliveries {
                     self.state.health.waiting(&config.endpoint.name, task.partition, Some(waiting));
                 }
             }
-            let _ = tokio::time::timeout(CHECK_INTERVAL, leaders.changed()).await;
+            tokio::select! {
+                biased;
+                () = self.state.health.wait_for_request() => {}
+                _ = tokio::time::timeout(CHECK_INTERVAL, leaders.changed()) => {}
+            }
         }
     }
 
