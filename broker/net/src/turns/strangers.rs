@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use super::DEVICE_MICROS;
 
-/// An address is busy if it has used more time than this since its last login, in microseconds. A login needs less than 1 ms.
+/// An address is busy if it has used more time than this beside that of its logins, in microseconds.
 const BUSY_MICROS: u32 = 4000;
+/// Time that a login needs at most, in microseconds.
+const LOGIN_MICROS: u32 = 1000;
 /// Time that is forgotten in each second, in microseconds.
 const FORGOTTEN_MICROS: u32 = 250;
 /// Time of all busy addresses together in each round, in microseconds.
@@ -28,7 +30,7 @@ pub(super) struct Strangers {
 
 #[derive(Default)]
 struct Address {
-    /// Microseconds since its last login that are not forgotten yet.
+    /// Microseconds that are not forgotten yet, without those of its logins.
     recent: u32,
     /// Microseconds that it has used in `cycle`, while it was busy.
     used: u32,
@@ -55,9 +57,12 @@ impl Strangers {
         }
     }
 
-    /// Many devices can share an address, and their logins must not make it busy.
+    /// Many devices can share an address, and their logins must not make it busy. If a login excused more than its own time,
+    /// one stolen key would lift the limit for all addresses.
     pub(super) fn note_login(&mut self, address: u64) {
-        self.addresses.remove(&address);
+        if let Some(address) = self.addresses.get_mut(&address) {
+            address.recent = address.recent.saturating_sub(LOGIN_MICROS);
+        }
     }
 
     /// If time is left, each busy address has had its turn.
@@ -126,12 +131,21 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_no_longer_busy_after_a_login_or_a_pause() {
+    fn a_login_excuses_its_own_time_and_no_more() {
         let now = Instant::now();
         let mut strangers = with_busy_addresses(now);
         run_round(&mut strangers, now);
-        strangers.note_login(998);
-        assert!(strangers.has_time(998) && !strangers.has_time(999));
+        for address in [QUIET, 999].repeat(100) {
+            strangers.charge(address, LOGIN_MICROS, now);
+            strangers.note_login(address);
+        }
+        assert!(strangers.has_time(QUIET) && !strangers.has_time(999));
+    }
+
+    #[test]
+    fn an_address_is_no_longer_busy_after_a_pause() {
+        let now = Instant::now();
+        let mut strangers = with_busy_addresses(now);
         strangers.charge(QUIET, 1, now + Duration::from_secs(60));
         assert_eq!(Vec::from_iter(strangers.addresses.into_keys()), [QUIET]);
     }
