@@ -36,6 +36,7 @@ REFUSED = [
     ("PUT /enrollments/e", KEYS | {"status": "disabled"}, "use provisioningStatus"),
     ("PUT /devices/new", {"deviceId": "new", "state": "disabled"}, "use status"),
     ("PUT /devices/new", {"deviceId": "new", "authentification": {"type": "certificateAuthority"}}, "use authentication"),
+    ("PUT /devices/{}/modules/m", {"authentification": {"type": "certificateAuthority"}}, "use authentication"),
     ("PATCH /twins/{}", {"desired": {"a": 1}}, "member of properties"),
     ("PATCH /twins/{}", {"properties": {"mode": 1}}, "mode"),
 ]

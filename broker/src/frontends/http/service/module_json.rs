@@ -28,6 +28,7 @@ pub fn read(
     mode: &PutMode,
     body: &[u8],
 ) -> Result<ModuleRequest, HttpError> {
+    json::check_spelling_in_text(body, &["authentication"])?;
     let Object(body): Object<ModuleBody> = json::read(body, |body| serde_json::from_slice(body))
         .map_err(|error| HttpError::Json(format!("the body is not a valid module: {error}")))?;
     let named = [
