@@ -134,6 +134,8 @@ pub struct EndpointOptions {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
@@ -166,8 +168,6 @@ pub struct WebhookArgs {
     /// Endpoint for undeliverable messages [default: drop them]
     #[arg(long, value_name = "NAME")]
     pub dead_letters: Option<String>,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -290,12 +290,15 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
     };
     let rest = new.connection.rest()?;
     let list = RoutingList::Endpoints;
-    let existed =
-        check_replacement(&new.name, rest.routing_part(list, &new.name).await, new.replace)?;
-    if let Kind::Webhook(args) = kind {
+    let before = rest.routing_part(list, &new.name).await;
+    let changes_type = before.as_ref().is_ok_and(|before| before["type"] != body["type"]);
+    let existed = check_replacement(&new.name, before, new.replace)?;
+    if changes_type {
+        new.confirmation.ask(hub::change_endpoint_type(&rest, &new.name)).await?;
+    } else if let Kind::Webhook(args) = kind {
         let headers: Vec<&str> = args.headers.iter().map(|(name, _)| name.as_str()).collect();
         let effect = hub::replace_webhook(&rest, &new.name, args.secret.is_some(), &headers);
-        args.confirmation.ask(effect).await?;
+        new.confirmation.ask(effect).await?;
     }
     let mut endpoint = rest.put_routing_part(list, &new.name, &body).await?;
     if existed {

@@ -9,7 +9,7 @@ import eventhub
 import routing
 import sas
 from browser import chromium, expect, json_message, new_person, owner, sdk_device  # noqa: F401
-from enrollments import Enrollment, ironhub
+from enrollments import Enrollment, IssuedCertificate, ironhub
 from https_device import HttpsDevice
 from rollouts import count_desired, create_fleet, roll_out, until_applied
 from waiting import until
@@ -68,6 +68,11 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
     until_applied(hub, "cool", 0)
     assert count_desired(hub, devices, "firmware") == count_desired(hub, devices, "setpoint") == 0
 
+    owner.click("Edit edge")
+    owner.fill("Priority", "7")
+    owner.click("Save")
+    owner.sees("This applies to 5 devices now. It can replace their modules.", "dialog")
+    owner.click("Cancel")
     owner.click("Delete edge")
     owner.sees("The deployment ends on 5 devices. Its modules stay", "dialog")
     delete_by_name(owner, "edge")
@@ -78,7 +83,8 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
 
 def test_dialogs_of_a_device_count_its_modules_messages_and_children(hub, owner):
     gateway = hub.device("gw", capabilities={"iotEdge": True})
-    ironhub(hub, "device", "create", "child", "--parent", "gw")
+    ironhub(hub, "device", "create", "child", "--edge", "--parent", "gw")
+    ironhub(hub, "device", "create", "grandchild", "--parent", "child")
     camera = gateway.add_module("camera")
     for body in ("a", "b"):
         ironhub(hub, "c2d", "send", "gw", body)
@@ -90,7 +96,7 @@ def test_dialogs_of_a_device_count_its_modules_messages_and_children(hub, owner)
     assert hub.registry.queued("gw") == 0
 
     owner.click("Renew keys…")
-    owner.sees("Modules keep their own keys.This also cuts off 1 device behind it.", "dialog")
+    owner.sees("Modules keep their own keys.This also cuts off 2 devices behind it.", "dialog")
     owner.click("Renew")
     owner.click("Close")
     assert camera.primary in str(hub.registry.request("GET", "/devices/gw/modules/camera").json)
@@ -99,7 +105,7 @@ def test_dialogs_of_a_device_count_its_modules_messages_and_children(hub, owner)
     assert hub.registry.request("GET", "/twins/gw/modules/camera").status == 404
 
     owner.click("Delete…")
-    owner.sees("2 modules and 0 queued messages for good. This also cuts off 1 device behind it.", "dialog")
+    owner.sees("2 modules and 0 queued messages for good. This also cuts off 2 devices behind it.", "dialog")
     delete_by_name(owner, "gw")
     assert [hub.registry.request("GET", path).status for path in ("/twins/gw", "/twins/gw/modules/$edgeHub", "/devices/child")] == [404, 404, 200]
 
@@ -128,6 +134,49 @@ def test_group_shows_its_devices_and_they_keep_their_identity(hub, owner):
     assert [hub.registry.get(device.id).status for device in devices] == [200] * 3
     owner.open("device?id=sn-004")
     owner.sees("the registration was refused", "Connections and refusals")
+
+
+def test_dialogs_say_when_a_device_gets_no_further_certificate(hub, owner, tmp_path):
+    device = Enrollment(hub, "meters", group=True, credentialPolicyName="default").device("meter-1")
+    csr = IssuedCertificate(tmp_path, device.id).csr
+    device.register(csr=csr)
+    owner.open("provisioning")
+    owner.click("Delete the registration meter-1")
+    owner.sees("can register again only after you delete the device", "dialog")
+    owner.submit("Delete")
+    device.expect_refusal(409202, "device_conflict", csr=csr)
+    ironhub(hub, "device", "delete", device.id)
+    device.register(csr=csr)
+
+    owner.click("Edit meters")
+    owner.scope.get_by_label("The hub signs their certificate requests").uncheck()
+    owner.click("Save")
+    owner.sees("Devices that request a certificate can no longer register. meters has 1 device.", "dialog")
+    owner.submit("Save")
+    device.expect_refusal(400210, "certificate_refused", csr=csr)
+
+
+def test_event_log_loses_its_route_and_its_receivers_only_with_consent(hub, owner):
+    routing.put(hub, {"endpoints": {"eventHubs": [{"name": "alarms"}]}, "routes": [routing.route("both", "DeviceMessages", "events", "alarms")],
+                      "fallbackRoute": {"isEnabled": False}})
+    device = hub.device("siren")
+    owner.open("routes")
+    owner.click("Edit both")
+    owner.scope.get_by_label("alarms").uncheck()
+    owner.click("Save")
+    owner.sees("This route then sends nothing more to alarms.", "dialog")
+    owner.fill("Condition", "false")
+    owner.click("Save")
+    owner.sees("Those that match no other route are acknowledged and dropped.", "dialog")
+    owner.submit("Save")
+    eventhub.send(device, 1)
+    device.until_logged("no_route", None)
+    with eventhub.receiving(hub, "0", {"connection_string": routing.connection_string(hub, "alarms")}) as receiver:
+        until(receiver.started.is_set, "the receiver")
+        owner.click("Delete the endpoint alarms")
+        owner.sees("This disconnects 1 receiver.", "dialog")
+        delete_by_name(owner, "alarms")
+        receiver.wait_for_error()
 
 
 def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):

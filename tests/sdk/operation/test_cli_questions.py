@@ -5,9 +5,12 @@ import os
 import pty
 import subprocess
 
+import pytest
+
+import eventhub
 import routing
 from certificates import Certificate
-from enrollments import Enrollment, ironhub, new_key
+from enrollments import Enrollment, IssuedCertificate, ironhub, new_key
 from rollouts import count_desired, create_fleet, roll_out, until_applied
 from waiting import LIMIT, until
 
@@ -27,6 +30,11 @@ def answer(hub, text, *arguments):
     os.close(its_end)
     os.close(terminal)
     return status, output.decode()
+
+
+def expect_question(hub, command, effect):
+    status, said = answer(hub, "n", *command.split())
+    assert status == 1 and effect in said and "nothing was changed" in said, f"{command}: {said}"
 
 
 def test_configuration_removes_what_its_question_names(hub):
@@ -74,6 +82,7 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
     until(lambda: routing.health(hub, "hook")["backlog"] == 2, "the waiting messages")
     (tmp_path / "devices.txt").write_text('{"id": "gw", "importMode": "delete"}\n{"id": "a"}\n{"id": "b", "importMode": "create"}\n')
     (tmp_path / "routing.json").write_text("{}")
+    (tmp_path / "log.json").write_text('{"endpoints": {"eventHubs": [{"name": "hook"}]}}')
     (tmp_path / "groups.json").write_text(ironhub(hub, "enrollment", "group", "show", "sensors", "--keys").stdout)
     ironhub(hub, "storage", "container", "create", "images")
     ironhub(hub, "storage", "blob", "upload", "images", tmp_path / "routing.json")
@@ -107,6 +116,8 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
         ("route delete r", "acknowledged and dropped"),
         (f"route set {tmp_path}/routing.json", "hook with 2 waiting messages. This deletes, disables or changes 1 route."),
         ("endpoint delete hook", "hook with 2 waiting messages"),
+        ("endpoint create event-log hook --replace", "the type of the endpoint hook, with 2 waiting messages"),
+        (f"route set {tmp_path}/log.json", "the type of the endpoint hook, with 2 waiting messages"),
         ("route create r --endpoint hook --condition false --replace", "acknowledged and dropped"),
         ("endpoint create webhook hook --url https://example.test --replace", "its secret. A server that checks this refuses 2 waiting messages"),
         (f"endpoint create webhook hook --url https://example.test --replace --secret {new_key()}", "loses its header"),
@@ -114,15 +125,53 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
         ('configuration create new --where deviceId="gw" --desired {"a":{"b":1}}', "This sets a.b on 1 device."),
         (f"import {tmp_path}/devices.txt", "in 1 line, and can overwrite its keys or twin in 1 line"),
         ("hub set events.retention_hours=2", "events older than 2 hours"),
+        ("hub set upload.retention_hours=2", "uploaded files older than 2 hours"),
         ("hub set provisioning.id_scope=0ne00000001", "2 registered devices"),
         ("hub set provisioning.enabled=false", "Devices can no longer register: 2 registered devices"),
         ("storage container delete images", "images with 1 blob."),
         ("storage blob delete images routing.json", "with 2 bytes."),
         ("storage renew-key", "all its signed URLs"),
     ]:
-        status, said = answer(hub, "n", *command.split())
-        assert status == 1 and effect in said and "nothing was changed" in said, f"{command}: {said}"
+        expect_question(hub, command, effect)
     assert read_state() == before
+
+
+def test_devices_behind_a_gateway_count_on_all_levels_and_once(hub):
+    ironhub(hub, "device", "create", "plant", "--edge")
+    ironhub(hub, "device", "create", "hall", "--edge", "--parent", "plant")
+    for name in ("press-1", "press-2"):
+        ironhub(hub, "device", "create", name, "--parent", "hall")
+    for command in ("device delete plant", "device disable plant hall"):
+        expect_question(hub, command, "cuts off 3 devices")
+
+
+def test_priority_of_a_base_deployment_changes_only_with_consent(hub):
+    create_fleet(hub, "base")
+    roll_out(hub, "base", {"modulesContent": {"camera": {"properties.desired": {"zoom": 2}}}})
+    expect_question(hub, "configuration update base --priority 7", "This can replace the modules of 5 devices.")
+
+
+@pytest.mark.parametrize(("command", "effect", "refusal"), [
+    ("registration delete {device}", "neither connect nor register", 409202),
+    ("registration delete {device} --with-device", "it counts as new", None),
+    ("certificate revoke {device}", "This revokes 1 certificate", None),
+    ("group update {group} --issue-certificates=false", "request a certificate can no longer register", 400210),
+])
+def test_question_says_whether_a_device_gets_its_next_certificate(hub, tmp_path, command, effect, refusal):
+    group = Enrollment(hub, group=True, credentialPolicyName="default")
+    device = group.device()
+    csr = IssuedCertificate(tmp_path, device.id).csr
+    device.register(csr=csr)
+    status, said = answer(hub, "y", "enrollment", *command.format(device=device.id, group=group.id).split())
+    assert status == 0 and effect in said, said
+    assert device.try_to_register(csr=csr).json.get("errorCode") == refusal
+
+
+def test_question_of_a_consumer_group_counts_its_receivers(hub):
+    ironhub(hub, "consumer-group", "create", "billing")
+    with eventhub.receiving(hub, "0", {"group": "billing"}) as receiver:
+        until(receiver.started.is_set, "the receiver")
+        expect_question(hub, "consumer-group delete billing", "This disconnects 1 receiver.")
 
 
 def test_scripts_and_missing_resources_get_no_question(hub):

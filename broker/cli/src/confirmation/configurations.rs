@@ -55,8 +55,10 @@ pub(crate) async fn delete(rest: &RestClient, id: &str) -> Effect {
 pub(crate) async fn change(rest: &RestClient, before: &Value, after: &Value) -> Effect {
     let old = Twins::of(before);
     let new = Twins::of(after);
-    let has_new_content = before["content"] != after["content"];
-    if !has_new_content && old.condition == new.condition {
+    // With another priority, another base deployment can win, which replaces all desired properties of the modules.
+    let rewrites_twins = before["content"] != after["content"]
+        || is_base_deployment(after) && before["priority"] != after["priority"];
+    if !rewrites_twins && old.condition == new.condition {
         return Ok(None);
     }
     let mut applied = 0;
@@ -93,7 +95,7 @@ pub(crate) async fn change(rest: &RestClient, before: &Value, after: &Value) -> 
         ));
     }
     let targeted = count_rows(rest, new.source, &new.condition).await?;
-    let written = if has_new_content { targeted } else { targeted.saturating_sub(staying) };
+    let written = if rewrites_twins { targeted } else { targeted.saturating_sub(staying) };
     let twins = count(written, new.noun);
     if written > 0 && is_base_deployment(after) {
         sentences.push(format!("This can replace the modules of {twins}."));

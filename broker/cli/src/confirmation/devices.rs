@@ -4,7 +4,7 @@ use ironhub_client::provisioning::Collection;
 use ironhub_client::{ClientError, RestClient, Target};
 use serde_json::Value;
 
-use super::{Effect, PAGES_MAX, count, count_rows};
+use super::{Effect, PAGES_MAX, count, count_rows, join};
 use crate::device_log::list;
 use crate::output::text;
 
@@ -68,15 +68,32 @@ pub(crate) async fn leave_parent(rest: &RestClient, id: &str, scopes: &Value) ->
     Ok(Some(format!("{id} can then no longer connect through its present gateway.{children}")))
 }
 
-/// The sentence starts with a space.
+/// Counts all levels below these devices. The sentence starts with a space.
 async fn describe_children(rest: &RestClient, devices: &[Value]) -> Effect {
+    /// Each gateway needs two queries.
+    const GATEWAYS_MAX: usize = 100;
+    let gateways = devices.iter().filter(|device| device["capabilities"]["iotEdge"] == true);
+    let mut scopes: Vec<Value> = gateways.map(|gateway| gateway["deviceScope"].clone()).collect();
     let mut children = 0;
-    for gateway in devices.iter().filter(|it| it["capabilities"]["iotEdge"] == true) {
-        let condition = format!("ARRAY_CONTAINS(parentScopes, {})", gateway["deviceScope"]);
-        children += count_rows(rest, "devices", &condition).await?;
+    let mut is_partial = false;
+    for index in 0..GATEWAYS_MAX {
+        let Some(scope) = scopes.get(index) else { break };
+        let behind = format!("ARRAY_CONTAINS(parentScopes, {scope})");
+        children += count_rows(rest, "devices", &behind).await?;
+        let query = format!(
+            "SELECT deviceScope FROM devices WHERE capabilities.iotEdge = true AND {behind}"
+        );
+        let page = rest.query(&query, GATEWAYS_MAX, None).await?;
+        is_partial |= page.continuation.is_some();
+        for nested in page.rows.iter().map(|row| &row["deviceScope"]) {
+            if !scopes.contains(nested) {
+                scopes.push(nested.clone());
+            }
+        }
     }
+    let more = if is_partial || scopes.len() > GATEWAYS_MAX { "at least " } else { "" };
     Ok((children > 0)
-        .then(|| format!(" This also cuts off {} behind it.", count(children, "device"))))
+        .then(|| format!(" This also cuts off {more}{} behind it.", count(children, "device"))))
 }
 
 pub(crate) async fn purge(rest: &RestClient, id: &str) -> Effect {
@@ -106,34 +123,54 @@ pub(crate) async fn end_enrollment(rest: &RestClient, collection: Collection, id
     }
     Ok(Some(format!(
         "The group {id} has registered {}. They keep their identity, but cannot register again, which many do at each start.",
-        count_registered(rest, id).await?
+        count_registered(rest, Some(id), |_| true).await?
     )))
 }
 
-/// For new keys or certificates of an enrollment or a group.
-pub(crate) async fn change_attestation(
+/// The changes of an enrollment or a group after which some of its devices cannot register.
+#[derive(Clone, Copy)]
+pub(crate) struct EnrollmentChange {
+    pub(crate) replaces_credentials: bool,
+    pub(crate) ends_certificates: bool,
+}
+
+pub(crate) async fn change_enrollment(
     rest: &RestClient,
     collection: Collection,
     id: &str,
+    change: EnrollmentChange,
 ) -> Effect {
     let before = rest.provisioning_record(collection, id).await?;
+    let ends_certificates = change.ends_certificates && before["credentialPolicyName"].is_string();
+    if !change.replaces_credentials && !ends_certificates {
+        return Ok(None);
+    }
     let devices = match collection {
-        Collection::Groups => count_registered(rest, id).await?,
+        Collection::Groups => count_registered(rest, Some(id), |_| true).await?,
         _ => count(1, "device"),
     };
     let status = text(&before["provisioningStatus"]);
-    Ok(Some(format!(
+    let credentials = change.replaces_credentials.then(|| format!(
         "This replaces credentials of {id}, which is {status}. Devices with the old ones can no longer register: {devices}."
-    )))
+    ));
+    let certificates = ends_certificates.then(|| {
+        format!("Devices that request a certificate can no longer register. {id} has {devices}.")
+    });
+    Ok(join(credentials.into_iter().chain(certificates)))
 }
 
-async fn count_registered(rest: &RestClient, id: &str) -> Result<String, ClientError> {
+/// Counts the chosen registrations of a group, or of the whole hub.
+pub(super) async fn count_registered(
+    rest: &RestClient,
+    group: Option<&str>,
+    is_chosen: impl Fn(&Value) -> bool,
+) -> Result<String, ClientError> {
     let mut registered = 0;
     let mut next = None;
     for _ in 0..PAGES_MAX {
         let page =
-            rest.provisioning_page(Collection::Registrations, Some(id), next.as_deref()).await?;
-        registered += page.0.len() as u64;
+            rest.provisioning_page(Collection::Registrations, group, next.as_deref()).await?;
+        registered += page.0.into_iter().filter(&is_chosen).count() as u64;
         next = page.1;
         if next.is_none() {
             break;
@@ -145,17 +182,19 @@ async fn count_registered(rest: &RestClient, id: &str) -> Result<String, ClientE
 
 pub(crate) async fn delete_registration(rest: &RestClient, id: &str, with_device: bool) -> Effect {
     let state = rest.provisioning_record(Collection::Registrations, id).await?;
-    let mut effect = format!(
-        "This deletes the registration {id}, and revokes the certificates that the hub issued for it. When the device registers again, it counts as new."
-    );
+    let next_attempt = if with_device || list(&state, "issuedCertificates").is_empty() {
+        "When the device registers again, it counts as new."
+    } else {
+        "The device can then neither connect nor register, until you delete its identity. See --with-device."
+    };
+    let mut sentences = vec![format!(
+        "This deletes the registration {id}, and revokes the certificates that the hub issued for it. {next_attempt}"
+    )];
     let device = text(&state["deviceId"]);
     if with_device && rest.device(&device).await.is_ok() {
-        effect = format!(
-            "{effect} {}",
-            delete(rest, Target::device(&device)).await?.unwrap_or_default()
-        );
+        sentences.extend(delete(rest, Target::device(&device)).await?);
     }
-    Ok(Some(effect))
+    Ok(join(sentences))
 }
 
 pub(crate) async fn revoke(rest: &RestClient, id: &str, serial: Option<&str>) -> Effect {

@@ -1,11 +1,14 @@
 //! The effects of commands on policies, routes, settings and the storage of the hub.
 
+use std::mem::discriminant;
+
 use ironhub_client::blobs::BlobContainer;
-use ironhub_client::{RestClient, RoutingList};
+use ironhub_client::{ClientError, RestClient, RoutingList};
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::routing::Routing;
 use serde_json::{Map, Value};
 
+use super::devices::count_registered;
 use super::{Effect, PAGES_MAX, count, count_rows, join};
 use crate::device_log::list;
 use crate::output::text;
@@ -51,15 +54,25 @@ pub(crate) async fn delete_consumer_group(rest: &RestClient, name: &str) -> Effe
 }
 
 pub(crate) async fn delete_endpoint(rest: &RestClient, name: &str) -> Effect {
-    let (routing, _) = rest.routing().await?;
-    let mut logs = list_names(&routing["endpoints"]["eventHubs"]);
-    let messages = if logs.any(|log| log.eq_ignore_ascii_case(name)) {
-        "all its events".into()
-    } else {
-        let health = rest.endpoint_health(name).await?;
-        count(health["backlog"].as_u64().unwrap_or_default(), "waiting message")
-    };
+    let messages = describe_messages(rest, name).await?;
     Ok(Some(format!("This deletes the endpoint {name} with {messages}.")))
+}
+
+pub(crate) async fn change_endpoint_type(rest: &RestClient, name: &str) -> Effect {
+    let messages = describe_messages(rest, name).await?;
+    Ok(Some(format!(
+        "This changes the type of the endpoint {name}, with {messages}. Its present receivers get nothing more."
+    )))
+}
+
+async fn describe_messages(rest: &RestClient, endpoint: &str) -> Result<String, ClientError> {
+    let (routing, _) = rest.routing().await?;
+    if list_names(&routing["endpoints"]["eventHubs"]).any(|log| log.eq_ignore_ascii_case(endpoint))
+    {
+        return Ok("all its events".into());
+    }
+    let health = rest.endpoint_health(endpoint).await?;
+    Ok(count(health["backlog"].as_u64().unwrap_or_default(), "waiting message"))
 }
 
 /// `headers` are the names of those that the new endpoint has.
@@ -116,8 +129,12 @@ pub(crate) async fn replace_routing(rest: &RestClient, document: &Value) -> Effe
     };
     let mut sentences = Vec::new();
     for old in &before.endpoints {
-        if !after.endpoints.iter().any(|new| new.name.eq_ignore_ascii_case(&old.name)) {
-            sentences.extend(delete_endpoint(rest, &old.name).await?);
+        match after.endpoints.iter().find(|new| new.name.eq_ignore_ascii_case(&old.name)) {
+            None => sentences.extend(delete_endpoint(rest, &old.name).await?),
+            Some(new) if discriminant(&new.kind) != discriminant(&old.kind) => {
+                sentences.extend(change_endpoint_type(rest, &old.name).await?);
+            }
+            Some(_) => {}
         }
     }
     let ended = before.routes.iter().filter(|old| old.enabled && !after.routes.contains(old));
@@ -216,5 +233,14 @@ pub(crate) async fn delete_blob(container: &mut BlobContainer, name: &str) -> Ef
 pub(crate) async fn unlink(rest: &RestClient, host: &str) -> Effect {
     let is_linked =
         rest.linked_hubs().await?.iter().any(|it| text(&it["hostName"]).eq_ignore_ascii_case(host));
-    Ok(is_linked.then(|| format!("Enrollments that permit only {host} can then register no device. Its devices stay there.")))
+    if !is_linked {
+        return Ok(None);
+    }
+    let devices = count_registered(rest, None, |registration| {
+        text(&registration["assignedHub"]).eq_ignore_ascii_case(host)
+    });
+    Ok(Some(format!(
+        "{host} has {} from this hub. They keep their identity there. Enrollments that permit only {host} can then register no device.",
+        devices.await?
+    )))
 }

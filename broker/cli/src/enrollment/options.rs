@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::CommandError;
 use crate::ca::read_certificate;
+use crate::confirmation::devices::EnrollmentChange;
 use crate::json_argument::parse_json_object;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -84,10 +85,14 @@ pub(super) struct EnrollmentOptions {
 }
 
 impl EnrollmentOptions {
-    pub(super) fn has_credentials(&self) -> bool {
-        [&self.primary_key, &self.secondary_key, &self.ca].iter().any(|it| it.is_some())
-            || self.certificate.is_some()
-            || self.secondary_certificate.is_some()
+    pub(super) fn change(&self) -> EnrollmentChange {
+        let texts = [&self.primary_key, &self.secondary_key, &self.ca];
+        EnrollmentChange {
+            replaces_credentials: texts.into_iter().any(Option::is_some)
+                || self.certificate.is_some()
+                || self.secondary_certificate.is_some(),
+            ends_certificates: self.issue_certificates == Some(false),
+        }
     }
 
     /// Changes the members of a record for which there is an option.

@@ -107,12 +107,10 @@ pub(super) async fn run(
             print_all(&args.connection.rest()?, collection, None, &LISTING, args.json).await
         }
         RecordCommand::Update { args: ChangeArgs { options, target }, confirmation } => {
-            if options.has_credentials() {
-                let rest = target.connection.rest()?;
-                confirmation
-                    .ask(devices::change_attestation(&rest, collection, &target.id))
-                    .await?;
-            }
+            let rest = target.connection.rest()?;
+            let effect =
+                devices::change_enrollment(&rest, collection, &target.id, options.change());
+            confirmation.ask(effect).await?;
             update(collection, target, "updated", |record| options.apply(collection, record)).await
         }
         RecordCommand::Disable { args, confirmation } => {

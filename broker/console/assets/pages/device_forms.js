@@ -67,14 +67,26 @@ export async function describeChildren(id, signal) {
   return describeAllChildren(`deviceId = ${literal(id)}`, signal);
 }
 
-/** For the gateways that meet a condition. @param {string} condition @param {AbortSignal} signal */
+/** For the gateways that meet a condition, with all levels below them. @param {string} condition @param {AbortSignal} signal */
 export async function describeAllChildren(condition, signal) {
   const GATEWAYS_MAX = 20;
-  const query = `SELECT deviceScope FROM devices WHERE capabilities.iotEdge = true${condition === "*" ? "" : ` AND (${condition})`}`;
-  const { rows, next } = await runQuery(query, { size: GATEWAYS_MAX, signal });
-  const behind = rows.map(({ deviceScope }) => `ARRAY_CONTAINS(parentScopes, ${literal(deviceScope)})`).join(" OR ");
-  const children = behind ? await countRows(behind, signal) : 0;
-  return children || next ? `This also cuts off ${next ? "at least " : ""}${count(children, "device")} behind ${rows.length === 1 ? "it" : "them"}.` : "";
+  const findGateways = (/** @type {string} */ where) =>
+    runQuery(`SELECT deviceScope FROM devices WHERE capabilities.iotEdge = true${where === "*" ? "" : ` AND (${where})`}`, { size: GATEWAYS_MAX, signal });
+  let level = await findGateways(condition);
+  const pronoun = level.rows.length === 1 ? "it" : "them";
+  const counted = new Set();
+  let children = 0;
+  let isPartial = false;
+  while (true) {
+    isPartial ||= Boolean(level.next);
+    const scopes = level.rows.map(({ deviceScope }) => deviceScope).filter((scope) => !counted.has(scope));
+    if (!scopes.length) break;
+    scopes.forEach((scope) => counted.add(scope));
+    const behind = scopes.map((scope) => `ARRAY_CONTAINS(parentScopes, ${literal(scope)})`).join(" OR ");
+    children += await countRows(behind, signal);
+    level = await findGateways(behind);
+  }
+  return children || isPartial ? `This also cuts off ${isPartial ? "at least " : ""}${count(children, "device")} behind ${pronoun}.` : "";
 }
 
 /** Replaces both keys, as after a theft. @param {string} id */

@@ -2,7 +2,7 @@
 
 import { call, ifMatch, path } from "../parts/api.js";
 import { button, snippet } from "../parts/controls.js";
-import { openDialog, openForm, readJson } from "../parts/dialog.js";
+import { openDialog, openForm, questioner, readJson } from "../parts/dialog.js";
 import { command } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { content } from "../parts/twin.js";
@@ -14,8 +14,12 @@ export const KINDS = {
 };
 const REPROVISIONING = { migrate: "moves there with its twin", reset: "moves there with the first twin", never: "stays where it is" };
 
-/** @param {any} kind one of `KINDS` @param {any} record null for a new one @param {() => void} refresh */
-export function editEnrollment(kind, record, refresh) {
+/**
+ * @param {any} kind one of `KINDS` @param {any} record null for a new one @param {() => void} refresh
+ * @param {(signal: AbortSignal) => Promise<string>} [countDevices] of an existing one
+ */
+export function editEnrollment(kind, record, refresh, countDevices) {
+  const ask = questioner();
   const isGroup = kind === KINDS.group;
   const json = (/** @type {any} */ section) => JSON.stringify(content(section));
   const { updateHubAssignment = true, migrateDeviceData = true } = record?.reprovisionPolicy ?? {};
@@ -44,7 +48,10 @@ export function editEnrollment(kind, record, refresh) {
     submit: "Save",
     command: (values) => command(`${kind.words} ${record ? "update" : "create"}`, [values.id || "ID"],
       { certificate: values.proof === "certificate" && "FILE", ca: values.proof === "ca" && (values.ca || "NAME"), ...options(values) }),
-    run: async (values) => {
+    run: async (values, { signal }) => {
+      if (record?.credentialPolicyName && !values["issue-certificates"]) {
+        ask(`Devices that request a certificate can no longer register. ${values.id} has ${await countDevices(signal)}.`);
+      }
       const url = path`/${kind.list}/${values.id}`;
       await call("PUT", url, { body: createRecord(kind, record, values), headers: ifMatch(record?.etag) }).finally(refresh);
       return record || values.proof !== "key" ? `The ${kind.noun} ${values.id} is saved.` : keysView(kind, values.id);

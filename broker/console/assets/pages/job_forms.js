@@ -4,7 +4,7 @@ import { call, ifMatch, path } from "../parts/api.js";
 import { openForm, questioner, readJson } from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
 import { address, go } from "../parts/state.js";
-import { describeJob, describeRollout } from "./rollout_effects.js";
+import { describeJob, describeRollout, isBaseDeployment } from "./rollout_effects.js";
 
 const WHERE = { name: "condition", label: "Devices", required: true, hint: "A condition such as tags.site = 'lyon', or * for all" };
 
@@ -85,7 +85,7 @@ export function editRollout(rollout, onDone) {
       const properties = Object.entries(readJson("The desired properties", desired) ?? {});
       const content = rollout?.content ?? { deviceContent: Object.fromEntries(properties.map(([name, value]) => [`properties.desired.${name}`, value])) };
       const body = { id, content, labels: rollout?.labels, metrics: rollout && { queries: rollout.metrics.queries }, targetCondition: condition, priority: Number(priority) };
-      if (condition !== rollout?.targetCondition) {
+      if (condition !== rollout?.targetCondition || (isBaseDeployment(content) && body.priority !== rollout.priority)) {
         checkSyntax(condition);
         ask(await describeRollout(rollout, body, signal));
       }

@@ -9,7 +9,7 @@ import { address, announce, go, hasRole } from "../parts/state.js";
 import { KINDS, editEnrollment, linkHub, showKeys } from "./enrollment_forms.js";
 
 const ROWS_MAX = 25;
-/** The most registrations that are read to count those of a group. */
+/** The most registrations that are read to count those of a group or a hub. */
 const COUNTED_MAX = 20_000;
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
@@ -67,6 +67,12 @@ async function readFirst(list, signal, max = ROWS_MAX) {
   return { rows, hasMore: Boolean(next) };
 }
 
+/** @param {string} list its path @param {AbortSignal} signal @param {(registration: any) => boolean} isChosen */
+async function countRegistered(list, signal, isChosen = () => true) {
+  const { rows, hasMore } = await readFirst(list, signal, COUNTED_MAX);
+  return `${hasMore ? "at least " : ""}${count(rows.filter(isChosen).length, "device")}`;
+}
+
 /** @param {string} list @param {string} id @param {AbortSignal} signal */
 async function readOne(list, id, signal) {
   try {
@@ -95,10 +101,10 @@ function enrollmentRow(kind, record, refresh) {
   const url = path`/${kind.list}/${id}`;
   const isEnabled = provisioningStatus !== "disabled";
   const verb = isEnabled ? "disable" : "enable";
+  const countDevices = async (/** @type {AbortSignal} */ signal) => (kind === KINDS.group ? countRegistered(path`/registrations/${id}`, signal) : "1 device");
   const effect = async (/** @type {AbortSignal} */ signal) => {
     if (kind !== KINDS.group) return "The device can then no longer register. It keeps its identity.";
-    const { rows, hasMore } = await readFirst(path`/registrations/${id}`, signal, COUNTED_MAX);
-    return `The group has registered ${hasMore ? "at least " : ""}${count(rows.length, "device")}. They keep their identity, but cannot register again, which many do at each start.`;
+    return `The group has registered ${await countDevices(signal)}. They keep their identity, but cannot register again, which many do at each start.`;
   };
   const save = async () => {
     await call("PUT", url, { body: { ...record, provisioningStatus: `${verb}d` }, headers: ifMatch(etag) }).finally(refresh);
@@ -115,7 +121,7 @@ function enrollmentRow(kind, record, refresh) {
     h("span.wrap", allocationPolicy === "custom" ? "a webhook decides" : iotHubs?.join(", ") || "any"),
     h("div.actions",
       hasKeys && action("Keys", () => showKeys(kind, id), command(`${kind.words} show`, [id], { keys: true })),
-      action("Edit…", () => editEnrollment(kind, record, refresh), command(`${kind.words} show`, [id])),
+      action("Edit…", () => editEnrollment(kind, record, refresh, countDevices), command(`${kind.words} show`, [id])),
       action(isEnabled ? "Disable…" : "Enable", toggle, command(`${kind.words} ${verb}`, [id])),
       action("Delete…", remove, command(`${kind.words} delete`, [id]), "small danger"))] };
 }
@@ -124,7 +130,7 @@ function enrollmentRow(kind, record, refresh) {
 function registrationRow(registration, ownHost, refresh) {
   const { registrationId: id, deviceId, assignedHub, enrollmentGroupId, lastUpdatedDateTimeUtc, issuedCertificates } = registration;
   const remove = () => confirmDeletion({ kind: "registration", name: id,
-    text: issuedCertificates ? "Revokes the certificates that the hub issued to this device, which can then no longer connect. It keeps its identity and its twin."
+    text: issuedCertificates ? "Revokes the certificates that the hub issued to this device, which can then no longer connect. It keeps its identity and its twin, and can register again only after you delete the device."
       : "The device keeps its identity. When it registers again, it counts as new.",
     command: command("enrollment registration delete", [id]), run: () => call("DELETE", path`/registrations/${id}`).then(refresh) });
   return { key: id, cells: [idLink(id), assignedHub === ownHost ? deviceLink(deviceId) : h("code", deviceId), assignedHub, enrollmentGroupId ?? "–", ago(lastUpdatedDateTimeUtc),
@@ -152,6 +158,7 @@ function showCertificates({ registrationId: id, issuedCertificates }, refresh) {
 /** @param {any} hub @param {() => void} refresh */
 function hubRow({ hostName, policy, weight }, refresh) {
   const remove = () => confirmDeletion({ kind: "link to", name: hostName, text: "No further device is assigned to this hub. Its devices keep their identity there.",
+    effect: async (signal) => `It has ${await countRegistered("/registrations", signal, ({ assignedHub }) => assignedHub === hostName)} from this hub. Enrollments that permit no other hub can then register no device.`,
     command: command("enrollment hub delete", [hostName]), run: () => call("DELETE", path`/provisioning/linkedHubs/${hostName}`).then(refresh) });
   return { key: hostName, cells: [h("code", hostName), policy, weight, button("Delete…", remove, { style: "small danger", name: `Delete the link to ${hostName}` })] };
 }

@@ -34,13 +34,19 @@ export async function describeRollout(before, after, signal) {
   const leaving = count(applied - staying, old.noun);
   const names = listProperties(content).map((name) => `\`${name}\``);
   const named = names.slice(0, NAMES_MAX).join(", ") + (names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : "");
-  const isBase = Object.values(content.modulesContent ?? {}).some((settings) => DESIRED in settings);
+  const isBase = isBaseDeployment(content);
   const isLosing = applied > staying || !after;
   return [
     after && `This applies to ${count(targeted, next.noun)} now.`,
+    after && isBase && targeted > 0 && "It can replace their modules.",
     isLosing && named && `This removes ${named} from ${leaving}. Earlier values do not return, unless another rollout sets them.`,
     isLosing && isBase && `The deployment ends on ${leaving}. Its modules stay until another deployment applies.`,
   ].filter(Boolean).join(" ");
+}
+
+/** @param {any} content of a rollout */
+export function isBaseDeployment(content) {
+  return Object.values(content.modulesContent ?? {}).some((settings) => DESIRED in settings);
 }
 
 /** The properties that end with a rollout. Those of a base deployment do not. @param {any} content */

@@ -106,7 +106,9 @@ function editRoute(routing, route, refresh) {
     run: async ({ name, endpoints, ...rest }) => {
       if (!route && routing.document.routes.some((it) => it.name.toLowerCase() === name.toLowerCase())) throw new Error(`The route ${name} exists already.`);
       const selectsOthers = route?.isEnabled && (!rest.isEnabled || rest.source !== route.source || rest.condition !== route.condition);
-      if (selectsOthers) ask(`Messages may no longer follow this route. ${describeRest(routing, route)}`);
+      const removed = route?.isEnabled ? route.endpointNames.filter((endpoint) => !endpoints.includes(endpoint)) : [];
+      ask([removed.length && `This route then sends nothing more to ${removed.join(" and ")}.`,
+        selectsOthers && `Messages may no longer follow this route. ${describeRest(routing, route)}`].filter(Boolean).join(" "));
       await call("PUT", path`/routing/routes/${name}`, { body: { ...rest, name, endpointNames: endpoints }, headers: ifMatch(routing.etag) }).finally(refresh);
       return `The route ${name} is saved.`;
     },

@@ -99,7 +99,7 @@ pub(super) async fn check_signed_urls(
     }
     Err(HubError::InvalidArgument(format!(
         "all URLs that the old storage key has signed would end, and these configurations contain signed URLs: {}. Renew the key \
-         with `ironhub key renew storage` and replace them before you end it, or use --force",
+         with `ironhub key renew storage` and replace them with new configurations before you end it, or use --force",
         affected.join(", ")
     )))
 }
