@@ -1,10 +1,12 @@
 """Devices register through any node, also while the leader of their registration dies."""
 
+import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 from chosen_nodes import NUMBERS, ChosenNodesHub
 from enrollments import Applicant, Enrollment, IssuedCertificate, Requester, new_id, new_key
-from waiting import until
+from raw_http2 import Http2
+from waiting import LIMIT, until
 
 HUB = ChosenNodesHub
 
@@ -61,6 +63,24 @@ def test_bodies_of_strangers_stay_on_their_node(hub):
     with ThreadPoolExecutor(8) as pool:
         assert {answer.status for answer in pool.map(lambda it: it.try_to_register(payload="x" * 60_000), strangers)} == {401}
     assert 0 < count_sent() - before < 1_000_000
+
+
+async def test_http_2_request_of_a_stranger_ends_with_its_connection(hub):
+    for partition in range(5):
+        hub.transfer(partition, 2 if partition else 1)
+    gone, staying = (Applicant(hub.at(1), new_id()) for _ in range(2))
+    client = await Http2.open(hub.at(1))
+    # A refusal waits for the leader, and is logged afterwards.
+    with hub.pause(2):
+        client.request("PUT", f"/{gone.resource}/register?api-version=2021-06-01")
+        client.request("GET", "/unknown")
+        await asyncio.wait_for(client.has_response.wait(), LIMIT)
+        client.abort()
+        await client.closed.wait()
+        for partition in range(1, 5):
+            hub.until_led(partition, [1, 3])
+    until(lambda: staying.try_to_register().status == 401, "a refusal by the new leader")
+    assert staying.log() and not gone.log()
 
 
 def test_assignments_survive_the_loss_of_a_node(hub):

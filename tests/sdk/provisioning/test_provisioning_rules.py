@@ -9,10 +9,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import sas
 from certificates import Certificate
 from enrollments import Applicant, Enrollment, by_certificate, by_key, derive_key, enroll, fill_queue, ironhub, new_id, new_key
 from hub import Device
 from mqtt import Mqtt
+from raw_amqp import Amqp
+from raw_message import message
 
 
 def twin(hub, name):
@@ -233,6 +236,26 @@ async def test_throttled_devices_learn_different_times_to_retry(hub):
     times = {re.fullmatch(r"\$dps/registrations/res/429/\?\$rid=1&retry-after=(\d+)", topic)[1] for topic in refused}
     assert len(times) > 2 and len(refused) < len(topics)
     await asyncio.gather(*(client.disconnect() for client in clients))
+
+
+async def test_amqp_answers_with_an_operation_and_has_the_result_at_the_poll(hub):
+    device = Enrollment(hub).device()
+    client = await Amqp.connect(hub, "PLAIN", f"\0{device.resource}\0{sas.token(device.resource, device.key, 'registration')}".encode())
+    session = await client.begin()
+    requests, responses = await session.sender(device.resource), await session.receiver(device.resource)
+
+    async def ask(operation, **properties):
+        await requests.send(message(b"{}", app={"iotdps-operation-type": operation, **properties}, correlation_id=operation))
+        response = (await responses.receive()).message
+        assert response.correlation_id == operation
+        return response.app, json.loads(response.body)
+
+    properties, accepted = await ask("iotdps-register")
+    assert (properties["status"], properties["retry-after"], accepted["status"]) == (202, "1", "assigning")
+    properties, result = await ask("iotdps-get-operationstatus", **{"iotdps-operation-id": accepted["operationId"]})
+    assert (properties["status"], result["status"], result["registrationState"]["deviceId"]) == (200, "assigned", device.id)
+    assert (await ask("iotdps-get-registration"))[1]["deviceId"] == device.id
+    await client.close()
 
 
 async def test_mqtt_acknowledges_before_it_responds_and_answers_polls(hub):

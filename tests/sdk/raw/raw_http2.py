@@ -41,6 +41,7 @@ class Http2:
         self.stream = -1
         self.closed = asyncio.Event()
         self.can_send = asyncio.Event()
+        self.has_response = asyncio.Event()
         self.sent = 0
 
     @classmethod
@@ -48,7 +49,7 @@ class Http2:
         """`reads` is False for a client that reads no responses. `window` is the size of the responses that it accepts."""
         context = ssl.create_default_context(cafile=hub.ca)
         context.set_alpn_protocols(["h2"])
-        made = cls(*await asyncio.wait_for(asyncio.open_connection("localhost", 443, ssl=context), LIMIT))
+        made = cls(*await asyncio.wait_for(asyncio.open_connection(hub.hostname, 443, ssl=context), LIMIT))
         made.writer.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
         made.frame(SETTINGS, 0, 0, struct.pack(">HI", INITIAL_WINDOW_SIZE, window))
         made.reading = asyncio.create_task(made.read())
@@ -85,6 +86,8 @@ class Http2:
                     self.frame(kind, ACK, 0, payload if kind == PING else b"")
                 elif kind == WINDOW_UPDATE:
                     self.can_send.set()
+                elif kind == HEADERS:
+                    self.has_response.set()
         except (asyncio.IncompleteReadError, OSError):
             self.closed.set()
 
