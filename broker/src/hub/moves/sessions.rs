@@ -175,8 +175,10 @@ fn a_call_does_not_report_a_device_as_offline_before_its_subscriptions_have_move
     const FROM_NEXT: Direction = Direction::Replies(3, 1);
     check(&[(Defect::ResumingSessionOffline, "NotOnline")], async |cluster| {
         let _client = connect(cluster, |client| client.want(METHODS)).await;
+        // Node 1 learns of the new leader from this direction, so it must be open until then.
+        move_without_resume(cluster).await;
         cluster.hold(FROM_NEXT);
-        cluster.move_leader(cluster.group(), 3).await;
+        cluster.release(TO_NEXT);
         cluster.wires.wait_for_traffic(FROM_NEXT).await;
         let call = MethodCall { connect_timeout: Duration::from_secs(1), ..reboot() };
         let called = cluster.node(3).router.invoke_method(device(), call).await;
