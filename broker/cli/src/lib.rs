@@ -224,7 +224,8 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
 /// Client commands use one connection at a time, so one thread is enough.
 fn run_client(command: impl Future<Output = Result<(), CommandError>>) -> Result<(), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(command)
+    // Without the box, the scheduler is compiled once for each command.
+    runtime.block_on(futures_util::FutureExt::boxed_local(command))
 }
 
 /// Prints the error of a command to standard error, and returns the exit code.
