@@ -297,7 +297,13 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         new.confirmation.ask(hub::change_endpoint_type(&rest, &new.name)).await?;
     } else if let Kind::Webhook(args) = kind {
         let headers: Vec<&str> = args.headers.iter().map(|(name, _)| name.as_str()).collect();
-        let effect = hub::replace_webhook(&rest, &new.name, args.secret.is_some(), &headers);
+        let effect = hub::replace_webhook(
+            &rest,
+            &new.name,
+            args.secret.is_some(),
+            &headers,
+            args.dead_letters.is_some(),
+        );
         new.confirmation.ask(effect).await?;
     }
     let mut endpoint = rest.put_routing_part(list, &new.name, &body).await?;
@@ -315,7 +321,9 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         println(&secret)?;
     }
     eprintln!("saved {}", new.name);
-    hint(&format!("Create a route to it: ironhub route create NAME --endpoint {}", new.name));
+    if !existed {
+        hint(&format!("Create a route to it: ironhub route create NAME --endpoint {}", new.name));
+    }
     Ok(())
 }
 

@@ -141,8 +141,20 @@ def test_devices_behind_a_gateway_count_on_all_levels_and_once(hub):
     ironhub(hub, "device", "create", "hall", "--edge", "--parent", "plant")
     for name in ("press-1", "press-2"):
         ironhub(hub, "device", "create", name, "--parent", "hall")
-    for command in ("device delete plant", "device disable plant hall"):
+    for command in ("device delete plant", "device disable plant hall", "module delete plant $edgeHub", "module renew-key plant $edgeHub"):
         expect_question(hub, command, "cuts off 3 devices")
+
+
+def test_webhook_loses_its_dead_letter_endpoint_only_with_consent(hub, tmp_path):
+    create = f"endpoint create webhook kept --url https://example.test --secret {new_key()}"
+    ironhub(hub, "endpoint", "create", "event-log", "failed")
+    ironhub(hub, *create.split(), "--dead-letters", "failed")
+    document = hub.registry.request("GET", "/routing").json
+    for endpoint in document["endpoints"]["webhooks"]:
+        endpoint |= {"secret": routing.SECRET, "headers": None, "deadLetterEndpointName": None}
+    (tmp_path / "routing.json").write_text(json.dumps(document))
+    for command in (f"{create} --replace", f"route set {tmp_path}/routing.json"):
+        expect_question(hub, command, "kept loses its dead-letter endpoint")
 
 
 def test_priority_of_a_base_deployment_changes_only_with_consent(hub):

@@ -10,13 +10,15 @@ use crate::output::text;
 
 pub(crate) async fn delete(rest: &RestClient, target: Target<'_>) -> Effect {
     let identity = rest.identity(target).await?;
+    let children = describe_children_of(rest, target).await?.unwrap_or_default();
     if target.module.is_some() {
-        return Ok(Some(format!("This deletes the module {target} with its keys and its twin.")));
+        return Ok(Some(format!(
+            "This deletes the module {target} with its keys and its twin.{children}"
+        )));
     }
     let modules = count(rest.modules(target.device).await?.len() as u64, "module");
     let queued = identity["cloudToDeviceMessageCount"].as_u64().unwrap_or_default();
     let queued = count(queued, "queued message");
-    let children = describe_children(rest, &[identity]).await?.unwrap_or_default();
     Ok(Some(format!(
         "This deletes the device {target} with its keys, its twin, {modules} and {queued}.{children}"
     )))
@@ -46,7 +48,8 @@ pub(crate) async fn change_credentials(
     target: Target<'_>,
     change: &str,
 ) -> Effect {
-    let children = describe_children(rest, &[rest.identity(target).await?]).await?;
+    rest.identity(target).await?;
+    let children = describe_children_of(rest, target).await?;
     Ok(Some(format!(
         "This {change} of {target}. If it uses an old credential, it is cut off until it has the new one.{}",
         children.unwrap_or_default()
@@ -66,6 +69,16 @@ pub(crate) async fn leave_parent(rest: &RestClient, id: &str, scopes: &Value) ->
     }
     let children = describe_children(rest, &[device]).await?.unwrap_or_default();
     Ok(Some(format!("{id} can then no longer connect through its present gateway.{children}")))
+}
+
+/// The devices behind a gateway depend on it and on its module `$edgeHub`.
+async fn describe_children_of(rest: &RestClient, target: Target<'_>) -> Effect {
+    match target.module {
+        None | Some("$edgeHub") => {
+            describe_children(rest, &[rest.device(target.device).await?]).await
+        }
+        Some(_) => Ok(None),
+    }
 }
 
 /// Counts all levels below these devices. The sentence starts with a space.

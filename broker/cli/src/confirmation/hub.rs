@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use ironhub_client::blobs::BlobContainer;
 use ironhub_client::{ClientError, RestClient, RoutingList};
 use ironhub_domain::hub_settings::HubSettings;
-use ironhub_domain::routing::Routing;
+use ironhub_domain::routing::{EndpointKind, Routing};
 use serde_json::{Map, Value};
 
 use super::devices::count_registered;
@@ -81,6 +81,7 @@ pub(crate) async fn replace_webhook(
     name: &str,
     keeps_secret: bool,
     headers: &[&str],
+    has_dead_letters: bool,
 ) -> Effect {
     let before = rest.routing_part(RoutingList::Endpoints, name).await?;
     let names = before["headers"].as_object().into_iter().flat_map(Map::keys);
@@ -90,13 +91,26 @@ pub(crate) async fn replace_webhook(
         .collect();
     lost.extend((!keeps_secret).then(|| "secret".to_owned()));
     let waiting = rest.endpoint_health(name).await?["backlog"].as_u64().unwrap_or_default();
-    Ok((!lost.is_empty()).then(|| {
+    let credentials = (!lost.is_empty()).then(|| {
         format!(
             "The endpoint {name} loses its {}. A server that checks this refuses {} and all new ones. See --secret and --header.",
             lost.join(" and its "),
             count(waiting, "waiting message")
         )
-    }))
+    });
+    let dead_letters = (before["deadLetterEndpointName"].is_string() && !has_dead_letters)
+        .then(|| format!("{} See --dead-letters.", end_dead_letters(name)));
+    Ok(join(credentials.into_iter().chain(dead_letters)))
+}
+
+fn end_dead_letters(name: &str) -> String {
+    format!(
+        "The endpoint {name} loses its dead-letter endpoint, and then drops the messages that it cannot deliver."
+    )
+}
+
+fn has_dead_letters(endpoint: &EndpointKind) -> bool {
+    matches!(endpoint, EndpointKind::Webhook(webhook) if webhook.dead_letters.is_some())
 }
 
 /// For a route that is deleted, disabled or replaced. The fallback route catches only telemetry.
@@ -133,6 +147,9 @@ pub(crate) async fn replace_routing(rest: &RestClient, document: &Value) -> Effe
             None => sentences.extend(delete_endpoint(rest, &old.name).await?),
             Some(new) if discriminant(&new.kind) != discriminant(&old.kind) => {
                 sentences.extend(change_endpoint_type(rest, &old.name).await?);
+            }
+            Some(new) if has_dead_letters(&old.kind) && !has_dead_letters(&new.kind) => {
+                sentences.push(end_dead_letters(&old.name));
             }
             Some(_) => {}
         }

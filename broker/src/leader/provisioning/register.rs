@@ -99,9 +99,9 @@ impl Leader {
         let id = &enrollment.id;
         let joins_group = id.group().is_some() && stored.is_none_or(|it| it.enrollment != *id);
         let why = if stored.is_none() && count("")? >= hub_max {
-            format!("the hub has {hub_max} registrations")
+            format!("the hub has reached its limit of registrations, {hub_max}")
         } else if joins_group && count(id.share())? >= group_max {
-            format!("{id} has {group_max} registrations")
+            format!("{id} has reached its limit of registrations, {group_max}")
         } else {
             return Ok(());
         };
