@@ -5,6 +5,7 @@
 //! same input and converts it to valid JSON, because most receivers accept nothing else.
 
 pub mod memory;
+mod spelling;
 
 use std::collections::BTreeMap;
 
@@ -13,6 +14,8 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::error::{HubError, invalid, refuse, truncate};
+
+pub use spelling::{check_spelling, check_spelling_in_text};
 
 /// Parses JSON. If `parse` fails, converts the text to valid JSON and tries again. Errors refer to the original
 /// text.
@@ -100,33 +103,6 @@ pub fn check_members(context: &str, value: &Value, known: &[&str]) -> Result<(),
         }
     }
     Ok(())
-}
-
-/// Refuses a member whose name is nearly that of a missing one. For operations that must ignore unknown members, because
-/// SDKs send whole responses back.
-pub fn check_spelling(object: &Map<String, Value>, names: &[&str]) -> Result<(), HubError> {
-    for name in names.iter().filter(|name| member(object.iter(), name).is_none()) {
-        let edits_max = (name.len() / 5).max(2);
-        let lowercase = name.to_ascii_lowercase();
-        let misspelled = object.iter().find(|(key, value)| {
-            !value.is_null()
-                && key.len().abs_diff(name.len()) <= edits_max
-                && strsim::osa_distance(&key.to_ascii_lowercase(), &lowercase) <= edits_max
-        });
-        if let Some((key, _)) = misspelled {
-            return refuse(format!("unknown member {key:?}; use {name}"));
-        }
-    }
-    Ok(())
-}
-
-/// Like [`check_spelling`], but does not parse the values. Ignores a text that is not an object.
-pub fn check_spelling_in_text(text: &[u8], names: &[&str]) -> Result<(), HubError> {
-    let members: BTreeMap<String, Option<Box<RawValue>>> =
-        read(text, |text| serde_json::from_slice(text)).unwrap_or_default();
-    let present =
-        members.into_iter().filter_map(|(name, value)| value.map(|_| (name, true.into())));
-    check_spelling(&present.collect(), names)
 }
 
 /// Converts the payload of a direct method to valid JSON without surrounding white space. An empty payload stays empty.

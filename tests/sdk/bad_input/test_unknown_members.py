@@ -9,6 +9,7 @@ ROUTE = route("r", "DeviceMessages", "events")
 HOOK = {"type": "webhook", "url": "https://example.test/", "secret": SECRET}
 SETTINGS = {"properties.desired.a": 1}
 KEYS = {"attestation": {"type": "symmetricKey"}}
+JOB = {"type": "scheduleUpdateTwin", "updateTwin": {"tags": {"a": 1}}}
 
 # A request with its body, and the text that the error must contain.
 REFUSED = [
@@ -37,6 +38,19 @@ REFUSED = [
     ("PUT /devices/new", {"deviceId": "new", "state": "disabled"}, "use status"),
     ("PUT /devices/new", {"deviceId": "new", "authentification": {"type": "certificateAuthority"}}, "use authentication"),
     ("PUT /devices/{}/modules/m", {"authentification": {"type": "certificateAuthority"}}, "use authentication"),
+    ("PUT /devices/new", {"authentication": {"typ": "certificateAuthority"}}, "use type"),
+    ("PUT /devices/new", {"capabilities": {"iot_edge": True}}, "use iotEdge"),
+    ("PUT /devices/{}/modules/m", {"authentication": {"symetricKey": {"primaryKey": "A" * 44}}}, "use symmetricKey"),
+    ("POST /devices", [{"id": "new", "importMod": "create"}], "use importMode"),
+    ("POST /devices", [{"id": "new", "importMode": "delete", "module": "m"}], "use moduleId"),
+    ("POST /devices", [{"id": "new", "importMode": "create", "authentication": {"symmetricKey": {"primary_key": "A" * 44}}}], "use primaryKey"),
+    ("PUT /enrollmentGroups/g", KEYS | {"reprovisionPolicy": {"updateHubAsignment": False}}, "use updateHubAssignment"),
+    ("PUT /enrollmentGroups/g", KEYS | {"initialTwin": {"properties": {"desire": {"a": 1}}}}, "use desired"),
+    ("PUT /jobs/v2/later", JOB | {"queryCondition": "tags.b = 1", "startTim": "2099-01-01T00:00:00Z"}, "use startTime"),
+    ("PUT /jobs/v2/some", JOB | {"queryConditions": "tags.b = 1"}, "use queryCondition"),
+    ("POST /jobs/create", {"type": "export", "outputBlobContainerUri": "https://example.test/c?sig=a", "excludeKeyInExport": True}, "use excludeKeysInExport"),
+    ("POST /twins/{}/methods", {"methodName": "erase", "paylod": {"only": "logs"}}, "use payload"),
+    ("PATCH /twins/{}", {"tag": {"a": 1}}, "use tags"),
     ("PATCH /twins/{}", {"desired": {"a": 1}}, "member of properties"),
     ("PATCH /twins/{}", {"properties": {"mode": 1}}, "mode"),
 ]

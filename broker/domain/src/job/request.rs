@@ -46,6 +46,7 @@ impl JobRequest {
         let members = json::read(body, |body| serde_json::from_slice(body))
             .map_err(|error| invalid(format!("the body must be a job in JSON: {error}")))?;
         let members = Members(members);
+        members.check_spelling(&["queryCondition", "startTime", "maxExecutionTimeInSeconds"])?;
         if let Some(body_id) = members.text("jobId")?
             && body_id != id.as_str()
         {

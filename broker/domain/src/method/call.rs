@@ -36,6 +36,7 @@ impl MethodCall {
         let members = json::read(body, |body| serde_json::from_slice(body))
             .map_err(|error| invalid(format!("the body must be a JSON object: {error}")))?;
         let members = Members(members);
+        members.check_spelling(&["payload"])?;
         let name = members.text("methodName")?.ok_or_else(|| invalid("methodName is required"))?;
         let response = match members.seconds("responseTimeoutInSeconds")? {
             Some(timeout) => Some(timeout),

@@ -34,16 +34,24 @@ const POLICIES: [(&str, AllocationPolicy); 4] = [
 ];
 
 /// Optional members that restrict an enrollment or decide about its devices.
-const OPTIONS: [&str; 9] = [
+const OPTIONS: [&str; 17] = [
     "provisioningStatus",
     "maxDevices",
     "takeOver",
     "deviceId",
-    "capabilities",
+    "attestation.symmetricKey.primaryKey",
+    "attestation.symmetricKey.secondaryKey",
+    "attestation.x509.clientCertificates.secondary",
+    "attestation.x509.signingCertificates.secondary",
+    "attestation.x509.caReferences.secondary",
+    "capabilities.iotEdge",
     "initialTwin",
-    "reprovisionPolicy",
+    "reprovisionPolicy.updateHubAssignment",
+    "reprovisionPolicy.migrateDeviceData",
     "allocationPolicy",
     "iotHubs",
+    "iotHubHostName",
+    "credentialPolicyName",
 ];
 
 impl Enrollment {

@@ -15,7 +15,17 @@ use crate::time::UnixMs;
 use crate::twin::Object;
 
 /// The members of a device whose default would hide a misspelled name.
-pub const DEVICE_OPTIONS: [&str; 4] = ["status", "authentication", "capabilities", "parentScopes"];
+pub const DEVICE_OPTIONS: [&str; 4] =
+    ["status", "capabilities.iotEdge", "deviceScope", "parentScopes"];
+
+/// The same for the credentials of a device or module.
+pub const AUTHENTICATION_OPTIONS: [&str; 5] = [
+    "authentication.type",
+    "authentication.symmetricKey.primaryKey",
+    "authentication.symmetricKey.secondaryKey",
+    "authentication.x509Thumbprint.primaryThumbprint",
+    "authentication.x509Thumbprint.secondaryThumbprint",
+];
 
 /// `authentication` in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -54,6 +54,7 @@ impl TwinUpdate {
         change: fn(Object) -> SectionChange,
     ) -> Result<Self, HubError> {
         normalize_section_names(twin);
+        json::check_spelling(twin, &["tags", "properties.desired"])?;
         let tags = take_section(twin, "tags", "tags")?;
         let desired = match properties(twin)? {
             Some(properties) => take_section(properties, "desired", "properties.desired")?,

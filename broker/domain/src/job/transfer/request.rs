@@ -97,12 +97,22 @@ pub struct TransferRequest {
 }
 
 impl TransferRequest {
+    /// The members whose default would hide a misspelled name.
+    const OPTIONS: [&str; 5] = [
+        "inputBlobName",
+        "outputBlobName",
+        "excludeKeysInExport",
+        "includeConfigurations",
+        "configurationsBlobName",
+    ];
+
     /// Parses and checks a body. Ignores unknown members. Null means absent.
     ///
     /// Refuses the `storageAuthenticationType` `identityBased`, because it requires a managed identity, which only
     /// exists in Azure.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         check_size(body.len(), BODY_BYTES_MAX)?;
+        json::check_spelling_in_text(body, &Self::OPTIONS)?;
         let body: Value = json::read(body, |body| serde_json::from_slice(body))
             .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))?;
         match read_text(&body, "storageAuthenticationType")? {

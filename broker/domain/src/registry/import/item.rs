@@ -12,9 +12,14 @@ use crate::ids::{DeviceId, IdentityId, ModuleId};
 use crate::json;
 use crate::limits::IMPORT_LINE_BYTES_MAX;
 use crate::registry::request::read_members;
-use crate::registry::{AuthenticationRequest, IfMatch, ModuleRequest, PutMode};
+use crate::registry::{
+    AUTHENTICATION_OPTIONS, AuthenticationRequest, IfMatch, ModuleRequest, PutMode,
+};
 use crate::twin::parse::{read, take_reported};
 use crate::twin::{Object, SectionChange, TwinUpdate};
+
+/// The members that decide what an item overwrites or deletes. Twins have a `modelId`, which is no misspelled `moduleId`.
+const OPTIONS: [&str; 6] = ["importMode", "moduleId", "modelId", "tags", "eTag", "twinETag"];
 
 /// A valid item.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,7 +41,8 @@ impl ImportItem {
             mode: None,
             error: HubError::Malformed(String::new()),
         };
-        read_mode(&object)
+        json::check_spelling(&object, &OPTIONS)
+            .and_then(|()| read_mode(&object))
             .and_then(|mode| {
                 fault.mode = Some(mode);
                 Ok(Self { mode, operation: read_operation(&mut object, mode)? })
@@ -104,6 +110,7 @@ fn put(
     mode: PutMode,
     twin_precondition: IfMatch,
 ) -> Result<RegistryOperation, HubError> {
+    json::check_spelling(object, &AUTHENTICATION_OPTIONS)?;
     let authentication = read_authentication(member(object, "authentication"))?;
     let twin = read_twin(object, SectionChange::Replace, twin_precondition)?;
     let Some(module) = identity.module else {

@@ -10,7 +10,7 @@ use ironhub_domain::device::{Authentication, DeviceStatus, Thumbprints};
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::json;
 use ironhub_domain::registry::{
-    AuthenticationRequest, DEVICE_OPTIONS, DeviceRequest, write_members,
+    AUTHENTICATION_OPTIONS, AuthenticationRequest, DEVICE_OPTIONS, DeviceRequest, write_members,
 };
 use ironhub_domain::time::UnixMs;
 use serde::Deserialize;
@@ -79,7 +79,7 @@ pub(crate) fn schema() -> Value {
 
 /// Parses the body of `PUT /devices/{id}`. The registry checks the values.
 pub fn read(id: DeviceId, body: &[u8]) -> Result<DeviceRequest, HttpError> {
-    json::check_spelling_in_text(body, &DEVICE_OPTIONS)?;
+    json::check_spelling_in_text(body, &[&DEVICE_OPTIONS[..], &AUTHENTICATION_OPTIONS].concat())?;
     let Object(body): Object<DeviceBody> = json::read(body, |body| serde_json::from_slice(body))
         .map_err(|error| HttpError::Json(format!("the body is not a valid device: {error}")))?;
     if let Some(named) = &body.device_id

@@ -3,7 +3,9 @@
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, ModuleId};
 use ironhub_domain::json;
-use ironhub_domain::registry::{AuthenticationRequest, ModuleRequest, PutMode};
+use ironhub_domain::registry::{
+    AUTHENTICATION_OPTIONS, AuthenticationRequest, ModuleRequest, PutMode,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -28,7 +30,7 @@ pub fn read(
     mode: &PutMode,
     body: &[u8],
 ) -> Result<ModuleRequest, HttpError> {
-    json::check_spelling_in_text(body, &["authentication"])?;
+    json::check_spelling_in_text(body, &AUTHENTICATION_OPTIONS)?;
     let Object(body): Object<ModuleBody> = json::read(body, |body| serde_json::from_slice(body))
         .map_err(|error| HttpError::Json(format!("the body is not a valid module: {error}")))?;
     let named = [
