@@ -198,6 +198,31 @@ def test_node_with_a_bad_disk_hands_over_its_leaders(cluster, device, fail):
     until_taken_over(cluster, device, former, 20)
 
 
+def test_clients_are_not_refused_while_a_node_with_a_full_disk_hands_over(cluster, device):
+    former = find_leader(cluster, device)
+
+    def fail():
+        former.disk.fill(0)
+        until_taken_over(cluster, device, former, 20)
+
+    async def publish(client, handover):
+        # Large messages use up the room of the log before the node has measured its disk.
+        while not handover.done():
+            await client.send_acked(device.topic, "x" * 200_000)
+
+    def change_twin(handover):
+        while not handover.done():
+            answer = cluster.registry.request("PATCH", f"/twins/{device.id}", {"tags": {"time": time.time()}})
+            assert "disk full" not in answer.text, answer
+
+    async def run():
+        client = await connect(device, cluster.others(former)[0])
+        handover = asyncio.ensure_future(asyncio.to_thread(fail))
+        await asyncio.gather(handover, asyncio.to_thread(change_twin, handover), *(publish(client, handover) for _ in range(4)))
+
+    asyncio.run(run())
+
+
 def test_node_starts_and_votes_on_a_full_disk(cluster):
     full = cluster.follower()
     full.kill()

@@ -177,7 +177,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         let is_full = self.is_log_full() || (self.is_storage_full && !M::frees_space(&command));
         let result = match self.running(group) {
             None => Err((reply, ProposeError::UnknownGroup)),
-            Some(_) if is_full => Err((reply, ProposeError::StorageFull)),
+            Some((_, group)) if is_full && group.refuses_when_full() => {
+                Err((reply, ProposeError::StorageFull))
+            }
             Some((slot, group)) => {
                 let result = group.propose(command, term, reply);
                 self.mark_dirty(slot);
@@ -269,8 +271,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
     }
 
-    /// Sets whether the disk is nearly full. While it is, the engine accepts only proposals that free space, and
-    /// transfers the leadership of groups that have other replicas.
+    /// Sets whether the disk is nearly full. While it is, the engine transfers its leaderships. A group that finds no
+    /// successor accepts only proposals that free space.
     pub fn set_storage_full(&mut self, full: bool) {
         self.is_storage_full = full;
     }
@@ -327,7 +329,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
     }
 
-    /// Reports that a log write failed on a full disk and left nothing behind. The proposers get an error now, and the
+    /// Reports that a log write failed on a full disk and left nothing behind. Its proposers get an error now, and the
     /// write is retried with the next tick.
     pub fn on_write_refused(&mut self, token: WriteToken) {
         let Some(in_flight) = self.in_flight.as_mut().filter(|write| write.request.token == token)

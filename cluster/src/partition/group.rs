@@ -187,7 +187,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         if !self.leads() || !is_current {
             return Err((reply, self.not_leader()));
         }
-        if self.stalled.is_some() {
+        if self.stalled.is_some() && self.refuses_when_full() {
             return Err((reply, ProposeError::StorageFull));
         }
         self.proposals.push(command, led, reply)

@@ -5,6 +5,7 @@
 
 use super::engine::Engine;
 use super::group::Group;
+use super::limits::LEASE_TICKS;
 use super::peers::Peers;
 use super::transport::NodeReport;
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
@@ -12,10 +13,17 @@ use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
 /// Entries by which a successor may lag. It receives them during the transfer, while no command is proposed.
 const LAG_MAX: u64 = 64;
 
-/// The successors that were already tried.
+/// Ticks for which commands wait for the successor of a leader with a full disk. Enough to try two nodes.
+const HANDOVER_TICKS_MAX: usize = 2 * LEASE_TICKS;
+
+/// The search for a successor.
 #[derive(Debug, Default)]
 pub(super) struct LeaderTransfer {
     tried: Vec<ReplicaId>,
+    /// Another voter is not reluctant to lead.
+    has_candidate: bool,
+    /// For how long this replica has led although it cannot commit.
+    stuck_ticks: usize,
 }
 
 /// Why a node transfers its leaderships.
@@ -102,6 +110,13 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.fetching.is_none() && !self.is_damaged && self.members.voters.contains(&self.replica)
     }
 
+    /// Whether a full disk is a reason to refuse commands. While another node may take over, they wait as in any transfer,
+    /// and then go to that node. `StorageFull` would reach the client, and end its connection over MQTT.
+    pub(super) fn refuses_when_full(&self) -> bool {
+        let LeaderTransfer { has_candidate, stuck_ticks, .. } = self.leader_transfer;
+        !has_candidate || stuck_ticks > HANDOVER_TICKS_MAX
+    }
+
     /// Starts a leadership transfer to the voter on a node. Returns `false` if this replica does not lead, or that node
     /// has no other voter.
     pub(crate) fn transfer_leader(&mut self, to: NodeId) -> bool {
@@ -123,6 +138,11 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         preferred: Option<NodeId>,
         peers: &Peers,
     ) {
+        let is_stuck = self.leads() && reason.cannot_commit;
+        let mut others = self.members.voters.iter().filter(|voter| **voter != self.replica);
+        let transfer = &mut self.leader_transfer;
+        transfer.has_candidate = others.any(|voter| !peers.report(voter.node()).reluctant);
+        transfer.stuck_ticks = if is_stuck { transfer.stuck_ticks + 1 } else { 0 };
         let should_move =
             preferred.map_or(reason.any() || self.is_damaged, |node| node != self.node());
         if !self.leads() || !should_move {

@@ -162,8 +162,11 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         });
     }
 
-    /// Refuses the queued commands with `StorageFull`.
+    /// Refuses the queued commands with `StorageFull`, unless they wait for a successor.
     pub(super) fn refuse_queued_as_full(&mut self, out: &mut Output<M::Outcome, P, D>) {
+        if !self.refuses_when_full() {
+            return;
+        }
         self.proposals
             .refuse_queued(|reply| out.completions.push((reply, Err(ProposeError::StorageFull))));
     }

@@ -108,6 +108,8 @@ pub struct Sim<W: Workload> {
     pub snapshots: u64,
     /// Largest message that a node sent, in bytes.
     pub message_bytes_max: usize,
+    /// Number of commands that got `StorageFull`.
+    pub refused_as_full: usize,
 }
 
 impl<W: Workload> Sim<W> {
@@ -149,6 +151,7 @@ impl<W: Workload> Sim<W> {
             trace: DefaultHasher::default(),
             snapshots: 0,
             message_bytes_max: 0,
+            refused_as_full: 0,
         };
         for node in 0..sim.nodes.len() {
             sim.start(node)?;

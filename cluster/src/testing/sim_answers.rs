@@ -97,6 +97,7 @@ impl<W: Workload> Sim<W> {
         let Some(Pending { group, is_outdated, .. }) = self.pending.remove(&number) else {
             return Err(format!("command {number} answered twice"));
         };
+        self.refused_as_full += usize::from(matches!(result, Err(ProposeError::StorageFull)));
         match result {
             Ok(_) if is_outdated => {
                 return Err(format!("command {number} of a former leadership took effect"));

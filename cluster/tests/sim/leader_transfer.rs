@@ -47,6 +47,15 @@ fn successor_is_a_node_that_has_the_log() {
     }
 }
 
+/// Proposes more than the open log segment has room for.
+fn fill_segment(sim: &mut Cluster, node: NodeId) {
+    for _ in 0..300 {
+        let leader = sim.leader(GROUP).unwrap_or(node);
+        sim.propose(leader, GROUP);
+        sim.run_for(5_000).unwrap();
+    }
+}
+
 #[test]
 fn leader_with_a_full_disk_transfers_leadership_and_the_group_serves_again() {
     for seed in 1..40 {
@@ -54,15 +63,29 @@ fn leader_with_a_full_disk_transfers_leadership_and_the_group_serves_again() {
         acknowledge(&mut sim, 3);
         let node = leader(&sim);
         sim.set_full(node, true, true);
-        // More than the open log segment has room for.
-        for _ in 0..300 {
-            let leader = sim.leader(GROUP).unwrap_or(node);
-            sim.propose(leader, GROUP);
-            sim.run_for(5_000).unwrap();
-        }
+        fill_segment(&mut sim, node);
         until(&mut sim, "others lead", |sim| leads_nothing(sim, node));
         until(&mut sim, "everything is answered", |sim| sim.pending_commands() == 0);
         acknowledge(&mut sim, 5);
+        assert_eq!(sim.refused_as_full, 0, "seed {seed}: the other nodes have room");
+    }
+}
+
+#[test]
+fn commands_wait_for_a_successor_only_if_another_disk_has_room() {
+    for seed in 1..20 {
+        for are_all_full in [false, true] {
+            let mut sim = eight_groups(seed);
+            acknowledge(&mut sim, 3);
+            let node = leader(&sim);
+            for full in sim.node_ids().filter(|other| are_all_full || *other == node) {
+                sim.set_full(full, true, are_all_full);
+            }
+            // A successor whose disk is full, too, cannot apply its first entry, and so does not count as the leader.
+            sim.node_ids().for_each(|node| fill_segment(&mut sim, node));
+            until(&mut sim, "everything is answered", |sim| sim.pending_commands() == 0);
+            assert_eq!(sim.refused_as_full > 0, are_all_full, "seed {seed}");
+        }
     }
 }
 
