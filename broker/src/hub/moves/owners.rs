@@ -55,11 +55,23 @@ fn a_node_that_is_cut_off_does_not_use_a_deleted_policy() {
 #[test]
 fn a_leader_without_a_quorum_answers_no_read() {
     check(&[(Defect::ReadBarrierSkipped, "former leader has answered")], async |cluster| {
+        // No node has a quorum, so the answer cannot come from a successor.
+        cluster.change(|faults| faults.without_raft.extend([2, 3]));
+        let read = cluster.node(2).router.call(GetDevice { device: device().device.clone() });
+        assert!(read.await.is_err(), "the former leader has answered");
+    });
+}
+
+#[test]
+fn a_leader_without_a_quorum_passes_a_read_to_its_successor() {
+    check(&[(Defect::ReadBarrierSkipped, "former leader has answered")], async |cluster| {
         let former = cluster.node(2);
         cluster.change(|faults| faults.without_raft.extend([2]));
         former.router.call(GetDevice { device: device().device.clone() }).await.unwrap();
+        // Not `is_led`: the engine refuses the read before it publishes the end of its term.
+        let leader = former.state.links.leaders.get(cluster.group());
         assert!(
-            !former.state.partition(cluster.group()).is_led(),
+            leader.is_none_or(|leader| leader.link.is_some()),
             "the former leader has answered"
         );
     });
