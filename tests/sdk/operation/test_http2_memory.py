@@ -6,9 +6,10 @@ import pytest
 
 from adapters import metric
 from raw_http2 import CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, Http2, field, frame
-from test_memory import GROWTH_MAX, MB, SENT_MAX, resident
+from test_memory import GROWTH_MAX, MB, SENT_MAX, MeasuredHub, resident
 
 pytestmark = pytest.mark.usefixtures("one_process")
+HUB = MeasuredHub
 
 # The largest frame, and headers below the limit of the hub.
 FRAME = 16_384

@@ -6,6 +6,7 @@ import struct
 import pytest
 
 import eventhub
+from hub import Hub
 from raw_amqp import ATTACH, BEGIN, CLOSE, Amqp
 from raw_codec import Described, UInt, performative
 from raw_device import Cbs, RawDevice
@@ -21,6 +22,17 @@ LARGE = 60_000
 # this.
 GROWTH_MAX = 40 * MB
 SENT_MAX = 100 * MB
+
+
+class MeasuredHub(Hub):
+    """A hub whose resident memory is close to the memory that it uses. Otherwise its allocator takes huge pages of 2 MB
+    if the kernel has some, and keeps freed memory for a second. That adds up to 30 MB when a new hub first gets busy."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments, env={"MIMALLOC_ALLOW_THP": "0", "MIMALLOC_PURGE_DELAY": "0"})
+
+
+HUB = MeasuredHub
 
 
 def resident(hub):
