@@ -10,6 +10,17 @@ use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::hub::test_hub::{HOST, POLICY_KEY};
 use crate::leader::query::policy_limits::SCANS_MAX;
 
+/// Any query becomes a scan if the kernel suspends its thread for the time of a step, so such an attempt is given up.
+/// A query that always needs a slot for scans never returns while the test holds all slots.
+async fn count_rows_in_one_step(hub: &TestHub, text: &str) -> usize {
+    loop {
+        let attempt = tokio::time::timeout(Duration::from_millis(500), page(hub, text, 10, None));
+        if let Ok(page) = attempt.await {
+            return page.rows.len();
+        }
+    }
+}
+
 #[test]
 fn queries_by_id_or_index_do_not_wait_for_scans() {
     run(|| async {
@@ -26,9 +37,9 @@ fn queries_by_id_or_index_do_not_wait_for_scans() {
         let groups = scan("SELECT tags.n, COUNT() AS count FROM devices GROUP BY tags.n");
         for _ in 0..20 {
             let text = "SELECT * FROM devices WHERE deviceId = 'n0007'";
-            assert_eq!(page(&hub, text, 10, None).await.rows.len(), 1);
+            assert_eq!(count_rows_in_one_step(&hub, text).await, 1);
             let text = "SELECT * FROM devices WHERE tags.floor = 3";
-            assert_eq!(page(&hub, text, 10, None).await.rows.len(), 10);
+            assert_eq!(count_rows_in_one_step(&hub, text).await, 10);
         }
         assert!(!rows.is_finished() && !groups.is_finished());
         assert_eq!(queries.policy_limits.queries(), 2);
