@@ -1,4 +1,4 @@
-# A tag such as v1.2.3 publishes a release. A manual run only builds and tests the files. See docs/RELEASING.md.
+# A tag such as v1.2.3 publishes a release. A manual run only builds and tests the files. See docs/internals/releasing.md.
 name: release
 
 on:

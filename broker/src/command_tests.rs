@@ -1,4 +1,4 @@
-//! Rules for all commands of the program (docs/CLI.md).
+//! Rules for all commands of the program (docs/reference/cli.md).
 
 use clap::{Arg, Command, CommandFactory, Parser};
 

@@ -12,7 +12,7 @@
 //! | [`partition`] | the replicated state machine and its records |
 //! | [`config`], `changes`, `clock`, `device_log`, [`metrics`] | used by all layers |
 //!
-//! To follow a message, start in `frontends/mqtt`. `docs/ARCHITECTURE.md` describes its path, and
+//! To follow a message, start in `frontends/mqtt`. `docs/internals/architecture.md` describes its path, and
 //! `cargo test -p ironhub-tidy` checks the imports.
 //!
 //! Some parts are separate crates, so that a change does not compile everything again. They are re-exported as modules:

@@ -1,5 +1,5 @@
 # A hub with three nodes on one machine, behind a load balancer. It shows how a cluster works, and continues when a
-# container stops. To survive the loss of a machine, run each node on a machine of its own (docs/OPERATIONS.md).
+# container stops. To survive the loss of a machine, run each node on a machine of its own (docs/operations/operators-guide.md).
 #
 #     openssl rand -hex 32 > deploy/compose/join-token && chmod 644 deploy/compose/join-token
 #     docker compose -f deploy/compose/three-nodes.yaml up --build --wait

@@ -1,5 +1,5 @@
 """An adapter for CoAP devices: RFC 7252, Observe (RFC 7641), block-wise transfer (RFC 7959) and optionally DTLS.
-docs/GATEWAY.md describes its resources.
+docs/features/gateway.md describes its resources.
 """
 
 import argparse

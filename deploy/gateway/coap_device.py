@@ -1,5 +1,5 @@
 """A CoAP device for `ironhub gateway check`: `coap_device.py coap://HOST`. It reads the commands of the line protocol
-(docs/GATEWAY.md, section 4) and sends the corresponding CoAP requests."""
+(docs/features/gateway.md, section 4) and sends the corresponding CoAP requests."""
 
 import asyncio
 import base64

@@ -1,4 +1,4 @@
-"""A client for the gateway API of Ironhub. Adapters import it (docs/GATEWAY.md)."""
+"""A client for the gateway API of Ironhub. Adapters import it (docs/features/gateway.md)."""
 
 import asyncio
 import base64

@@ -1,4 +1,4 @@
-"""An adapter for devices that send lines of text over TCP. docs/GATEWAY.md explains it step by step."""
+"""An adapter for devices that send lines of text over TCP. docs/features/gateway.md explains it step by step."""
 
 import asyncio
 import os

@@ -24,7 +24,7 @@ def follow(cluster, page, words, check=True):
 
 def recover(cluster):
     """Continues with the volume of one node."""
-    follow(cluster, "runbooks/README.md", "## Two lost volumes")
+    follow(cluster, "operations/runbooks/index.md", "## Two lost volumes")
 
 
 def restore(cluster):
@@ -33,7 +33,7 @@ def restore(cluster):
         (cluster.folder / "values.yaml").write_text(json.dumps({
             "backup": {"schedule": "@yearly", "existingClaim": "backups"}, "restore": {"file": file},
             "settings": {"events": {"retention_hours": 72}}}))
-        return follow(cluster, "BACKUP.md", "To restore, install the chart", **options)
+        return follow(cluster, "operations/backup.md", "To restore, install the chart", **options)
 
     (cluster.folder / "claim.json").write_text(json.dumps({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
@@ -48,6 +48,6 @@ def restore(cluster):
     assert "delete pvc data-hub-2 data-hub-3" in attempt("", check=False)
     cluster.kubectl("delete", "pvc", "data-hub-2", "data-hub-3")
     assert "No such file" in attempt("missing.backup")
-    follow(cluster, "BACKUP.md", "Then start the nodes", check=False)
+    follow(cluster, "operations/backup.md", "Then start the nodes", check=False)
     assert "restored" in attempt("")
-    follow(cluster, "BACKUP.md", "Then start the nodes")
+    follow(cluster, "operations/backup.md", "Then start the nodes")

@@ -229,7 +229,7 @@ def test_settings_reach_the_hub_as_they_were_written():
 
 
 def test_all_settings_of_the_nodes_are_accepted():
-    text = (HERE.parent.parent / "docs" / "SETTINGS.md").read_text().split("## Settings of a node")[1].split("## Logs")[0]
+    text = (HERE.parent.parent / "docs/reference/settings.md").read_text().split("## Settings of a node")[1].split("## Logs")[0]
     keys = {key for column in re.findall(r"^\| `--[^|]*\|([^|]*)\|", text, re.MULTILINE) for key in re.findall(r"`(.+?)`", column)}
     own = {key for key in keys if key.split(".")[0] not in ("cluster", "data_dir", "listen", "tls")}
     assert len(own) > 10

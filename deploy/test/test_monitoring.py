@@ -41,7 +41,7 @@ def observed(tmp_path_factory):
 
 
 def documented():
-    return metric_names("\n".join(re.findall(r"^\|.*$", (ROOT / "docs" / "METRICS.md").read_text(), re.MULTILINE)))
+    return metric_names("\n".join(re.findall(r"^\|.*$", (ROOT / "docs/reference/metrics.md").read_text(), re.MULTILINE)))
 
 
 def defined():
@@ -105,7 +105,8 @@ def test_hubs_in_different_namespaces_are_different_jobs():
 def test_each_alert_has_a_runbook():
     for name, rule in RULES.items():
         path = rule["annotations"]["runbook_url"].split("/main/")[1]
-        assert path == f"docs/runbooks/{name}.md"
+        page = "-".join(re.findall("[A-Z][a-z]*", name.removeprefix("Ironhub"))).lower()
+        assert path == f"docs/operations/runbooks/{page}.md"
         assert (ROOT / path).read_text().startswith(f"# {name}\n")
 
 

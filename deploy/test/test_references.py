@@ -20,6 +20,6 @@ def test_each_requirement_has_existing_tests():
 
 
 def test_the_guide_builds_the_image_that_the_chart_uses():
-    guide = (HERE.parent.parent / "docs" / "OPERATIONS.md").read_text()
+    guide = (HERE.parent.parent / "docs/operations/operators-guide.md").read_text()
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
     assert set(re.findall(r"ironhub:(\S+)", guide)) == {version}

@@ -1,4 +1,4 @@
-//! Durations as arguments, with the syntax of `ironhub` (docs/CLI.md).
+//! Durations as arguments, with the syntax of `ironhub` (docs/reference/cli.md).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -87,7 +87,7 @@ impl Scenario {
     }
 }
 
-/// A group of devices that all run the same scenario. `docs/LOADTEST.md` describes the keys.
+/// A group of devices that all run the same scenario. `docs/operations/loadtest.md` describes the keys.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Load {

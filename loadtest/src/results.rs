@@ -1,4 +1,4 @@
-//! The results of `run` and `compare`, as stored in JSON files. `docs/LOADTEST.md` describes the fields.
+//! The results of `run` and `compare`, as stored in JSON files. `docs/operations/loadtest.md` describes the fields.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-"""The failures in docs/CLUSTER.md, each with its documented outcome."""
+"""The failures in docs/operations/cluster.md, each with its documented outcome."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/CLUSTER.md as written."""
+"""Runs the commands of docs/operations/cluster.md as written."""
 
 import os
 import re
@@ -17,7 +17,7 @@ ADDRESSES = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 
 def commands(title):
     """Returns the blocks of shell commands in a section."""
-    text = (ROOT / "docs" / "CLUSTER.md").read_text()
+    text = (ROOT / "docs/operations/cluster.md").read_text()
     section = re.search(rf"^#+ {title}\n(.*?)^##", text, re.DOTALL | re.MULTILINE)[1]
     return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
 

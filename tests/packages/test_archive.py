@@ -14,7 +14,7 @@ from machine import DEBIAN_ARCH, ENVIRONMENT, HOST, LIMIT, ROOT, run, until
 
 
 def test_archive_and_the_first_steps_of_the_readme_work_without_a_compiler(machine, arch):
-    first_terminal = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/INSTALL.md").read_text(), re.DOTALL)[0]
+    first_terminal = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/start/install.md").read_text(), re.DOTALL)[0]
     # The archive has the program at its top.
     second_terminal = re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1].replace("/target/release", "")
     assert not machine.succeeds("command -v cc cargo")

@@ -1,4 +1,4 @@
-"""Tests the Debian package with the commands of docs/INSTALL.md."""
+"""Tests the Debian package with the commands of docs/start/install.md."""
 
 import pytest
 

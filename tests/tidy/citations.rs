@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 /// Documents below `docs/` that comments cite by file name and section, as in "design.md 2".
 pub const CITED: [&str; 5] =
-    ["EDGE.md", "GATEWAY.md", "design.md", "device-protocols.md", "service-protocols.md"];
+    ["edge.md", "gateway.md", "design.md", "device-protocols.md", "service-protocols.md"];
 
 /// The numbers of all headings, and the names of rules at the start of table rows (`E1`).
 pub fn sections(markdown: &str) -> BTreeSet<String> {

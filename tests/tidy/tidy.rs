@@ -212,7 +212,7 @@ fn citations(path: &str, text: &str, documents: &[(&str, BTreeSet<String>)]) -> 
     let missing = cited(text).into_iter().filter(|(_, name, section)| !exists(name, section));
     missing
         .map(|(line, name, section)| {
-            format!("{path}:{line}: cites {name} {section}, which docs/{name} does not have")
+            format!("{path}:{line}: cites {name} {section}, which {name} does not have")
         })
         .collect()
 }
@@ -335,7 +335,7 @@ fn markers_of_unfinished_work_are_not_allowed() {
 #[test]
 fn cited_sections_must_exist() {
     let documents = [("design.md", BTreeSet::from(["2".to_owned()]))];
-    let expected = ["a.rs:1: cites design.md 3, which docs/design.md does not have"];
+    let expected = ["a.rs:1: cites design.md 3, which design.md does not have"];
     assert_eq!(citations("a.rs", "// design.md 2, 3", &documents), expected);
 }
 

@@ -1,4 +1,4 @@
-//! The question before a command cuts off devices or removes data (docs/CLI.md). The submodules describe the effects.
+//! The question before a command cuts off devices or removes data (docs/reference/cli.md). The submodules describe the effects.
 
 pub(crate) mod configurations;
 pub(crate) mod devices;

@@ -36,7 +36,8 @@ Open the console of the hub on this machine, or of a saved hub:
 On a server, print the link and the ssh command that makes it work on your computer:
   ironhub console --no-open
 
-A link signs in one browser. The command must keep running. For a team, see docs/CONSOLE.md.";
+A link signs in one browser. The command must keep running. For a team, see
+docs/features/console.md.";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]

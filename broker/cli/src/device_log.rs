@@ -31,7 +31,7 @@ Find unknown devices and failed TLS handshakes by their address, or among the pr
   ironhub device log --address 192.0.2.7
   ironhub device log
 
-Print the causes for a program (docs/TROUBLESHOOTING.md lists them):
+Print the causes for a program (docs/start/troubleshooting.md lists them):
   ironhub device log dev1 --json | jq -r '.[].cause'
 
 In a pipe, the columns are: time, device, address, protocol, event, cause, count, message, fix.

@@ -29,8 +29,8 @@ Renew the certificate authority that devices trust:
 Lock out the thief of the disk of node 3:
   ironhub key lock-out --keep 1,2
 
-`ironhub policy renew-key` renews the keys of shared access policies. docs/KEYS.md explains each
-step.";
+`ironhub policy renew-key` renews the keys of shared access policies. docs/operations/keys.md
+explains each step.";
 
 /// Options of `key`. All commands need a policy with all permissions, such as iothubowner.
 #[derive(Clone, Debug, Args)]
@@ -66,7 +66,7 @@ Use this command if somebody may have the disk of a node. Compare the addresses 
   ironhub key lock-out --keep 1,2
 
 The other nodes must join again with an empty data directory and the new join token. Then renew
-the remaining keys in the order of docs/KEYS.md.";
+the remaining keys in the order of docs/operations/keys.md.";
 
 const SWITCH_NOTES: &str = "\
 Clients that trust only the old hub-ca can no longer connect. Connections stay open. If too many
@@ -192,7 +192,7 @@ async fn lock_out(LockOutArgs { keep, list }: &LockOutArgs) -> Result<(), Comman
     let keep: Vec<String> = keep.iter().map(u64::to_string).collect();
     eprintln!("locked out all nodes except {}", keep.join(", "));
     hint(
-        "The new join token is in DIR/join-token. Now renew the other keys, as docs/KEYS.md says.",
+        "The new join token is in DIR/join-token. Now renew the other keys, as docs/operations/keys.md says.",
     );
     show(&keys, list.json)
 }

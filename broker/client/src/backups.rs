@@ -1,4 +1,4 @@
-//! Reads a backup from a hub (docs/BACKUP.md).
+//! Reads a backup from a hub (docs/operations/backup.md).
 
 use std::time::Duration;
 

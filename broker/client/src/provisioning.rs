@@ -1,4 +1,4 @@
-//! Enrollments, registrations and linked hubs (docs/PROVISIONING.md).
+//! Enrollments, registrations and linked hubs (docs/features/provisioning.md).
 
 use hyper::Method;
 use serde_json::{Value, json};

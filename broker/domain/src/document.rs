@@ -29,9 +29,9 @@ pub enum DocumentKind {
     Cluster,
     /// A file that all nodes need, such as the key of the certificate authority. Contains secrets.
     SharedFile,
-    /// The settings of the hub; a hub has one such document (docs/SETTINGS.md).
+    /// The settings of the hub; a hub has one such document (docs/reference/settings.md).
     Settings,
-    /// The enrollment of one device (docs/PROVISIONING.md).
+    /// The enrollment of one device (docs/features/provisioning.md).
     Enrollment,
     /// An enrollment group. Contains secrets.
     EnrollmentGroup,

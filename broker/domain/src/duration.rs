@@ -1,4 +1,4 @@
-//! The syntax of durations in flags, variables and settings (docs/CLI.md): `500ms`, `90s`, `1h30m`, `7d`, or a number
+//! The syntax of durations in flags, variables and settings (docs/reference/cli.md): `500ms`, `90s`, `1h30m`, `7d`, or a number
 //! without a unit.
 
 use std::time::Duration;

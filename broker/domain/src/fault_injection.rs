@@ -1,5 +1,5 @@
 //! Fault injection: a device asks the hub to disrupt its own connection, with properties of a telemetry message
-//! (`docs/FAULT_INJECTION.md`). The names and types are those of Azure IoT Hub.
+//! (`docs/features/fault-injection.md`). The names and types are those of Azure IoT Hub.
 
 use std::time::Duration;
 

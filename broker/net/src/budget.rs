@@ -1,6 +1,6 @@
 //! Limits the memory that the hub uses for one connection.
 //!
-//! All memory that a client can make the hub use is either counted here or has its own limit; `docs/LIMITS.md` lists
+//! All memory that a client can make the hub use is either counted here or has its own limit; `docs/reference/limits.md` lists
 //! both. Before login, a client may only use the small amount that a login needs. Afterwards, the limit grows with the
 //! number of devices and modules on the connection, so that a gateway can do as much for each of them as on a separate
 //! connection.

@@ -1,4 +1,4 @@
-//! The settings of the console that belong to a node. The others are settings of the hub (docs/CONSOLE.md).
+//! The settings of the console that belong to a node. The others are settings of the hub (docs/features/console.md).
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! The settings of the hub that a node is started with. They apply when the node creates a hub (docs/SETTINGS.md).
+//! The settings of the hub that a node is started with. They apply when the node creates a hub (docs/reference/settings.md).
 
 use std::fmt::Display;
 use std::path::Path;

@@ -101,10 +101,10 @@ fn every_setting_of_the_hub_is_a_flag_and_a_key_of_the_file() {
 #[test]
 fn every_flag_is_documented() {
     use clap::CommandFactory;
-    let documentation = include_str!("../../../docs/SETTINGS.md");
+    let documentation = include_str!("../../../docs/reference/settings.md");
     for flag in Cli::command().get_arguments().filter_map(|argument| argument.get_long()) {
         let is_documented = documentation.contains(&format!("`--{flag}"));
-        assert!(is_documented, "--{flag} is missing in docs/SETTINGS.md");
+        assert!(is_documented, "--{flag} is missing in docs/reference/settings.md");
     }
 }
 

@@ -1,7 +1,7 @@
 //! The settings of the hub: loads them when the hub starts, and applies changes at run time.
 //!
 //! They are one document in the system partition, which applies to all nodes. The options of the node that creates the
-//! hub are its initial content. `leader/settings.rs` changes it, and docs/SETTINGS.md describes it for users.
+//! hub are its initial content. `leader/settings.rs` changes it, and docs/reference/settings.md describes it for users.
 
 use std::sync::Arc;
 use std::time::Duration;

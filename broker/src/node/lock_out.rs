@@ -1,4 +1,4 @@
-//! Takes the hub away from somebody who has the disk of a node (docs/KEYS.md).
+//! Takes the hub away from somebody who has the disk of a node (docs/operations/keys.md).
 //!
 //! New keys travel to all members, and the old join token makes members. So no node is admitted from the first step to the last,
 //! and no key changes before the lost nodes are disconnected.

@@ -1,5 +1,5 @@
 //! The answers of the admin listener: whether the node is ready, and the state of the cluster
-//! (docs/CLUSTER.md describes the JSON).
+//! (docs/operations/cluster.md describes the JSON).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,11 +6,12 @@ replicas: 3
 hostname: ""
 # Number of partitions of a new hub, 1 to 1024. It cannot be changed later
 partitions: 32
-# Settings of the hub, with the keys of docs/SETTINGS.md, such as `events: {retention_hours: 72}`. A job applies them
-# after each installation and upgrade; nodes do not restart. Settings that you remove here keep their last value
+# Settings of the hub, with the keys of docs/reference/settings.md, such as `events: {retention_hours: 72}`. A job
+# applies them after each installation and upgrade; nodes do not restart. Settings that you remove here keep their last
+# value
 settings: {}
-# Settings of the nodes, with the keys of docs/SETTINGS.md, such as `limits: {connections: 50000}` or `cluster:
-# {leaders: spread, isolation_seconds: 10}`. A change restarts the nodes one after another
+# Settings of the nodes, with the keys of docs/reference/settings.md, such as `limits: {connections: 50000}` or
+# `cluster: {leaders: spread, isolation_seconds: 10}`. A change restarts the nodes one after another
 nodeSettings: {}
 
 log:
@@ -76,8 +77,8 @@ persistence:
 service:
   # Type of the service for clients
   type: "ClusterIP"
-  # Annotations for the load balancer; see the [operator's guide](../../../docs/OPERATIONS.md) for AWS, Azure, Google
-  # Cloud and MetalLB
+  # Annotations for the load balancer; see the [operator's guide](../../../docs/operations/operators-guide.md) for AWS,
+  # Azure, Google Cloud and MetalLB
   annotations: {}
   # Class of the load balancer. Empty: the default of the cluster
   loadBalancerClass: ""
@@ -101,7 +102,7 @@ service:
 
 gateway:
   # Accept adapters for devices with other protocols on port 7443 of the service `hub-gateway`, which is only reachable
-  # inside the cluster; see the [gateway guide](../../../docs/GATEWAY.md)
+  # inside the cluster; see the [gateway guide](../../../docs/features/gateway.md)
   enabled: false
 # Address on which the hub listens. Use `[::]` in clusters with IPv6
 listenAddress: "0.0.0.0"
@@ -150,7 +151,7 @@ monitoring:
   # Create a PrometheusRule with the alerts
   alerts: false
   # Address of the runbook pages, to which alerts link
-  runbookUrl: "https://github.com/ironhub/ironhub/blob/main/docs/runbooks"
+  runbookUrl: "https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks"
   # Create a ConfigMap with the Grafana dashboards
   dashboards: false
   # Labels by which Grafana finds the dashboards
@@ -160,8 +161,8 @@ monitoring:
   labels: {}
 
 backup:
-  # Schedule of a CronJob that backs the hub up, such as `17 3 * * *`; see the [backup guide](../../../docs/BACKUP.md).
-  # Empty: no backups
+  # Schedule of a CronJob that backs the hub up, such as `17 3 * * *`; see the [backup
+  # guide](../../../docs/operations/backup.md). Empty: no backups
   schedule: ""
   # Volume claim that stores the backups
   existingClaim: ""

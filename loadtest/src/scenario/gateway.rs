@@ -12,7 +12,7 @@ use crate::report::{D2cReport, group_digits, row};
 use crate::sas;
 use crate::target::{self, TargetError};
 
-/// Unanswered requests that the hub accepts from a device (GATEWAY.md).
+/// Unanswered requests that the hub accepts from a device (gateway.md).
 const WINDOW_MAX: u16 = 64;
 
 const EXAMPLES: &str = "\

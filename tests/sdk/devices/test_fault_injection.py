@@ -1,4 +1,4 @@
-"""Faults that a device requests for its own connection (docs/FAULT_INJECTION.md)."""
+"""Faults that a device requests for its own connection (docs/features/fault-injection.md)."""
 
 import asyncio
 import threading

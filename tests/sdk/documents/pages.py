@@ -33,7 +33,7 @@ def copy_examples(folder):
     shutil.copytree(ROOT / "examples", folder / "examples", ignore=installed)
 
 
-PREPARE = block("docs/QUICKSTART.md", "ironhub env")
+PREPARE = block("docs/start/quickstart.md", "ironhub env")
 
 
 class Terminal:

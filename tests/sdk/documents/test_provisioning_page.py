@@ -1,4 +1,4 @@
-"""The commands of docs/PROVISIONING.md work as they are written."""
+"""The commands of docs/features/provisioning.md work as they are written."""
 
 from pages import PREPARE, SDK, Terminals, blocks, copy_examples
 
@@ -7,10 +7,10 @@ def test_page_leads_to_the_first_message(new_hub, tmp_path):
     hub = new_hub(data=tmp_path / "data").start()
     hub.device("dev1")
     copy_examples(tmp_path)
-    variables, one, keys, certificates, refused, issued = blocks("docs/PROVISIONING.md")
+    variables, one, keys, certificates, refused, issued = blocks("docs/features/provisioning.md")
     shell = f"{PREPARE}PATH={SDK}/venv/bin:$PATH\n{variables}"
     with Terminals(tmp_path) as terminals:
-        assert blocks("docs/PROVISIONING.md", "text")[0] in terminals.run(shell + one)
+        assert blocks("docs/features/provisioning.md", "text")[0] in terminals.run(shell + one)
         assert terminals.run(shell + keys).count("sent a message") == 3
         assert "cam-1 is assigned" in terminals.run(shell + certificates)
         assert "not_enrolled" in terminals.run(shell + refused)

@@ -15,7 +15,7 @@ from compiled_client import directory
 from java_client import java_directory
 from pages import PREPARE, ROOT, SDK, Terminals, block, blocks, copy_examples
 
-QUICKSTART = "docs/QUICKSTART.md"
+QUICKSTART = "docs/start/quickstart.md"
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""An IoT Edge gateway as its runtime talks to the hub: identity service and `$edgeHub` (docs/EDGE.md 3).
+"""An IoT Edge gateway as its runtime talks to the hub: identity service and `$edgeHub` (docs/features/edge.md 3).
 
 Tokens, addresses and requests are copied from the source code of these programs, with the files named below:
 - Azure/iotedge 1.6.1 (commit 55353a6), in edge-hub/core/src and edge-util/src

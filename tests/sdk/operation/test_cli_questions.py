@@ -1,4 +1,4 @@
-"""Commands that cut off devices or remove data name their effect, and ask a person first (docs/CLI.md)."""
+"""Commands that cut off devices or remove data name their effect, and ask a person first (docs/reference/cli.md)."""
 
 import json
 import os

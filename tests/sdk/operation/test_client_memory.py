@@ -1,4 +1,4 @@
-"""One device or adapter fills the memory of the hub over all its connections (docs/LIMITS.md). Its own connections must
+"""One device or adapter fills the memory of the hub over all its connections (docs/reference/limits.md). Its own connections must
 close, and other clients must be able to log in all the time."""
 
 import asyncio

@@ -1,4 +1,4 @@
-"""One HTTP/2 connection sends much more than the hub may keep (docs/LIMITS.md)."""
+"""One HTTP/2 connection sends much more than the hub may keep (docs/reference/limits.md)."""
 
 import asyncio
 

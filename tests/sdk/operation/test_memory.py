@@ -1,4 +1,4 @@
-"""Tests how much memory of the hub one connection can use (docs/LIMITS.md), measured at the process."""
+"""Tests how much memory of the hub one connection can use (docs/reference/limits.md), measured at the process."""
 
 import asyncio
 import struct

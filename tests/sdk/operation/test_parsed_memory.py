@@ -1,4 +1,4 @@
-"""Parsed JSON can need 130 times the size of its text. The limits of the hub must count this memory (docs/LIMITS.md)."""
+"""Parsed JSON can need 130 times the size of its text. The limits of the hub must count this memory (docs/reference/limits.md)."""
 
 import json
 

@@ -42,7 +42,7 @@ public class Version2 {
                 useTwin(client, transport);
                 return;
             } catch (IotHubClientException error) {
-                // The SDK sometimes loses a response that arrives quickly (docs/KNOWN_ISSUES.md).
+                // The SDK sometimes loses a response that arrives quickly (docs/reference/known-issues.md).
                 if (attempt == 8 || error.getStatusCode() != IotHubStatusCode.DEVICE_OPERATION_TIMED_OUT) {
                     throw error;
                 }

@@ -13,7 +13,7 @@ from waiting import until
 
 
 class HUB(JavaHub):
-    """Node's SDK before 1.4 fails on desired properties that it has not asked for (docs/COMPATIBILITY.md)."""
+    """Node's SDK before 1.4 fails on desired properties that it has not asked for (docs/reference/compatibility.md)."""
 
     def __init__(self, data, log, *flags):
         super().__init__(data, log, "--twin-notify-at-reconnect", "false", *flags)

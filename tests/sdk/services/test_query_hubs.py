@@ -77,7 +77,7 @@ def test_examples_of_the_documentation_work(new_hub):
     hub.registry.create("d1")
     hub.registry.create_module("d1", "camera")
     hub.registry.update_twin(Identity("d1"), {"tags": {"place": {"building": "A", "floor": 2}}})
-    text = (Path(__file__).resolve().parents[3] / "docs" / "QUERIES.md").read_text()
+    text = (Path(__file__).resolve().parents[3] / "docs/features/queries.md").read_text()
     (examples,) = re.findall(r"^```sh\n(.*?)^```$", text, re.M | re.S)
     outputs = []
     for line in examples.splitlines():

@@ -70,7 +70,7 @@ ONLY_IN_RESULTS_OF_AZURITE = {
     "HEAD /same/a": {"x-ms-access-tier-change-time"},
     "GET /same/a": {"x-ms-blob-content-md5"},
     "PUT /same/b?comp=blocklist": {"content-md5"},
-    # See docs/KNOWN_ISSUES.md.
+    # See docs/reference/known-issues.md.
     "GET /same/b?comp=blocklist": {"etag", "last-modified"},
 }
 

@@ -1,4 +1,4 @@
-//! Requests of IoT Edge gateways about the identities below them (EDGE.md 3).
+//! Requests of IoT Edge gateways about the identities below them (edge.md 3).
 
 use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};

@@ -1,5 +1,5 @@
 //! Requests that show what a device does and where its messages go. Replies of the type `Value` are the JSON of the REST
-//! API (docs/CONSOLE.md), so that nodes can pass on members that they do not know.
+//! API (docs/features/console.md), so that nodes can pass on members that they do not know.
 
 use ironhub_domain::event::MessageKey;
 use ironhub_domain::ids::DeviceId;

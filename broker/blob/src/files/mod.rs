@@ -1,4 +1,4 @@
-//! The files of large blobs and of blocks, on all nodes of a hub (docs/STORAGE.md).
+//! The files of large blobs and of blocks, on all nodes of a hub (docs/features/storage.md).
 //!
 //! The content of a file does not pass through Raft. The node that receives it streams it to the nodes of the file
 //! (`writer.rs`), and proposes the command that adds it to a blob when a quorum has it on disk. From then on, each node

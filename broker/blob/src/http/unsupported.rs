@@ -1,4 +1,4 @@
-//! Features of Azure Blob Storage that this storage refuses (docs/STORAGE.md, "Supported operations").
+//! Features of Azure Blob Storage that this storage refuses (docs/features/storage.md, "Supported operations").
 //!
 //! They are not ignored, because a client would then rely on a condition, an encryption or a retention that does not
 //! exist.

@@ -1,4 +1,4 @@
-//! Decides which hub a command uses (docs/CLI.md).
+//! Decides which hub a command uses (docs/reference/cli.md).
 //!
 //! The sources are flags, variables, the current profile and the default data directory. The first source that names a hub
 //! decides. The sources after it describe another hub, so they must not direct a request or supply a credential.

@@ -25,7 +25,7 @@ Create a device that has its own X.509 certificate, or one from your certificate
   ironhub ca create factory factory-ca.pem
   ironhub device create dev4 --auth ca
 
-Create an IoT Edge gateway, and a device that connects through it (docs/EDGE.md):
+Create an IoT Edge gateway, and a device that connects through it (docs/features/edge.md):
   ironhub device create gw1 --edge
   ironhub device create dev5 --parent gw1";
 

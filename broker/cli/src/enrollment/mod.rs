@@ -1,4 +1,4 @@
-//! `ironhub enrollment`: manages device provisioning (docs/PROVISIONING.md).
+//! `ironhub enrollment`: manages device provisioning (docs/features/provisioning.md).
 
 mod batch;
 mod certificate;

@@ -1,5 +1,5 @@
 //! `ironhub gateway check`: tests an adapter from both ends. A device program connects to the adapter, and the command
-//! compares its view with that of the services (GATEWAY.md 6).
+//! compares its view with that of the services (gateway.md 6).
 
 mod operations;
 mod program;

@@ -1,4 +1,4 @@
-//! The device program: a child process that exchanges lines (GATEWAY.md 4).
+//! The device program: a child process that exchanges lines (gateway.md 4).
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};

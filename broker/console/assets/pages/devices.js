@@ -13,7 +13,7 @@ import { createDevice } from "./device_forms.js";
 const PAGE_ROWS = 50;
 /** Up to this many devices, reading all of them is quick enough to search while people type. */
 const SMALL_HUB = 20_000;
-/** Devices that a query reads in a second (docs/MEASUREMENTS.md). */
+/** Devices that a query reads in a second (docs/reference/measurements.md). */
 const SCAN_RATE = 300_000;
 const TYPING_MS = 200;
 const GROUPS_MAX = 6;

@@ -1,4 +1,4 @@
-// The effects of rollouts and jobs on twins (docs/CONFIGURATIONS.md). `confirmation/configurations.rs` of the command line has the same rules.
+// The effects of rollouts and jobs on twins (docs/features/configurations.md). `confirmation/configurations.rs` of the command line has the same rules.
 
 import { countRows } from "../parts/api.js";
 import { count } from "../parts/format.js";

@@ -1,4 +1,4 @@
-// Translates the text of the search box to a condition of the query language (docs/QUERIES.md).
+// Translates the text of the search box to a condition of the query language (docs/features/queries.md).
 
 const STATES = {
   connected: "connectionState = 'Connected'",

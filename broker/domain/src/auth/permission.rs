@@ -20,7 +20,7 @@ impl Permissions {
     pub const DEVICE_CONNECT: Self = Self(8);
     /// The permissions of Azure IoT Hub, which the owner's policy always has.
     pub const ALL: Self = Self(15);
-    /// Connect as an adapter (GATEWAY.md 3). Not among [`ALL`](Self::ALL), so no policy has it unless an operator adds it.
+    /// Connect as an adapter (gateway.md 3). Not among [`ALL`](Self::ALL), so no policy has it unless an operator adds it.
     pub const GATEWAY_CONNECT: Self = Self(16);
 
     const KNOWN_BITS: u8 = 31;

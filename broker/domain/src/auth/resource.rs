@@ -121,7 +121,7 @@ impl Resource {
 }
 
 /// The ids that a segment can mean: the text itself, and the text decoded once or twice if it is a valid id. The REST
-/// requests of `$edgeHub` have ids that were encoded twice (EDGE.md 3).
+/// requests of `$edgeHub` have ids that were encoded twice (edge.md 3).
 pub fn id_readings(segment: &str) -> impl Iterator<Item = Cow<'_, str>> {
     // The text that was encoded twice can be longer than an id, so only the results are checked.
     let decoded = std::iter::successors(decode_id(segment), |text| decode_id(text)).take(2);

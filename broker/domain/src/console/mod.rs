@@ -1,4 +1,4 @@
-//! The rules of the web console (docs/CONSOLE.md): roles, sessions, and the settings for OpenID Connect.
+//! The rules of the web console (docs/features/console.md): roles, sessions, and the settings for OpenID Connect.
 
 mod session;
 #[cfg(test)]

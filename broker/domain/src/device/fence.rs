@@ -1,5 +1,5 @@
 //! The live sessions of a device: the latest connection of an identity replaces older ones (device-protocols.md 2.3,
-//! ARCHITECTURE.md, invariant 5).
+//! architecture.md, invariant 5).
 
 use std::collections::BTreeMap;
 

@@ -117,13 +117,13 @@ causes! {
     SlowClient "slow_client": "the device does not read its data fast enough",
         "Check the network, and that the device reads while it sends.";
     TooManyConnections "too_many_connections": "over the limit of connections",
-        "Reuse connections, or raise the limit (docs/LIMITS.md).";
+        "Reuse connections, or raise the limit (docs/reference/limits.md).";
     LimitExceeded "limit_exceeded": "over a limit",
-        "Stay within the limit (docs/LIMITS.md).";
+        "Stay within the limit (docs/reference/limits.md).";
     Throttled "throttled": "throttled: the hub is busy, or short of memory or disk space",
         "Retry later. If this lasts, check the load, memory and disk of the hub.";
     DiskFull "disk_full": "the disk of the hub is full",
-        "Free disk space, or shorten the retention of events (docs/STORAGE.md).";
+        "Free disk space, or shorten the retention of events (docs/features/storage.md).";
     HubUnavailable "hub_unavailable": "the hub cannot serve the device at the moment",
         "Retry later. If this lasts, run `ironhub cluster status` and read the log of the hub.";
 }

@@ -1,4 +1,4 @@
-//! The device log: the recent connects, disconnects and refusals that a node has seen (docs/TROUBLESHOOTING.md).
+//! The device log: the recent connects, disconnects and refusals that a node has seen (docs/start/troubleshooting.md).
 //!
 //! The log has four pools with separate limits, so that one kind of entry cannot push out another: problems for each
 //! [`Standing`], and routine connects and disconnects. Repeats are counted in one entry.

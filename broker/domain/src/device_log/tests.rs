@@ -131,7 +131,7 @@ fn details_have_no_secrets_and_no_control_characters() {
 
 #[test]
 fn the_documentation_lists_every_cause() {
-    let page = include_str!("../../../../docs/TROUBLESHOOTING.md");
+    let page = include_str!("../../../../docs/start/troubleshooting.md");
     for cause in Cause::ALL {
         assert!(page.contains(&format!("`{}`", cause.label())), "{cause:?}");
     }

@@ -1,4 +1,4 @@
-//! The settings of the hub. They are one document in the system partition and apply to all nodes (docs/SETTINGS.md).
+//! The settings of the hub. They are one document in the system partition and apply to all nodes (docs/reference/settings.md).
 //!
 //! The document is JSON with the structure of the configuration file, so `events.retention_hours` has the same name in
 //! the file, in the document and on the command line. [`SETTINGS`] lists all keys. Settings of a single node, such as
@@ -66,7 +66,7 @@ pub struct HubSettings {
     pub upload_notifications: bool,
     /// `provisioning.…`: the registration of devices.
     pub provisioning: ProvisioningSettings,
-    /// `fault_injection`: whether devices can break their own connections for tests (`docs/FAULT_INJECTION.md`).
+    /// `fault_injection`: whether devices can break their own connections for tests (`docs/features/fault-injection.md`).
     pub fault_injection: bool,
     /// `console.enabled`: whether the HTTPS listener serves the pages of the console and lets people sign in.
     pub console_enabled: bool,

@@ -1,4 +1,4 @@
-//! The settings of device provisioning (docs/PROVISIONING.md).
+//! The settings of device provisioning (docs/features/provisioning.md).
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProvisioningSettings {

@@ -1,4 +1,4 @@
-//! The list of all settings, in the order of docs/SETTINGS.md.
+//! The list of all settings, in the order of docs/reference/settings.md.
 
 use std::ops::RangeInclusive;
 

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 
-const DOCUMENTATION: &str = include_str!("../../../../docs/SETTINGS.md");
+const DOCUMENTATION: &str = include_str!("../../../../docs/reference/settings.md");
 
 /// The keys in the tables of the documentation.
 fn documented() -> BTreeSet<&'static str> {

@@ -1,5 +1,5 @@
 //! The problems that a node finds in its metrics. Each has the name and the condition of an alert for Prometheus, but appears
-//! sooner, because it wakes nobody up. `docs/runbooks` has a page for each name.
+//! sooner, because it wakes nobody up. `docs/operations/runbooks` has a page for each name.
 
 use super::samples::Window;
 

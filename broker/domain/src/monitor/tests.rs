@@ -58,7 +58,7 @@ fn names(monitor: &Monitor) -> Vec<Value> {
 #[test]
 fn each_cause_gives_exactly_its_problem() {
     assert_eq!(CAUSES.len(), CHECKS.len());
-    let documented = include_str!("../../../../docs/METRICS.md");
+    let documented = include_str!("../../../../docs/reference/metrics.md");
     for (name, metrics) in CAUSES {
         let mut monitor = Monitor::default();
         observe(&mut monitor, metrics, 0..120);

@@ -1,4 +1,4 @@
-//! The rules of device provisioning, compatible with Azure's Device Provisioning Service (docs/PROVISIONING.md).
+//! The rules of device provisioning, compatible with Azure's Device Provisioning Service (docs/features/provisioning.md).
 //!
 //! An operator creates an [`Enrollment`] for one device or for a group. A device proves that an enrollment covers it
 //! ([`attest`]), gets a hub ([`Hubs`]) and an identity there. Its [`Registration`] stores the result, and decides which

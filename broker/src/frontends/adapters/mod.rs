@@ -1,4 +1,4 @@
-//! The gRPC frontend for adapters, which connect devices that speak other protocols (GATEWAY.md).
+//! The gRPC frontend for adapters, which connect devices that speak other protocols (gateway.md).
 //!
 //! [`listener`] runs a connection, and [`service`] authenticates the adapter ([`login`]) and starts a task for each of its
 //! streams ([`stream`]). The stream has one task for each attached device ([`device`]), so a device that waits for its

@@ -1,4 +1,4 @@
-//! Injects the faults that devices request (`docs/FAULT_INJECTION.md`). The conditions and frames are chosen so that
+//! Injects the faults that devices request (`docs/features/fault-injection.md`). The conditions and frames are chosen so that
 //! all SDKs react: the Node SDK gives up after other conditions, and ignores a `close` without `end` and a `detach`
 //! without an error.
 

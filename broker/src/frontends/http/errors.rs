@@ -131,7 +131,7 @@ pub enum HttpError {
     /// The body is not valid JSON, or not the expected one.
     #[error("{0}")]
     Json(String),
-    /// Fault injection requested by the device (`docs/FAULT_INJECTION.md`).
+    /// Fault injection requested by the device (`docs/features/fault-injection.md`).
     #[error("refused by fault injection")]
     Injected(Refusal),
     /// The request names the id of another hub, such as a restored copy of this one.

@@ -60,7 +60,7 @@ impl Deadlines {
         self.last_packet = now;
     }
 
-    /// Returns whether a message is a fault injection request (`docs/FAULT_INJECTION.md`). The earliest requested fault
+    /// Returns whether a message is a fault injection request (`docs/features/fault-injection.md`). The earliest requested fault
     /// is injected.
     pub(super) fn inject_fault(&mut self, message: &D2cMessage, now: Instant) -> bool {
         let Some(request) = FaultRequest::read(&message.properties) else { return false };

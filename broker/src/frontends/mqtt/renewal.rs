@@ -1,4 +1,4 @@
-//! Renews the certificate of a connected device (docs/PROVISIONING.md).
+//! Renews the certificate of a connected device (docs/features/provisioning.md).
 
 use std::sync::Arc;
 

@@ -164,7 +164,7 @@ impl Tap {
         self.last_look.lock().elapsed()
     }
 
-    /// Adds an entry. docs/CONSOLE.md lists the kinds.
+    /// Adds an entry. docs/features/console.md lists the kinds.
     pub(crate) fn note(
         &self,
         kind: &'static str,

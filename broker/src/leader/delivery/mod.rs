@@ -4,7 +4,7 @@
 //! delay others. It does not delay acknowledgements either, because messages are acknowledged when they are stored in
 //! the log. A task reads the log from its cursor on, delivers the events, advances the cursor and deletes delivered
 //! events. If the leader moves, events after the stored cursor are delivered again, so each event is delivered at least
-//! once. See also `endpoint_log.rs`, `webhook.rs` and `storage.rs`; docs/ROUTING.md describes the behavior for users.
+//! once. See also `endpoint_log.rs`, `webhook.rs` and `storage.rs`; docs/features/routing.md describes the behavior for users.
 
 mod attempts;
 mod avro;

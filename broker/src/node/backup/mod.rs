@@ -1,4 +1,4 @@
-//! Backups of a running hub, and new data directories from them (docs/BACKUP.md).
+//! Backups of a running hub, and new data directories from them (docs/operations/backup.md).
 //!
 //! The node that leads takes one view of its state store, which contains all partitions at the same moment. A thread
 //! (`export.rs`) turns this view and the files that it names into a stream of entries (`format.rs`). A client pulls

@@ -46,7 +46,7 @@ fn build_schema() -> Schema {
 
 #[test]
 fn the_stored_formats_are_those_in_the_documentation() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/stored-formats.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/partition/tests/stored-formats.txt");
     let declared = format!("{HEADER}{}", build_schema());
     if std::env::var_os("UPDATE_SCHEMA").is_some() {
         std::fs::write(&path, &declared).unwrap();
@@ -55,7 +55,7 @@ fn the_stored_formats_are_those_in_the_documentation() {
     let difference = documented.lines().zip(declared.lines()).find(|(old, new)| old != new);
     assert!(
         documented == declared,
-        "docs/stored-formats.txt differs from the declarations, first in {difference:?}. Fields and variants may be added, \
+        "stored-formats.txt differs from the declarations, first in {difference:?}. Fields and variants may be added, \
          but not changed. To regenerate the file, run `UPDATE_SCHEMA=1 cargo test --release -p ironhub --lib stored_formats`"
     );
 }

@@ -9,7 +9,7 @@ groups:
         annotations:
           summary: The hub {{ $labels.job }} is down
           description: Prometheus cannot read the metrics of any node.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubDown.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/down.md
       - alert: IronhubNodeDown
         expr: max by (job) (ironhub_cluster_nodes{state="down"}) > 0
         for: 5m
@@ -17,7 +17,7 @@ groups:
         annotations:
           summary: A node of the hub {{ $labels.job }} is down
           description: The hub works, but the loss of another node would stop it.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubNodeDown.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/node-down.md
       - alert: IronhubNodesShareHost
         expr: max by (job) (ironhub_cluster_nodes_sharing_host) > 1
         for: 15m
@@ -25,7 +25,7 @@ groups:
         annotations:
           summary: "{{ $value }} nodes of the hub {{ $labels.job }} run on the same host"
           description: The loss of this host would stop the hub.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubNodesShareHost.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/nodes-share-host.md
       - alert: IronhubNoLeader
         expr: ironhub_partitions_leaderless > 0
         for: 1m
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} knows no leader for {{ $value }} partitions
           description: The hub refuses the devices of these partitions. Without partition 0, it refuses all clients of this node.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubNoLeader.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/no-leader.md
       - alert: IronhubLeadersUnbalanced
         # If one node leads all partitions by design, the others forward their clients and report no open connections.
         expr: |
@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} leads {{ $value }} partitions fewer than another node
           description: The other nodes do its share of the work.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubLeadersUnbalanced.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/leaders-unbalanced.md
       - alert: IronhubReplicaBehind
         expr: max by (job) (ironhub_raft_lag_entries) > 10000
         for: 10m
@@ -53,28 +53,28 @@ groups:
         annotations:
           summary: A node of the hub {{ $labels.job }} is {{ $value }} log entries behind
           description: The node cannot take over the partitions of a node that stops.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubReplicaBehind.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/replica-behind.md
       - alert: IronhubReplicaFailed
         expr: ironhub_partitions_failed > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} replicas on node {{ $labels.instance }} have stopped with an error, or have damaged data"
           description: The partitions continue with their other replicas.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubReplicaFailed.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/replica-failed.md
       - alert: IronhubReplicasDiffer
         expr: increase(ironhub_partitions_differing_total[1d]) > 0
         labels: {severity: warning}
         annotations:
           summary: The hub {{ $labels.job }} found replicas with different data
           description: A replica that differs from the two others is replaced.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubReplicasDiffer.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/replicas-differ.md
       - alert: IronhubRestarts
         # The node can be down at the moment of the evaluation.
         expr: changes(process_start_time_seconds[30m]) > 2 and on (job, instance) last_over_time(ironhub_build_info[30m])
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} restarted {{ $value }} times in 30 minutes
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubRestarts.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/restarts.md
       - alert: IronhubDiskAlmostFull
         expr: ironhub_disk_free_bytes / ironhub_disk_size_bytes < 0.15
         for: 10m
@@ -82,13 +82,13 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.instance }} has {{ $value | humanizePercentage }} free space
           description: The hub will limit and then refuse writes.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubDiskAlmostFull.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/disk-almost-full.md
       - alert: IronhubWritesRefused
         expr: ironhub_disk_writes_refused > 0
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} refuses {{ $labels.writes }} because its disk is full
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubWritesRefused.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/writes-refused.md
       - alert: IronhubDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(ironhub_raft_write_seconds_bucket[5m]))) > 0.1
         for: 10m
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: Log writes of node {{ $labels.instance }} take {{ $value | humanizeDuration }}
           description: Each acknowledgement waits for a log write on a majority of the nodes.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubDiskSlow.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/disk-slow.md
       - alert: IronhubClockUnconfirmed
         expr: ironhub_clock_unconfirmed > 0
         for: 10m
@@ -104,7 +104,7 @@ groups:
         annotations:
           summary: The clock of the hub {{ $labels.job }} may be wrong
           description: Cloud-to-device messages that may have expired since the last stop wait.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubClockUnconfirmed.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/clock-unconfirmed.md
       - alert: IronhubMemoryHigh
         expr: process_resident_memory_bytes / ironhub_memory_limit_bytes > 0.9
         for: 10m
@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit
           description: Above the limit, the hub refuses new connections.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubMemoryHigh.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/memory-high.md
       - alert: IronhubCertificateExpires
         # A node that only forwards its clients keeps reporting the certificate that it used last.
         expr: |
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: The {{ $labels.key }} certificate of {{ $labels.job }} expires in {{ $value | humanizeDuration }}
           description: Devices cannot connect after that.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubCertificateExpires.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/certificate-expires.md
       - alert: IronhubAuthorityExpires
         # Clients need a new ca.pem, which takes time.
         expr: |
@@ -138,7 +138,7 @@ groups:
         annotations:
           summary: The {{ $labels.key }} certificate authority of {{ $labels.job }} expires in {{ $value | humanizeDuration }}
           description: Clients that trust this ca.pem cannot connect after that.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubAuthorityExpires.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/authority-expires.md
       - alert: IronhubOldKeyValid
         expr: |
           time() - max by (job, key) (
@@ -149,41 +149,41 @@ groups:
         annotations:
           summary: The old {{ $labels.key }} of {{ $labels.job }} is still valid {{ $value | humanizeDuration }} after its renewal
           description: Somebody who has the old key can use it.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubOldKeyValid.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/old-key-valid.md
       - alert: IronhubBackupOld
         expr: time() - max by (job) (ironhub_backups_latest_timestamp_seconds != 0) > 2 * 86400
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The newest complete backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubBackupOld.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/backup-old.md
       - alert: IronhubFilesLost
         expr: max by (job) (ironhub_files_lost) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: No node of {{ $labels.job }} has an intact copy of {{ $value }} files
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubFilesLost.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/files-lost.md
       - alert: IronhubFilesMissing
         expr: ironhub_files_missing > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: The node {{ $labels.instance }} lacks its copies of {{ $value }} files
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubFilesMissing.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/files-missing.md
       - alert: IronhubFilesDamaged
         expr: increase(ironhub_files_damaged_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: The node {{ $labels.instance }} has found damaged files on its disk
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubFilesDamaged.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/files-damaged.md
       - alert: IronhubConnectionsRefused
         expr: sum by (job, reason) (rate(ironhub_connections_refused_total{reason!="stopping"}[5m])) > 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The hub {{ $labels.job }} refuses connections ({{ $labels.reason }})
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubConnectionsRefused.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/connections-refused.md
       - alert: IronhubLoginsRefused
         # The metric of accepted logins does not exist before the first one.
         expr: |
@@ -193,7 +193,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The hub {{ $labels.job }} refuses {{ $value | humanizePercentage }} of the logins over {{ $labels.protocol }}
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubLoginsRefused.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/logins-refused.md
       - alert: IronhubTelemetryRefused
         expr: |
           sum by (job, error) (rate(ironhub_d2c_refused_total[5m]))
@@ -202,7 +202,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The hub {{ $labels.job }} refuses telemetry ({{ $labels.error }})
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubTelemetryRefused.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/telemetry-refused.md
       - alert: IronhubEndpointFailing
         expr: |
           sum by (job, endpoint) (rate(ironhub_routing_retried_total[10m])) > 0
@@ -212,13 +212,13 @@ groups:
         annotations:
           summary: The endpoint {{ $labels.endpoint }} of {{ $labels.job }} accepts no messages
           description: Messages for the endpoint wait in the hub until their retention ends.
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubEndpointFailing.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/endpoint-failing.md
       - alert: IronhubMessagesDropped
         expr: sum by (job, endpoint) (increase(ironhub_routing_dropped_total[10m])) > 0
         labels: {severity: warning}
         annotations:
           summary: Messages for the endpoint {{ $labels.endpoint }} of {{ $labels.job }} were dropped
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubMessagesDropped.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/messages-dropped.md
       - alert: IronhubProvisioningFailing
         # Only devices with valid credentials cause these results, so that strangers cannot raise the alert.
         expr: |
@@ -228,4 +228,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Devices cannot register at {{ $labels.job }} ({{ $labels.result }})
-          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/runbooks/IronhubProvisioningFailing.md
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/provisioning-failing.md

@@ -89,7 +89,7 @@
 {{- if and (hasPrefix "cluster." $key) (not (has $key $nodeKeys)) -}}
 {{- fail (printf "nodeSettings.%s: the chart sets the cluster options itself, except for cluster.leaders and cluster.isolation_seconds" $key) -}}
 {{- else if not (has $key $nodeKeys) -}}
-{{- fail (printf "nodeSettings.%s: not a setting of the nodes; see docs/SETTINGS.md, and use settings for those of the hub" $key) -}}
+{{- fail (printf "nodeSettings.%s: not a setting of the nodes; see docs/reference/settings.md, and use settings for those of the hub" $key) -}}
 {{- end -}}
 {{- end -}}
 {{- range $key, $_ := include "ironhub.flat" (list .settings "" "text") | fromJson -}}

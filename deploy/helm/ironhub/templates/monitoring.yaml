@@ -24,7 +24,7 @@ kind: PrometheusRule
 metadata:
   {{- include "ironhub.metadata" (list $ "" (dict "labels" .labels)) | nindent 2 }}
 spec:
-  {{- $.Files.Get "alerts/ironhub.yaml" | trim | replace "https://github.com/ironhub/ironhub/blob/main/docs/runbooks" .runbookUrl | nindent 2 }}
+  {{- $.Files.Get "alerts/ironhub.yaml" | trim | replace "https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks" .runbookUrl | nindent 2 }}
     {{- if $.Values.backup.schedule }}
     {{- $job := printf "%s/%s" $.Release.Namespace (include "ironhub.name" $) }}
     # Only the chart knows that this hub should have backups.
@@ -36,7 +36,7 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: No scheduled backup of {{ $job }} has succeeded
-            runbook_url: {{ .runbookUrl }}/IronhubBackupOld.md
+            runbook_url: {{ .runbookUrl }}/backup-old.md
     {{- end }}
 {{- end }}
 {{- if .dashboards }}

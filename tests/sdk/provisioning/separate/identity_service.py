@@ -20,7 +20,7 @@ START = 'mount --bind "$1" /run && exec -a "aziot-$2" "$3"'
 
 
 def write_settings(device, folder):
-    """Writes the files that `aziotctl config apply` creates from the config.toml in docs/PROVISIONING.md."""
+    """Writes the files that `aziotctl config apply` creates from the config.toml in docs/features/provisioning.md."""
     if device.key:
         key = folder / "device.key"
         key.write_bytes(base64.b64decode(device.key))

@@ -1,4 +1,4 @@
-"""The commands in the section Clients of docs/STORAGE.md work as they are written."""
+"""The commands in the section Clients of docs/features/storage.md work as they are written."""
 
 import pytest
 
@@ -16,9 +16,9 @@ def terminals(new_hub, tmp_path):
 
 
 def test_rclone_copies_the_uploads_of_devices(terminals, tmp_path):
-    terminals.run(PREPARE + block("docs/STORAGE.md", "rclone --ca-cert"))
+    terminals.run(PREPARE + block("docs/features/storage.md", "rclone --ca-cert"))
     assert (tmp_path / "uploads/dev1/log.bin").read_bytes() == uploads.CONTENT
 
 
 def test_pandas_writes_and_reads_a_table(terminals):
-    assert "20.5" in terminals.run(f"{PREPARE}PATH={TOOLS}/venv/bin:$PATH\n" + block("docs/STORAGE.md", "to_parquet"))
+    assert "20.5" in terminals.run(f"{PREPARE}PATH={TOOLS}/venv/bin:$PATH\n" + block("docs/features/storage.md", "to_parquet"))

@@ -1,4 +1,4 @@
-//! Tests the tables of "Supported operations" in docs/STORAGE.md, and the operations that tools need besides transfers.
+//! Tests the tables of "Supported operations" in docs/features/storage.md, and the operations that tools need besides transfers.
 
 use super::*;
 use crate::service::ACCOUNT;

@@ -1,4 +1,4 @@
-//! Pending fault injection requests (`docs/FAULT_INJECTION.md`) of the devices of a connection. The connection injects
+//! Pending fault injection requests (`docs/features/fault-injection.md`) of the devices of a connection. The connection injects
 //! the faults when they are due.
 
 use std::time::Duration;

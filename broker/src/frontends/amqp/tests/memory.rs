@@ -1,4 +1,4 @@
-//! Memory limits of a connection (`docs/LIMITS.md`), which are lower before login.
+//! Memory limits of a connection (`docs/reference/limits.md`), which are lower before login.
 
 use bytes::{Bytes, BytesMut};
 use ironhub_wire::amqp::frame::{FrameKind, next_frame, put_frame};

@@ -1,4 +1,4 @@
-//! The web console on the HTTPS listener: its pages, sign-in and sign-out (docs/CONSOLE.md).
+//! The web console on the HTTPS listener: its pages, sign-in and sign-out (docs/features/console.md).
 //!
 //! Its scripts use the operations of the REST API with the cookie of a session. `roles.rs` decides which ones.
 

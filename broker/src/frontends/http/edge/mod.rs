@@ -1,4 +1,4 @@
-//! Requests of `$edgeHub` (EDGE.md 3): it reads the identities in the scope of its device, and manages the modules of
+//! Requests of `$edgeHub` (edge.md 3): it reads the identities in the scope of its device, and manages the modules of
 //! child devices.
 //!
 //! The responses contain keys. They are therefore sent only to the `$edgeHub` module itself, and only for devices that

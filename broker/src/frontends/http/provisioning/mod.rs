@@ -1,4 +1,4 @@
-//! The HTTPS endpoints of provisioning, with the paths of Azure's Device Provisioning Service (docs/PROVISIONING.md).
+//! The HTTPS endpoints of provisioning, with the paths of Azure's Device Provisioning Service (docs/features/provisioning.md).
 
 pub(super) mod devices;
 pub(super) mod enrollments;

@@ -1,5 +1,5 @@
 //! `/backups`: backups of the whole hub [choice: Azure IoT Hub has nothing like it]. They contain all keys, so they require
-//! a policy with all permissions. `docs/BACKUP.md` describes the operations.
+//! a policy with all permissions. `docs/operations/backup.md` describes the operations.
 
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue};

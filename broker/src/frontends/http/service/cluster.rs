@@ -1,5 +1,5 @@
 //! `/cluster`: the nodes of the hub [choice: Azure IoT Hub has nothing like it]. Requires a policy with all permissions.
-//! `docs/CLUSTER.md` describes the JSON and the operations.
+//! `docs/operations/cluster.md` describes the JSON and the operations.
 
 use std::future::Future;
 use std::pin::Pin;

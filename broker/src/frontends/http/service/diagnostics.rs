@@ -1,4 +1,4 @@
-//! The device log and the log level (docs/TROUBLESHOOTING.md) [choice: Azure IoT Hub sends such data to Azure Monitor].
+//! The device log and the log level (docs/start/troubleshooting.md) [choice: Azure IoT Hub sends such data to Azure Monitor].
 
 use ironhub_api::requests::connections::GetConnections;
 use ironhub_domain::HubError;

@@ -1,4 +1,4 @@
-//! The activity of a device, its stored messages, and their destinations (docs/CONSOLE.md) [choice: Azure IoT Hub has
+//! The activity of a device, its stored messages, and their destinations (docs/features/console.md) [choice: Azure IoT Hub has
 //! nothing like it].
 
 use futures_util::{StreamExt, TryStreamExt, stream};

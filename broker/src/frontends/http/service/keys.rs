@@ -1,5 +1,5 @@
 //! `/keys`: the keys of the hub and their renewal [choice: Azure IoT Hub renews only the keys of policies and devices].
-//! Requires a policy with all permissions. `docs/KEYS.md` describes the steps.
+//! Requires a policy with all permissions. `docs/operations/keys.md` describes the steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! `/settings`: the settings of the hub (docs/SETTINGS.md) [choice: Azure IoT Hub offers some of them in its management
+//! `/settings`: the settings of the hub (docs/reference/settings.md) [choice: Azure IoT Hub offers some of them in its management
 //! API. Ironhub uses the names of its configuration file, and requires a policy with all permissions].
 
 use http::request::Parts;

@@ -1,4 +1,4 @@
-//! `/status`: whether everything works, and the figures of the last hour and day (docs/CONSOLE.md) [choice: Azure IoT Hub
+//! `/status`: whether everything works, and the figures of the last hour and day (docs/features/console.md) [choice: Azure IoT Hub
 //! sends such data to Azure Monitor].
 
 use std::collections::BTreeMap;

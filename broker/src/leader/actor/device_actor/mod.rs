@@ -145,7 +145,7 @@ impl DeviceActor {
     }
 
     /// Proposes an encoded change and pauses the mailbox until it is applied. Otherwise a later request could be decided by
-    /// the old state and applied after the change (ARCHITECTURE.md, invariant 6).
+    /// the old state and applied after the change (architecture.md, invariant 6).
     fn change(
         &mut self,
         command: Bytes,

@@ -1,4 +1,4 @@
-//! Permissions of IoT Edge gateways, and when they end (EDGE.md 4).
+//! Permissions of IoT Edge gateways, and when they end (edge.md 4).
 
 use std::sync::Arc;
 

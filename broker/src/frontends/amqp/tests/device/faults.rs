@@ -1,4 +1,4 @@
-//! Fault injection requests of devices (`docs/FAULT_INJECTION.md`).
+//! Fault injection requests of devices (`docs/features/fault-injection.md`).
 
 use std::time::{Duration, Instant};
 
