@@ -225,7 +225,7 @@ def test_settings_reach_the_hub_as_they_were_written():
     env = {variable["name"]: variable.get("value") for variable in node["env"]}
     assert env["IRONHUB_LIMITS_MEMORY_BYTES"] == "3000000000"
     assert env["IRONHUB_OUTBOUND_ALLOW"] == "10.0.0.0/8,127.0.0.1"
-    assert (env["IRONHUB_CLUSTER_LEADERS"], env["IRONHUB_CLUSTER_ISOLATION_SECONDS"]) == ("together", "20")
+    assert env["IRONHUB_CLUSTER_ISOLATION_SECONDS"] == "20"
 
 
 def test_all_settings_of_the_nodes_are_accepted():

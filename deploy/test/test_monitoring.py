@@ -119,7 +119,7 @@ FIRING = [
     ("IronhubLeadersUnbalanced", [
         ("ironhub_partitions_leading", "17x60", "17x60"), ('ironhub_partitions_leading{instance="hub-2"}', "15x60", "16x60"),
         ('ironhub_connections_open{instance="hub-2"}', "100x60", "100x60")]),
-    # A node that forwards its clients is not meant to lead.
+    # A node without clients is not meant to lead.
     ("IronhubLeadersUnbalanced", [
         ("ironhub_partitions_leading", "33x60", "33x60"), ('ironhub_partitions_leading{instance="hub-2"}', "0x60", "0x60"),
         ("ironhub_connections_open", "100x60", "200x60"), ('ironhub_connections_open{instance="hub-2"}', "100x60", "0x60")]),
@@ -142,7 +142,7 @@ FIRING = [
         ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa"}', "86400x60", "9000000x60"),
         ('ironhub_tls_certificate_start_timestamp_seconds{key="rsa"}', "-7776000x60", "0x60"),
         ("ironhub_partitions_leading", "0x60", "0x60"), ("ironhub_connections_open", "100x60", "100x60")]),
-    # The certificate of a node that forwards its clients does not count.
+    # The certificate of a node without clients does not count.
     ("IronhubCertificateExpires", [
         ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa"}', "86400x60", "9000000x60"),
         ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa", instance="hub-2"}', "9000000x60", "86400x60"),

@@ -7,7 +7,7 @@ import time
 
 from cluster import Cluster
 from measure_leaders import TOLERANCE, create_context, judge
-from measure_load import FLAGS, Load, read_shares, register, spreads_leaders, until_balanced
+from measure_load import FLAGS, Load, read_shares, register, until_balanced
 from measurements import directory, memory, show
 from mqtt import packet, text
 from network import run
@@ -58,7 +58,6 @@ def start_load(cluster, name, count, addresses, rate):
 
 def avalanche(options):
     with directory() as place, Cluster(place, *FLAGS) as cluster:
-        may_reconnect = not spreads_leaders(cluster)
         until_balanced(cluster)
         lost = cluster.leader()
         others = [machine for machine in cluster.machines if machine is not lost]
@@ -73,7 +72,7 @@ def avalanche(options):
         residents.until_measuring(others=moving.count)
         shares = read_shares(cluster)
         route_to(others)
-        logins = count_logins(others) + moving.count + (residents.count if may_reconnect else 0)
+        logins = count_logins(others) + moving.count
 
         show(f"node {lost.number} is lost")
         start = time.monotonic()
@@ -91,7 +90,7 @@ def avalanche(options):
     disconnects = sum(count for kind, count in moved["errors"].items() if kind.startswith("connection: "))
     seconds = max(seconds, moved["puback_ms"]["max"] / 1000)
     is_correct = (all(all(nodes) for nodes in tickets.values()) and disconnects == options.devices and not moved["unsent"]
-                  and (may_reconnect or not stayed["errors"]))
+                  and not stayed["errors"])
     return {**judge([seconds, stayed["puback_ms"]["max"]], [options.limit, options.puback_limit * 1000], is_correct),
             "devices": options.devices, "seconds_until_moved": round(seconds, 1), "longest_puback_ms_of_residents": stayed["puback_ms"]["max"],
             "lost_node": lost.number, "nodes_that_resume_its_ticket": tickets, **result}

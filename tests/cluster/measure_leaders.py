@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import sas
 from cluster import Cluster
 from measure_load import (
-    FLAGS, PARTITIONS, Load, count_connections, find_devices, read_leaders, read_shares, spreads_leaders, summarize_shares,
+    FLAGS, PARTITIONS, Load, count_connections, find_devices, read_leaders, read_shares, summarize_shares,
     until_balanced)
 from measurements import directory, show
 from mqtt import Mqtt
@@ -157,11 +157,10 @@ async def lose_nodes(cluster, devices, count):
 
 def failover(options):
     with directory() as place, Cluster(place, *FLAGS) as cluster:
-        may_reconnect = not spreads_leaders(cluster)
         runs = asyncio.run(lose_nodes(cluster, find_devices(cluster, 3 * PARTITIONS), options.runs))
     seconds = [max(one["devices"], one["system"] or 0) for one in runs]
     reconnects = sum(one["reconnects"] for one in runs)
-    return {**judge([max(seconds)], [options.limit], may_reconnect or not reconnects),
+    return {**judge([max(seconds)], [options.limit], not reconnects),
             "runs": len(runs), "limit": options.limit, "median": round(statistics.median(seconds), 3), "maximum": max(seconds),
             "reconnects_on_other_nodes": reconnects, "node_shares": summarize_shares([one["shares"] for one in runs]),
             "seconds_of_device_partitions": [one["devices"] for one in runs],
@@ -187,7 +186,6 @@ def transfer(options):
               "transfers": (transfer_partition, options.runs)}
     result = {}
     with directory() as place, Cluster(place, *FLAGS) as cluster:
-        may_reconnect = not spreads_leaders(cluster)
         clients = [(device, cluster.machines[turn % 3].address) for turn, (_, device) in enumerate(find_devices(cluster, 100))]
         until_balanced(cluster)
         for name, (move, count) in phases.items():
@@ -202,6 +200,6 @@ def transfer(options):
             result[name] = {"runs": count, **load.stop(), "node_shares": summarize_shares(shares)}
             show(f"{name}: {json.dumps(result[name])}")
     longest = max(result[name]["puback_ms"]["max"] for name in ("transfers", "drains"))
-    is_correct = may_reconnect or not any(phase["errors"] for phase in result.values())
+    is_correct = not any(phase["errors"] for phase in result.values())
     return {**judge([longest], [options.limit * 1000], is_correct), "rate": options.rate, "limit": options.limit,
             "longest_puback_ms": longest, **result}

@@ -72,11 +72,6 @@ def read_leaders(cluster):
     return [partition["leader"] for partition in read_status(cluster)["partitions"]]
 
 
-def spreads_leaders(cluster):
-    """Versions in which one node leads all partitions do not count the leaders of a node."""
-    return "leaders" in read_status(cluster)["nodes"][0] and os.environ.get("IRONHUB_CLUSTER_LEADERS") != "together"
-
-
 def read_shares(cluster):
     """Returns the share of each node in the led partitions and in the connections."""
     status = read_status(cluster)
@@ -115,8 +110,7 @@ def until_balanced(cluster, transfer=False):
             time.sleep(0.2)
         return not moves and None not in leaders
 
-    if spreads_leaders(cluster):
-        until(check, lambda: f"balanced leaders: {read_leaders(cluster)}", limit=120)
+    until(check, lambda: f"balanced leaders: {read_leaders(cluster)}", limit=120)
 
 
 class Load:

@@ -115,10 +115,7 @@ fn is_deletion(action: &BlobAction) -> bool {
         action,
         BlobAction::Delete(_)
             | BlobAction::Clear
-            | BlobAction::Blob {
-                change: BlobChange::Remove | BlobChange::Delete(_) | BlobChange::DropBlocks(_),
-                ..
-            }
+            | BlobAction::Blob { change: BlobChange::Delete(_) | BlobChange::DropBlocks(_), .. }
     )
 }
 

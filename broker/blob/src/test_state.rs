@@ -18,7 +18,7 @@ use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 
 use crate::error::BlobError;
-use crate::files::{FileHost, FileNodes, Files};
+use crate::files::{FileHost, Files};
 use crate::service::BlobService;
 use crate::state::{ReplicatedState, Visit};
 
@@ -49,7 +49,7 @@ impl TestNode {
         let free = Arc::new(AtomicU64::new(ROOMY));
         let seen = free.clone();
         let room = (Box::new(move || Ok(seen.load(Ordering::Relaxed))) as _, RESERVE);
-        let nodes = FileNodes { ids: (1..=count).collect(), are_upgraded: true };
+        let nodes = (1..=count).collect();
         let host = Arc::new(TestHost { state: state.clone(), seen: Mutex::default() });
         let files = Files::open(&dir, room, id, nodes, host).unwrap();
         state.links.lock().insert(id, Link::Up(files.clone()));
@@ -109,14 +109,6 @@ impl FileHost for TestHost {
             Some(Link::Hanging) => std::future::pending().boxed(),
             Some(Link::Down) | None => ready(Err("not connected".into())).boxed(),
         }
-    }
-
-    fn propose(&self, command: BlobCommand) -> BoxFuture<'_, Result<bool, String>> {
-        self.state.apply(command).map(|outcome| Ok(outcome.unwrap().is_ok())).boxed()
-    }
-
-    fn partition_of(&self, _: &str) -> u16 {
-        0
     }
 
     fn are_records_current(&self) -> bool {

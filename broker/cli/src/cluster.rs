@@ -187,10 +187,7 @@ pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
     args.source.check_same_hub().await?;
     args.source.connection.rest()?.transfer_partition(args.partition, args.to).await?;
     wait_until(&args.source, |status| {
-        // A partition that has lost its majority has no leader.
-        let is_done = leaders(status).all(|leader| leader.is_none_or(|leader| leader == args.to));
-        let leader = leaders(status).nth(args.partition as usize).flatten();
-        if status["leaders"] == "spread" { leader == Some(args.to) } else { is_done }
+        leaders(status).nth(args.partition as usize) == Some(Some(args.to))
     })
     .await
 }

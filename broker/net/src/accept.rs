@@ -4,11 +4,9 @@ mod listener;
 
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -25,7 +23,7 @@ use super::tls_stream::TlsStream;
 use super::{handshake, x509};
 use crate::metrics::connections;
 
-pub use listener::{bind, close};
+pub use listener::{bind, close, expire_backlog};
 
 /// Pause after the system refused to accept a connection. Usually the process has no free file descriptor, so another
 /// connection must close first.
@@ -73,58 +71,6 @@ where
     F: Future<Output = ()> + 'static,
 {
     run(listener, options, plain_handler(handle)).await;
-}
-
-/// A client that another node has accepted.
-pub struct ForwardedClient {
-    /// Its address.
-    pub address: SocketAddr,
-    /// Becomes true when that node stops.
-    pub node_stops: Arc<AtomicBool>,
-}
-
-/// Serves a connection that another node accepted from `client`, on the current worker.
-pub fn plain_forwarded<H, F>(
-    stream: std::net::TcpStream,
-    client: ForwardedClient,
-    options: &AcceptOptions,
-    handle: H,
-) where
-    H: Fn(TcpStream, Peer) -> F + 'static,
-    F: Future<Output = ()> + 'static,
-{
-    serve_forwarded(stream, client, options, &plain_handler(handle));
-}
-
-/// Serves a TLS connection that another node accepted from `client`, on the current worker.
-pub fn tls_forwarded<H, F>(
-    stream: std::net::TcpStream,
-    client: ForwardedClient,
-    options: &AcceptOptions,
-    tls: TlsOptions,
-    handle: H,
-) where
-    H: Fn(TlsConnection, Peer) -> F + 'static,
-    F: Future<Output = ()> + 'static,
-{
-    serve_forwarded(stream, client, options, &tls_handler(tls, options.record, handle));
-}
-
-fn serve_forwarded(
-    stream: std::net::TcpStream,
-    client: ForwardedClient,
-    options: &AcceptOptions,
-    handle: &Handler,
-) {
-    match TcpStream::from_std(stream) {
-        Ok(stream) => {
-            let peer = Peer { node_stops: Some(client.node_stops), ..client.address.into() };
-            serve(stream, peer, false, options, handle);
-        }
-        Err(error) => {
-            tracing::warn!(%error, "failed to serve a connection that another node forwarded")
-        }
-    }
 }
 
 /// Accepts TLS connections on the current worker, until the gate or the listener is closed. A handshake that takes
@@ -324,7 +270,7 @@ fn serve(
 }
 
 /// Counts and records a connection that the gate has not admitted.
-pub(super) fn note_refusal(reason: Refused, client: Client, record: RecordRefusal) {
+fn note_refusal(reason: Refused, client: Client, record: RecordRefusal) {
     connections::count_refusal(reason.label());
     let (cause, detail) = reason.cause();
     record(client, cause, detail);

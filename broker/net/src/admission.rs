@@ -18,7 +18,6 @@ mod login;
 mod memory;
 mod probes;
 mod sharing;
-mod waiting;
 
 use std::future::Future;
 use std::hash::{BuildHasher, RandomState};

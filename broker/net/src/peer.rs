@@ -3,7 +3,6 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::device_log::{Client, Protocol};
@@ -24,19 +23,12 @@ pub struct Peer {
     pub raw_socket: RawSocket,
     /// Reports the login of this connection.
     pub login: Login,
-    /// Set if another node accepted the connection. Becomes true when that node stops.
-    pub node_stops: Option<Arc<AtomicBool>>,
 }
 
 impl Peer {
     /// The address and protocol, for the device log.
     pub fn client(&self) -> Client {
         Client { address: self.addr, protocol: self.protocol }
-    }
-
-    /// Whether the connection ends because the node that accepted it stops.
-    pub fn node_stops(&self) -> bool {
-        self.node_stops.as_ref().is_some_and(|stops| stops.load(Ordering::Relaxed))
     }
 }
 
@@ -48,7 +40,6 @@ impl From<SocketAddr> for Peer {
             certificate: None,
             raw_socket: RawSocket::default(),
             login: Login::default(),
-            node_stops: None,
         }
     }
 }

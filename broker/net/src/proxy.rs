@@ -57,7 +57,7 @@ pub enum HeaderError {
     TooLong,
 }
 
-/// Returns the client's address of a connection from a trusted network, like [`read_header`]. Connections from this
+/// Returns the client's address of a connection from a trusted network. Connections from this
 /// machine need no header, because the command line has the same address as a proxy that runs here.
 pub async fn read_client(stream: &mut TcpStream) -> Result<Option<SocketAddr>, HeaderError> {
     let peer = stream.peer_addr()?;
@@ -73,7 +73,7 @@ pub async fn read_client(stream: &mut TcpStream) -> Result<Option<SocketAddr>, H
 
 /// Reads the header, but no bytes after it. Returns the client's address. `None` for connections of the proxy itself,
 /// such as health checks, and for clients whose address it does not know.
-pub async fn read_header<S>(stream: &mut S) -> Result<Option<SocketAddr>, HeaderError>
+async fn read_header<S>(stream: &mut S) -> Result<Option<SocketAddr>, HeaderError>
 where
     S: AsyncRead + Unpin,
 {

@@ -41,30 +41,6 @@ impl RawSocket {
         asked == 0 && waiting == 0
     }
 
-    /// Whether the last data on the connection came from the client, a short time ago. False for streams without a
-    /// socket.
-    pub fn waits_for_answer(self) -> bool {
-        let Some(socket) = self.0 else { return false };
-        // SAFETY: the struct has only integers.
-        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
-        let mut size = size_of_val(&info) as libc::socklen_t;
-        // SAFETY: the option writes at most `size` bytes. The call fails if the number is not a TCP socket.
-        let asked = unsafe {
-            libc::getsockopt(
-                socket,
-                libc::IPPROTO_TCP,
-                libc::TCP_INFO,
-                (&raw mut info).cast(),
-                &raw mut size,
-            )
-        };
-        // Both are milliseconds in the past. The system rounds them, so an answer and the next request can have the
-        // same time.
-        let received = info.tcpi_last_data_recv;
-        let sent = info.tcpi_last_data_sent;
-        asked == 0 && (received < sent && received < 10_000 || received == sent && received < 1_000)
-    }
-
     /// Limits the unsent data that the system keeps for the connection. By default it can be some MB, which count
     /// towards the limit of a container. Data under way is not included, so this does not slow down fast clients.
     pub fn limit_unsent(self) {

@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 pub const NOW: UnixMs = UnixMs(1_924_992_000_000);
 pub const DAY_MS: u64 = 86_400_000;
 
-/// A device's certificate of version 1, its issuer's, and the device's key, valid until 2126. Made with
+/// A device's certificate of version 1 and its issuer's, valid until 2126. Made with
 /// OpenSSL, because rcgen knows version 3 only: `openssl x509 -req -in leaf.csr -CA root.pem -CAkey root.key -days
 /// 36500`.
 pub const VERSION_1: &str = include_str!("test_certificates/version_1.pem");
@@ -68,4 +68,30 @@ pub fn sign(params: CertificateParams, by: &TestCertificate) -> TestCertificate 
     let key = KeyPair::generate().unwrap();
     let der = params.signed_by(&key, &by.issuer()).unwrap().der().clone();
     TestCertificate { key, params, der }
+}
+
+/// Removes the version from a certificate without extensions, which makes it version 1, and signs it again.
+pub fn sign_version_1(name: &str, by: &TestCertificate) -> TestCertificate {
+    fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+        let length = match u16::try_from(content.len()).unwrap().to_be_bytes() {
+            [0, short @ 0..=127] => vec![short],
+            [0, low] => vec![0x81, low],
+            [high, low] => vec![0x82, high, low],
+        };
+        [&[tag], &length[..], content].concat()
+    }
+    const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
+    const ECDSA_SHA256: [u8; 12] = [0x30, 10, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
+    let mut params = device(name);
+    params.extended_key_usages.clear();
+    let made = sign(params, by);
+    let (_, parsed) = x509_parser::parse_x509_certificate(&made.der).unwrap();
+    let body = parsed.tbs_certificate.as_ref();
+    let key = parsed.public_key().raw;
+    let find = |part: &[u8]| body.windows(part.len()).position(|it| it == part).unwrap();
+    let body = element(0x30, &body[find(&VERSION_3) + VERSION_3.len()..find(key) + key.len()]);
+    let signature = rcgen::SigningKey::sign(&by.key, &body).unwrap();
+    let signature = element(3, &[&[0], &signature[..]].concat());
+    let der = element(0x30, &[&body[..], &ECDSA_SHA256, &signature].concat());
+    TestCertificate { der: der.into(), ..made }
 }

@@ -102,12 +102,8 @@ impl<'a> Verifier<'a> {
     }
 }
 
-fn describe(Missing { node, file, reason }: &Missing) -> String {
-    if file.is_empty() {
-        format!("files above 64 KB that only node {node} has are not in the backup: {reason}")
-    } else {
-        format!("the file {file:?} is not in the backup: {reason}")
-    }
+fn describe(Missing { file, reason }: &Missing) -> String {
+    format!("the file {file:?} is not in the backup: {reason}")
 }
 
 /// The host name, the time of the backup, and the numbers of devices and events.
@@ -150,9 +146,10 @@ impl Summary {
     }
 
     fn to_json(&self) -> Value {
-        let missing = self.missing.iter().map(|Missing { node, file, reason }| {
-            json!({ "node": node, "file": (!file.is_empty()).then_some(file), "reason": reason })
-        });
+        let missing = self
+            .missing
+            .iter()
+            .map(|Missing { file, reason }| json!({ "file": file, "reason": reason }));
         json!({
             "location": self.location,
             "hostname": self.header.hostname,

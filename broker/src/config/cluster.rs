@@ -17,17 +17,6 @@ const ZONE_BYTES_MAX: usize = 64;
 /// Maximum length of the name of a machine, as in DNS.
 const HOST_BYTES_MAX: usize = 253;
 
-/// Which nodes lead the partitions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum Leaders {
-    /// All nodes lead partitions and serve their own clients.
-    #[default]
-    Spread,
-    /// One node leads all partitions, and the others pass client connections on to it.
-    Together,
-}
-
 /// Flags and environment variables.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct ClusterArgs {
@@ -55,9 +44,6 @@ pub struct ClusterArgs {
     #[arg(long, env = "IRONHUB_HOST", value_name = "NAME")]
     pub host: Option<String>,
 
-    /// Which nodes lead the partitions [default: spread]
-    #[arg(long, env = "IRONHUB_CLUSTER_LEADERS", value_name = "WHICH")]
-    pub cluster_leaders: Option<Leaders>,
     /// Time after which a node that reaches no leader closes its connections, from 3 to 600 seconds [default: 10]
     #[arg(long, env = "IRONHUB_CLUSTER_ISOLATION_SECONDS", value_name = "DURATION", value_parser = parse_seconds)]
     pub cluster_isolation_seconds: Option<u64>,
@@ -73,7 +59,6 @@ pub(super) struct ClusterFile {
     pub join_token_file: Option<PathBuf>,
     pub zone: Option<String>,
     pub host: Option<String>,
-    pub leaders: Option<Leaders>,
     #[serde(default, deserialize_with = "super::file::seconds")]
     pub isolation_seconds: Option<u64>,
 }
@@ -92,8 +77,6 @@ pub struct ClusterConfig {
     pub zone: String,
     /// The machine on which this node runs; may be empty.
     pub host: String,
-    /// Which nodes lead the partitions.
-    pub leaders: Leaders,
     /// Time for which sessions wait for a leader, and a leader for the sessions of a node.
     pub isolation: Duration,
     /// Address of the listener for other nodes.
@@ -158,7 +141,6 @@ pub(super) fn merge(
         join_token_file,
         zone,
         host,
-        leaders: args.cluster_leaders.or(file.leaders).unwrap_or_default(),
         isolation: Duration::from_secs(isolation),
         listen,
         is_listener_required,

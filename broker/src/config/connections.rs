@@ -71,7 +71,7 @@ pub(super) fn merge(
 }
 
 /// Number of files that connections can use: the open-file limit, minus the files that the hub itself needs.
-pub fn files() -> usize {
+fn files() -> usize {
     const FILES_RESERVED: u64 = 1024;
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: getrlimit and setrlimit only access the struct passed to them.

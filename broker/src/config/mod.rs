@@ -20,8 +20,7 @@ mod upload;
 mod tests;
 
 pub use args::ServeArgs;
-pub use cluster::{ClusterConfig, Leaders};
-pub use connections::files as connection_files;
+pub use cluster::ClusterConfig;
 pub use console::ConsoleConfig;
 pub use hub::HubOptions;
 pub use listeners::{ListenAddr, ListenAddresses};

@@ -10,7 +10,7 @@ pub mod mqtt;
 mod session;
 pub mod websocket;
 
-pub(crate) use listeners::{Entry, Frontends, Listeners, https_host, tls_entrance};
+pub(crate) use listeners::{Frontends, Listeners, https_host, tls_entrance};
 
 /// Describes the metrics of all frontends.
 pub(crate) fn describe_metrics() {

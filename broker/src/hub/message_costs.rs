@@ -21,7 +21,6 @@ use crate::frontends::amqp::{self, AmqpContext, AmqpOptions};
 use crate::frontends::http::{self, HttpContext};
 use crate::frontends::mqtt::{self, MqttContext};
 use crate::hub::test_hub::{HOST, KEY, TestHub, device, run};
-use crate::net::gradual_close::Handover;
 
 /// MQTT packets of a client. The tests of the codec define them.
 #[allow(dead_code)]
@@ -64,7 +63,7 @@ impl Mqtt {
     async fn connect(hub: &TestHub, draining: watch::Receiver<bool>) -> Self {
         let config = Config::load(ServeArgs::default()).unwrap();
         let router = hub.frontend_router();
-        let context = MqttContext::new(router, &config, draining, Handover::default());
+        let context = MqttContext::new(router, &config, draining);
         let (client, server) = duplex(64 * 1024);
         actix_rt::spawn(mqtt::serve(server, ADDRESS, context));
         let username = format!("{HOST}/d/?api-version=2021-04-12");

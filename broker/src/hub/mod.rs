@@ -1,7 +1,7 @@
 //! The hub itself: device actors, router, frontends, jobs and deliveries.
 //!
-//! It runs in threads of its own on every node that has contact with the majority, and outlives changes of leaders. With
-//! `--cluster-leaders together`, it runs only on the node that leads the system partition. `node/runner.rs` decides this.
+//! It runs in threads of its own on every node that has contact with the majority, and outlives changes of leaders.
+//! `node/runner.rs` starts and stops it.
 
 pub(crate) mod disk_levels;
 pub(crate) mod guard;
@@ -37,13 +37,12 @@ use tokio::sync::{oneshot, watch};
 
 use crate::blob::files::Files;
 use crate::config::Config;
+use crate::frontends::Listeners;
 use crate::frontends::http::ClusterControl;
-use crate::frontends::{Entry, Listeners};
 use crate::leader::Leader;
 use crate::leader::blob_state::LeaseClock;
 use crate::leader::context::NodeCondition;
 use crate::links::{Lane, Network};
-use crate::net::GradualClose;
 use crate::net::tls::TicketKeys;
 use crate::partition::{Partition, Watermarks};
 
@@ -63,8 +62,6 @@ pub(crate) struct Environment {
     pub(crate) listeners: Arc<Listeners>,
     /// The actual addresses of the listeners.
     pub(crate) addresses: BTreeMap<&'static str, SocketAddr>,
-    /// Where other nodes pass client connections on to the hub.
-    pub(crate) entry: Arc<Entry>,
     /// Operations on the nodes.
     pub(crate) control: Arc<dyn ClusterControl>,
     pub(crate) duties: Arc<dyn NodeDuties>,
@@ -74,8 +71,6 @@ pub(crate) struct Environment {
     pub(crate) lease_clock: Arc<LeaseClock>,
     /// The keys with which clients resume TLS sessions, on any node.
     pub(crate) tickets: Arc<TicketKeys>,
-    /// Closes the connections when another node leads.
-    pub(crate) gradual_close: Arc<GradualClose>,
     /// Kept up to date by the hub.
     pub(crate) figures: Arc<Figures>,
 }
@@ -146,8 +141,6 @@ pub(crate) struct Figures {
 pub(crate) enum StopMode {
     /// Sessions end with the normal close of their protocol, if their clients take it within this time.
     Graceful(Duration),
-    /// Another node serves the clients now. Idle devices are disconnected gradually, also after the end of the hub.
-    Handover,
     /// This node stops, and the others lead. Devices are disconnected gradually, and work until their turn.
     Leave,
 }

@@ -35,7 +35,7 @@ use crate::leader::{NodeServices, stored_settings};
 use crate::metrics;
 use crate::net::accept::AcceptOptions;
 use crate::net::admission::Gate;
-use crate::net::gradual_close::Handover;
+use crate::net::gradual_close::LeavingPace;
 use crate::net::{authorities, certificates, tls};
 use crate::router::{HubState, Router};
 use ironhub_domain::auth::further_names;
@@ -98,8 +98,7 @@ struct Parts {
     gate: Arc<Gate>,
     /// Tells all sessions that the hub stops.
     drain: watch::Sender<bool>,
-    handover: Handover,
-    pace: Handover,
+    pace: LeavingPace,
     started: watch::Sender<Option<Rc<Started>>>,
 }
 
@@ -131,8 +130,7 @@ impl Parts {
             router: Router::start(state.clone(), config.cluster.isolation),
             gate: Gate::within(config.admission, condition.memory.clone()),
             drain: watch::Sender::new(false),
-            handover: Handover::default(),
-            pace: Handover::default(),
+            pace: LeavingPace::default(),
             started: watch::Sender::new(None),
             environment,
             workers,
@@ -266,10 +264,8 @@ impl Parts {
         let events = Arc::new(HubEvents::new(info.clone(), router.leader().clone())?);
         let mut amqp = AmqpOptions::new(router.clone(), events, draining.clone());
         amqp.handshake_timeout = config.handshake_timeout;
-        amqp.handover = self.handover.clone();
         amqp.pace = self.pace.clone();
-        let mqtt =
-            MqttContext::new(router.clone(), config, draining.clone(), self.handover.clone());
+        let mqtt = MqttContext::new(router.clone(), config, draining.clone());
         let amqp = AmqpContext::new(amqp);
 
         let timeout = config.handshake_timeout;
@@ -329,9 +325,7 @@ impl Parts {
 
     fn accept_clients(&self, frontends: Frontends) -> anyhow::Result<()> {
         let handles: Vec<_> = self.workers.iter().map(Arbiter::handle).collect();
-        self.environment.listeners.serve(&handles, &frontends)?;
-        self.environment.entry.open(handles, frontends);
-        Ok(())
+        self.environment.listeners.serve(&handles, &frontends)
     }
 
     fn start_tasks(&self, info: &HubInfo, blob: Arc<Storage>) -> anyhow::Result<()> {

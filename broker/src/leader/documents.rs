@@ -1,6 +1,5 @@
 //! The bodies of the documents of jobs, imports and exports, and configurations. They use the codec of [`ironhub_api`].
 
-use bytes::Bytes;
 use ironhub_api::wire::{self, Value};
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::StoredConfiguration;
@@ -10,10 +9,9 @@ use ironhub_domain::job::transfer::TransferJob;
 use ironhub_domain::registry::PutMode;
 
 use super::Leader;
-use super::previous_format::{self, JsonBody};
 
 /// The body of a kind of document.
-pub(super) trait Body: Value + JsonBody {
+pub(super) trait Body: Value {
     const KIND: DocumentKind;
 
     /// The id of its document.
@@ -46,25 +44,15 @@ impl Body for StoredConfiguration {
 
 /// Decodes the body of a document.
 pub(super) fn read<T: Body>(document: &Document) -> Result<T, HubError> {
-    let body = if previous_format::is_json(document) {
-        T::from_json(&document.id, &document.body)
-    } else {
-        wire::decode(document.body.clone()).map_err(anyhow::Error::from)
-    };
-    body.map_err(|error| {
+    wire::decode(document.body.clone()).map_err(|error| {
         HubError::Internal(format!("{:?} {:?} cannot be read: {error}", T::KIND, document.id))
     })
-}
-
-fn encode(body: &impl Body, has_old_nodes: bool) -> Bytes {
-    if has_old_nodes { body.to_json().to_string().into() } else { wire::encode(body).into() }
 }
 
 impl Leader {
     /// Creates or updates the document with this body; see [`Self::put_document`].
     pub(super) async fn put_body<T: Body>(&self, body: &T, mode: PutMode) -> Result<(), HubError> {
-        let encoded = encode(body, self.facts().condition.has_old_nodes());
-        self.put_document(T::KIND, body.id(), encoded, mode).await.map(drop)
+        self.put_document(T::KIND, body.id(), wire::encode(body).into(), mode).await.map(drop)
     }
 }
 
@@ -72,6 +60,7 @@ impl Leader {
 mod tests {
     use std::fmt::Debug;
 
+    use bytes::Bytes;
     use ironhub_domain::configuration::{ConfigurationId, ConfigurationRequest, put};
     use ironhub_domain::job::transfer::{TransferEvent, TransferRequest};
     use ironhub_domain::job::{JobEvent, JobId, JobRequest};
@@ -84,11 +73,7 @@ mod tests {
     }
 
     fn check_round_trip<T: Body + Debug + PartialEq>(body: &T) {
-        for has_old_nodes in [false, true] {
-            let document = document(body.id(), encode(body, has_old_nodes));
-            assert_eq!(previous_format::is_json(&document), has_old_nodes);
-            assert_eq!(&read::<T>(&document).unwrap(), body);
-        }
+        assert_eq!(&read::<T>(&document(body.id(), wire::encode(body))).unwrap(), body);
     }
 
     #[test]

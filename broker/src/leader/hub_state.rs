@@ -155,12 +155,12 @@ impl HubState {
             DocumentKind::Settings => self.refresh_settings(),
             DocumentKind::EnrollmentGroup
             | DocumentKind::LinkedHub
-            | DocumentKind::DeviceAuthority
-            | DocumentKind::Cluster => self.refresh_provisioning(kind),
+            | DocumentKind::DeviceAuthority => self.refresh_provisioning(kind),
             DocumentKind::Job
             | DocumentKind::Transfer
             | DocumentKind::Enrollment
             | DocumentKind::Registration
+            | DocumentKind::Cluster
             | DocumentKind::SharedFile => Ok(()),
         }
     }

@@ -26,7 +26,6 @@ mod inspection;
 mod jobs;
 mod notice_queue;
 mod notices;
-pub(crate) mod previous_format;
 mod provisioning;
 pub mod query;
 mod random_values;

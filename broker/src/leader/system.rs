@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use super::configurations::Counts;
 use super::notices::NoticeQueues;
-use super::previous_format::convert_documents;
 use super::{HubState, Leader};
 use crate::partition::Partition;
 
@@ -77,7 +76,7 @@ impl Leader {
                 moved.await;
             }
         };
-        tokio::join!(forget, self.keep_rolled_out(), convert_documents(self.clone()));
+        tokio::join!(forget, self.keep_rolled_out());
     }
 
     /// Resolves when a leader has changed since this call, and all have been stable for a moment.

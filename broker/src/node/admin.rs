@@ -19,7 +19,6 @@ const REPAIR_TIME: Duration = Duration::from_secs(4);
 pub(super) struct Admin {
     pub(super) cluster: OnceLock<Arc<Cluster>>,
     has_caught_up: AtomicBool,
-    was_served: AtomicBool,
     /// Set by [`announce`](super::tasks::announce).
     pub(super) may_be_ready: Arc<AtomicBool>,
 }
@@ -40,24 +39,15 @@ impl Admin {
         {
             self.has_caught_up.store(true, Ordering::Relaxed);
         }
-        let is_here = cluster.is_spread() || cluster.leader() == Some(cluster.node);
-        let is_served = if is_here {
-            cluster.figures.ready.load(Ordering::Relaxed)
-        } else {
-            status::has_hub(&known)
-        };
-        if is_served {
-            self.was_served.store(true, Ordering::Relaxed);
-        }
+        let is_served = cluster.figures.ready.load(Ordering::Relaxed);
         let knows_leader = partitions.iter().any(|(_, it)| it.leadership.leader.is_some());
         let patience = if knows_leader { REPAIR_TIME } else { ELECTION_TIME };
         let mut reasons = status::not_ready(
             &partitions,
             self.has_caught_up.load(Ordering::Relaxed),
-            self.may_be_ready.load(Ordering::Relaxed)
-                && (is_served || !is_here && self.was_served.load(Ordering::Relaxed)),
+            self.may_be_ready.load(Ordering::Relaxed) && is_served,
             cluster.is_stopping.load(Ordering::Relaxed),
-            cluster.is_spread() && is_served && cluster.condition.lease.overdue() < patience,
+            is_served && cluster.condition.lease.overdue() < patience,
         );
         reasons.extend(cluster.peers.get().and_then(|peers| peers.find_hub_conflict()));
         reasons

@@ -149,17 +149,9 @@ impl Cluster {
         let reachable = self.list_steady(true);
         let reports = join_all(reachable.iter().map(|node| self.report_of(NodeId(*node)))).await;
         let mut missed = reports.iter().flatten().flat_map(|report| &report.unreachable);
-        let is_bridge = self.is_spread() && missed.any(|node| reachable.contains(node));
+        let is_bridge = missed.any(|node| reachable.contains(node));
         let is_set = self.engine.get().is_some_and(|engine| engine.set_bridge(is_bridge).is_ok());
         if is_set { is_bridge } else { was_bridge }
-    }
-
-    /// Hands the partitions of this node to the leader of the system partition, because a node cannot work with spread leaders.
-    pub(super) fn gather_leaders(&self, leader: NodeId) {
-        for partition in self.partitions().iter().filter(|it| it.led_term().is_some()) {
-            // The next round tries again.
-            let _ = partition.transfer_leader(leader);
-        }
     }
 }
 

@@ -8,19 +8,16 @@ use ironhub_cluster::{NodeId, ReplicaId};
 use ironhub_peer::{CallError, Peers};
 
 use super::comparison::Pace;
-use super::previous_format::{self, Json};
 
 /// Maximum time for a call that only reads memory.
 const CALL_TIME: Duration = Duration::from_secs(1);
-/// The start of the error for an unknown method.
-pub(super) const UNKNOWN_CALL: &str = "this version does not know the call";
 
 /// A question to another node, with the type of its answer.
-pub(super) trait Call: Member + Json {
+pub(super) trait Call: Member {
     const METHOD: &'static str;
     /// How long to wait for the answer.
     const TIME: Duration = CALL_TIME;
-    type Answer: Member + Json;
+    type Answer: Member;
 }
 
 /// Defines structs together with their encoding.
@@ -30,9 +27,6 @@ macro_rules! messages {
     })*) => {$(
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
-        // Only for `previous_format`.
-        #[derive(serde::Serialize, serde::Deserialize)]
-        #[serde(default)]
         pub(super) struct $name {
             $($(#[$about])* pub(super) $field: $type,)*
         }
@@ -71,10 +65,8 @@ messages! {
         8 authority: String,
         /// A time server has set this clock.
         9 has_synchronized_clock: bool,
-        /// False from a node that knows only the [`previous_format`].
-        10 has_codec: bool,
-        /// False from a node that cannot replicate files.
-        11 replicates_files: bool,
+        /// The newest version of the commands that it can apply.
+        10 commands_version: u32,
         /// Bytes of files that it may still store; negative if its disk is too full.
         12 file_room: i64,
         /// It has not yet fetched the copies of files that it lacked at its start.
@@ -83,10 +75,6 @@ messages! {
         14 missing_files: u64,
         /// Files of which it has found no intact copy on any node.
         15 lost_files: u64,
-        /// It has large blobs of the previous version, which are not replicated yet.
-        16 has_previous_files: bool,
-        /// Its version and options allow spread leaders.
-        17 can_spread: bool,
         /// It answers for the partitions that it leads.
         18 has_hub: bool,
         /// It is draining, or its disk is slow or full.
@@ -98,8 +86,6 @@ messages! {
         22 leads: Vec<LeadReport>,
         /// Its clock of blob leases.
         23 lease_clock: Option<u64>,
-        /// False from a node that cannot apply the documents of provisioning.
-        43 has_provisioning: bool,
         /// The nodes that it cannot reach because the network loses large packets.
         50 loses_large_packets: Vec<u64>,
     }
@@ -178,8 +164,6 @@ messages! {
         1 draining: bool,
     }
 
-    /// Tells the leader that a node stops, and closes the connections of its clients.
-    Leave {}
 
     /// Asks a node for a digest of a partition's state at a log index.
     GetDigest {
@@ -224,17 +208,17 @@ messages! {
 ironhub_api::names!(Pace { 1 Fast, 2 Slow });
 
 impl Call for GetReport {
-    const METHOD: &'static str = "v2/report";
+    const METHOD: &'static str = "report";
     type Answer = Report;
 }
 
 impl Call for GetStatus {
-    const METHOD: &'static str = "v2/status";
+    const METHOD: &'static str = "status";
     type Answer = HubStatus;
 }
 
 impl Call for Announce {
-    const METHOD: &'static str = "v2/announce";
+    const METHOD: &'static str = "announce";
     const TIME: Duration = Duration::from_secs(5);
     type Answer = ();
 }
@@ -250,27 +234,22 @@ impl ChangeReplicas {
 }
 
 impl Call for ChangeReplicas {
-    const METHOD: &'static str = "v2/change-replicas";
+    const METHOD: &'static str = "change-replicas";
     type Answer = ();
 }
 
 impl Call for SetDraining {
-    const METHOD: &'static str = "v2/drain";
+    const METHOD: &'static str = "drain";
     type Answer = ();
 }
 
 impl Call for TransferLeader {
-    const METHOD: &'static str = "v2/transfer-leader";
-    type Answer = ();
-}
-
-impl Call for Leave {
-    const METHOD: &'static str = "v2/leave";
+    const METHOD: &'static str = "transfer-leader";
     type Answer = ();
 }
 
 impl Call for GetDigest {
-    const METHOD: &'static str = "v2/digest";
+    const METHOD: &'static str = "digest";
     /// The background comparison of a large partition takes hours.
     const TIME: Duration = Duration::from_secs(12 * 3600);
     /// The digest, or the index that the replica has applied if it was beyond `index`.
@@ -278,28 +257,28 @@ impl Call for GetDigest {
 }
 
 impl Call for ReportDamage {
-    const METHOD: &'static str = "v2/report-damage";
+    const METHOD: &'static str = "report-damage";
     type Answer = ();
 }
 
 impl Call for ReadDeviceLog {
-    const METHOD: &'static str = "v2/device-log";
+    const METHOD: &'static str = "device-log";
     /// The JSON of the REST API, so that nodes can pass on causes that they do not know.
     type Answer = serde_json::Value;
 }
 
 impl Call for ReadMonitor {
-    const METHOD: &'static str = "v2/monitor";
+    const METHOD: &'static str = "monitor";
     type Answer = serde_json::Value;
 }
 
 impl Call for ReadHistory {
-    const METHOD: &'static str = "v2/history";
+    const METHOD: &'static str = "history";
     type Answer = serde_json::Value;
 }
 
 impl Call for ChangeLogLevel {
-    const METHOD: &'static str = "v2/log-level";
+    const METHOD: &'static str = "log-level";
     type Answer = serde_json::Value;
 }
 
@@ -309,12 +288,8 @@ pub(super) async fn call<C: Call>(
     node: NodeId,
     call: &C,
 ) -> Result<C::Answer, CallError> {
-    match peers.call(node, C::METHOD, wire::encode(call).into(), C::TIME).await {
-        Err(CallError::Failed(error)) if error.starts_with(UNKNOWN_CALL) => {
-            previous_format::call(peers, node, call).await
-        }
-        answer => wire::decode(answer?).map_err(|error| CallError::Failed(error.to_string())),
-    }
+    let answer = peers.call(node, C::METHOD, wire::encode(call).into(), C::TIME).await?;
+    wire::decode(answer).map_err(|error| CallError::Failed(error.to_string()))
 }
 
 /// Decodes a call.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_cluster::partition::{GroupStatus, HubId, Node};
 use ironhub_cluster::placement::ReplicaState;
 use ironhub_cluster::storage::StateStore;
@@ -28,7 +29,6 @@ use super::shared_files::SharedFiles;
 use super::{secrets, status};
 use crate::blob::files::Files;
 use crate::clock;
-use crate::frontends::Entry;
 use crate::hub::Figures;
 use crate::hub::LinkEntry;
 use crate::leader::blob_state::LeaseClock;
@@ -48,10 +48,7 @@ pub(super) struct Cluster {
     pub(super) host: String,
     pub(super) store: Arc<dyn StateStore>,
     pub(super) watermarks: Watermarks,
-    pub(super) entry: Arc<Entry>,
     pub(super) link_entry: Arc<LinkEntry>,
-    /// The options of this node allow spread leaders.
-    pub(super) can_spread: bool,
     pub(super) neighbors: Neighbors,
     pub(super) lease_clock: Arc<LeaseClock>,
     pub(super) tickets: Arc<TicketKeys>,
@@ -64,8 +61,6 @@ pub(super) struct Cluster {
     pub(super) engine: OnceLock<Arc<Node<PartitionMachine>>>,
     /// Set when the cluster port is open.
     pub(super) peers: OnceLock<Peers>,
-    /// Counts the client connections that this node passes on.
-    pub(super) forwarded: OnceLock<Box<dyn Fn() -> usize + Send + Sync>>,
     /// Held while the list of members changes.
     pub(super) changing: Mutex<()>,
     /// Held while the shared files are read and stored, so that nobody stores an older version of a file.
@@ -216,8 +211,7 @@ impl Cluster {
         Report {
             version: env!("CARGO_PKG_VERSION").into(),
             host: self.host.clone(),
-            connections: self.figures.connections.load(Ordering::Relaxed)
-                + self.forwarded.get().map_or(0, |count| count()),
+            connections: self.figures.connections.load(Ordering::Relaxed),
             stopping: self.is_stopping.load(Ordering::Relaxed),
             starting: self.engine.get().is_none(),
             replicas: statuses
@@ -227,15 +221,11 @@ impl Cluster {
             authority: authority_id(&self.secrets.borrow().authorities),
             clock: clock.time.0,
             has_synchronized_clock: clock.is_synchronized,
-            has_codec: true,
-            replicates_files: true,
-            has_provisioning: true,
+            commands_version: COMMANDS_VERSION.into(),
             file_room: self.files.get().map_or(0, |files| files.room()),
             is_fetching_files: files.is_catching_up,
             missing_files: files.missing,
             lost_files: files.lost,
-            has_previous_files: files.has_previous_format,
-            can_spread: self.can_spread,
             has_hub: self.link_entry.is_open(),
             is_reluctant: statuses.iter().any(|(_, status)| status.reluctant)
                 || self.condition.disk.check_telemetry().is_err(),

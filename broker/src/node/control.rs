@@ -144,7 +144,7 @@ fn check_partition(cluster: &Cluster, partition: u32) -> Result<(), HubError> {
 async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<Value, HubError> {
     check_partition(cluster, partition)?;
     let started = Instant::now();
-    let (group, from) = loop {
+    let from = loop {
         match prepare_transfer(cluster, partition, to).await {
             Err(_) if started.elapsed() < SUCCESSOR_TIME => {
                 tokio::time::sleep(SUCCESSOR_CHECK).await
@@ -152,14 +152,14 @@ async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<
             prepared => break prepared?,
         }
     };
-    if group > 0 {
+    if partition > 0 {
         let pin = cluster.change(|hub: &mut Membership| {
             hub.pin(partition, to.0, clock::now());
             Ok::<_, HubError>(true)
         });
         pin.await?;
     }
-    let call = TransferLeader { group, to: to.0 };
+    let call = TransferLeader { group: partition, to: to.0 };
     let cluster = cluster.clone();
     tokio::spawn(async move {
         if call.group == 0 {
@@ -174,36 +174,31 @@ async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<
     Ok(json!({}))
 }
 
-/// Returns the partition that must move, and its leader.
+/// Returns the leader of the partition.
 async fn prepare_transfer(
     cluster: &Cluster,
     partition: u32,
     to: NodeId,
-) -> Result<(u32, NodeId), HubError> {
+) -> Result<NodeId, HubError> {
     let (membership, _) = cluster.membership().map_err(internal_error)?.ok_or(HubError::Busy)?;
     let reports = cluster.reports(&membership).await;
-    let statuses = cluster.statuses();
-    // With leaders together, all partitions follow the system partition.
-    let moving =
-        if cluster.is_spread() { &statuses[partition as usize..][..1] } else { &statuses[..] };
-    check_successor(&membership, &reports, moving, to)?;
-    let (group, status) = &moving[0];
-    let lead = status::find_lead(&reports, *group, status);
-    Ok((*group, NodeId(lead.ok_or(HubError::NoLeader { partition })?.0)))
+    let status = cluster.partition(GroupId(partition))?.status();
+    check_successor(&membership, &reports, partition, &status, to)?;
+    let lead = status::find_lead(&reports, partition, &status);
+    Ok(NodeId(lead.ok_or(HubError::NoLeader { partition })?.0))
 }
 
-/// Refuses a node that cannot take over these partitions at once.
+/// Refuses a node that cannot take over a partition at once.
 fn check_successor(
     membership: &Membership,
     reports: &BTreeMap<u64, Report>,
-    partitions: &[(u32, GroupStatus)],
+    partition: u32,
+    status: &GroupStatus,
     to: NodeId,
 ) -> Result<(), HubError> {
     let node = to.0;
     // The voters are unknown if the replica on this node is missing or damaged.
-    let lacks_vote =
-        |it: &GroupStatus| !it.members.voters.is_empty() && it.members.voter_on(to).is_none();
-    if let Some((partition, _)) = partitions.iter().find(|(_, status)| lacks_vote(status)) {
+    if !status.members.voters.is_empty() && status.members.voter_on(to).is_none() {
         return refuse(format!("node {node} has no voting replica of partition {partition}"));
     }
     let is_draining = membership.nodes.get(&node).is_some_and(|node| node.draining);
@@ -211,18 +206,16 @@ fn check_successor(
         None => return refuse(format!("node {node} does not answer")),
         Some(report) if report.stopping => return refuse(format!("node {node} is stopping")),
         Some(_) if is_draining => return refuse(format!("node {node} is being drained")),
-        Some(report) if membership.spreads_leaders && !report.has_hub => {
+        Some(report) if !report.has_hub => {
             return refuse(format!("node {node} is starting; try again later"));
         }
         Some(_) => {}
     }
-    for (partition, status) in partitions {
-        let lead = status::find_lead(reports, *partition, status);
-        if lead.is_some_and(|(leader, lead)| leader != node && !lead.successors.contains(&node)) {
-            return refuse(format!(
-                "node {node} has not caught up with partition {partition} yet; try again later"
-            ));
-        }
+    let lead = status::find_lead(reports, partition, status);
+    if lead.is_some_and(|(leader, lead)| leader != node && !lead.successors.contains(&node)) {
+        return refuse(format!(
+            "node {node} has not caught up with partition {partition} yet; try again later"
+        ));
     }
     Ok(())
 }

@@ -4,17 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use ironhub_api::wire;
 use ironhub_cluster::NodeId;
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::{Entry, Selection};
 use ironhub_domain::ids::DeviceId;
-use ironhub_peer::CallError;
 use serde_json::{Value, json};
 
-use super::calls::{
-    self, Call, ChangeLogLevel, ReadDeviceLog, ReadHistory, ReadMonitor, UNKNOWN_CALL,
-};
+use super::calls::{self, Call, ChangeLogLevel, ReadDeviceLog, ReadHistory, ReadMonitor};
 use super::cluster::{Cluster, internal_error, refuse};
 use super::log_level;
 use crate::device_log;
@@ -140,13 +136,7 @@ async fn ask<C: NodeCall>(cluster: &Cluster, node: NodeId, call: &C) -> Result<V
         return call.execute();
     }
     let peers = cluster.peers.get().ok_or("the cluster port is not open")?;
-    match peers.call(node, C::METHOD, wire::encode(call).into(), C::TIME).await {
-        Ok(answer) => wire::decode(answer).map_err(|error| error.to_string()),
-        Err(CallError::Failed(error)) if error.starts_with(UNKNOWN_CALL) => {
-            Err("it runs an older version".into())
-        }
-        Err(error) => Err(error.to_string()),
-    }
+    calls::call(peers, node, call).await.map_err(|error| error.to_string())
 }
 
 fn add_node(mut answer: Value, node: NodeId) -> Value {

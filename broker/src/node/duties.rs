@@ -1,7 +1,6 @@
 //! Shared files and the clock. The system leader maintains them, and the other nodes copy them.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -10,7 +9,6 @@ use ironhub_cluster::GroupId;
 
 use super::cluster::Cluster;
 use super::membership::Membership;
-use super::secrets;
 use super::shared_files::SharedFiles;
 use crate::frontends::http::HubKey;
 use crate::hub::NodeDuties;
@@ -33,7 +31,6 @@ impl NodeDuties for Duties {
                 None => {
                     let (address, zone) = self.place.clone();
                     let founded = Membership::of_founder(cluster.node.0, address, zone);
-                    let founded = Membership { spreads_leaders: cluster.can_spread, ..founded };
                     cluster.save(&founded, None).await?;
                 }
                 // This node may have missed a change while it did not lead.
@@ -43,9 +40,7 @@ impl NodeDuties for Duties {
                 Some(_) => {}
             }
             cluster.note_key_ages()?;
-            secrets::separate(&cluster.data_dir)?;
             let (membership, _) = cluster.membership()?.context("the list of nodes is missing")?;
-            cluster.condition.old_nodes.store(!membership.has_codec, Ordering::Relaxed);
             // From here on, the hub can have data, and must not be created again.
             cluster.remember(&membership)?;
             super::timekeeping::resume(cluster, membership.clock).await?;

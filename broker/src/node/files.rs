@@ -7,11 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
-use ironhub_api::{commands, wire};
+use ironhub_api::wire;
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::HubError;
-use ironhub_domain::blob::{BlobCommand, BlobRefusal, FileChange, FileId, FileRecord};
-use ironhub_domain::partition::{Command, Outcome};
+use ironhub_domain::blob::{FileChange, FileId, FileRecord};
 use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
@@ -20,17 +19,16 @@ use super::cluster::{Cluster, internal_error, refuse};
 use super::membership::{Membership, NODES_MAX};
 use super::status;
 use crate::blob::BlobError;
-use crate::blob::files::{FileHost, FileNodes, Files, Verification};
+use crate::blob::files::{FileHost, Files, Verification};
 use crate::config::Config;
 use crate::hub::guard;
-use crate::leader::blob_state::{of_storage, partition_of_container};
+use crate::leader::blob_state::of_storage;
 use crate::partition::records;
 
-const REQUEST: &str = "v2/file";
-const PROPOSE: &str = "v2/import-blob";
-const VERIFY: &str = "v2/verify-files";
+const REQUEST: &str = "file";
+const VERIFY: &str = "verify-files";
 /// The calls that [`Cluster::answer_for_files`] answers.
-pub(super) const METHODS: [&str; 3] = [REQUEST, PROPOSE, VERIFY];
+pub(super) const METHODS: [&str; 2] = [REQUEST, VERIFY];
 
 /// Time for a call, which may wait for the disk. A node that hangs as a whole is noticed earlier.
 const CALL_TIME: Duration = Duration::from_secs(20);
@@ -51,21 +49,9 @@ pub(super) fn open(
     let dir = config.data_dir.clone();
     let free = Box::new(move || Ok(guard::space(&dir)?.free));
     let reserve = guard::disk_levels(config).uploads;
-    let replicates_files =
-        cluster.membership()?.is_some_and(|(membership, _)| membership.replicates_files);
     let host = Arc::new(Host(cluster.clone()));
-    let files = Files::open(
-        &config.data_dir,
-        (free, reserve),
-        cluster.node.0,
-        to_nodes(ids, replicates_files),
-        host,
-    )?;
+    let files = Files::open(&config.data_dir, (free, reserve), cluster.node.0, ids, host)?;
     Ok(cluster.files.get_or_init(|| files).clone())
-}
-
-fn to_nodes(ids: Vec<u64>, replicates_files: bool) -> FileNodes {
-    FileNodes { are_upgraded: replicates_files || ids.len() == 1, ids }
 }
 
 impl Cluster {
@@ -76,22 +62,15 @@ impl Cluster {
     /// Tells the files the current list of members.
     pub(super) fn set_file_nodes(&self, membership: &Membership) {
         if let Ok(files) = self.files() {
-            files.set_nodes(to_nodes(
-                membership.nodes.keys().copied().collect(),
-                membership.replicates_files,
-            ));
+            files.set_nodes(membership.nodes.keys().copied().collect());
         }
     }
 
     /// Tells the files what the other nodes report about theirs.
     pub(super) fn set_file_reports(&self, reports: &BTreeMap<u64, Report>) {
         let Ok(files) = self.files() else { return };
-        let reports = reports
-            .iter()
-            .filter(|(node, report)| **node != self.node.0 && report.replicates_files);
-        files.set_rooms(reports.clone().map(|(node, report)| (*node, report.file_room)).collect());
-        let importing = reports.filter(|(_, report)| report.has_previous_files);
-        files.set_importing_nodes(importing.map(|(node, _)| *node).collect());
+        let reports = reports.iter().filter(|(node, _)| **node != self.node.0);
+        files.set_rooms(reports.map(|(node, report)| (*node, report.file_room)).collect());
     }
 
     /// Keeps released files for the newest running backup of the hub. Call this at least once a second.
@@ -109,8 +88,7 @@ impl Cluster {
         let (membership, _) = self.membership().map_err(internal_error)?.ok_or(HubError::Busy)?;
         let first = part as u8 * SHARDS_PER_PART;
         let body = Bytes::from(wire::encode(&(first, first + (SHARDS_PER_PART - 1))));
-        let replicates_files = membership.replicates_files || membership.nodes.len() == 1;
-        let nodes = membership.nodes.keys().filter(|_| replicates_files).map(async |node| {
+        let nodes = membership.nodes.keys().map(async |node| {
             let answer = self.call_for_files(NodeId(*node), VERIFY, body.clone(), VERIFY_TIME).await;
             match answer.and_then(|answer| wire::decode(answer).map_err(|error| error.to_string())) {
                 Ok(Verification { checked, repaired, failed }) => {
@@ -145,7 +123,6 @@ impl Cluster {
         let files = self.files.get().ok_or("the node is starting")?;
         match method {
             REQUEST => files.answer(body).await,
-            PROPOSE => self.import_blob(&body).await.map_err(|error| error.to_string()),
             _ => {
                 let (first, last) = wire::decode(body).map_err(|error| error.to_string())?;
                 let verified =
@@ -153,22 +130,6 @@ impl Cluster {
                 Ok(wire::encode(&verified).into())
             }
         }
-    }
-
-    /// Carries out [`FileHost::propose`] on the leader.
-    async fn import_blob(&self, command: &Bytes) -> anyhow::Result<Bytes> {
-        let Command::Blob(blob) = commands::decode(command)? else {
-            anyhow::bail!("not a command for a blob")
-        };
-        let group = to_group(partition_of_container(&blob.container.name, self.partitions));
-        let is_stored = match self.partition(group)?.change(&Command::Blob(blob)).await? {
-            Outcome::Blob(Err(refusal @ (BlobRefusal::DeadlinePassed | BlobRefusal::NoRoom))) => {
-                return Err(refusal.into());
-            }
-            Outcome::Blob(outcome) => outcome.is_ok(),
-            other => anyhow::bail!("unexpected outcome: {other:?}"),
-        };
-        Ok(wire::encode(&is_stored).into())
     }
 }
 
@@ -193,22 +154,6 @@ impl Host {
 impl FileHost for Host {
     fn call(&self, node: u64, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
         self.0.call_for_files(NodeId(node), REQUEST, request, CALL_TIME).boxed()
-    }
-
-    fn propose(&self, command: BlobCommand) -> BoxFuture<'_, Result<bool, String>> {
-        async move {
-            let partition = self.0.partition(to_group(self.partition_of(&command.container.name)));
-            let leader = partition.ok().and_then(|partition| partition.status().leadership.leader);
-            let body = commands::encode(&Command::Blob(Box::new(command)));
-            let answer =
-                self.0.call_for_files(leader.ok_or("no leader")?, PROPOSE, body, CALL_TIME).await?;
-            wire::decode(answer).map_err(|error| error.to_string())
-        }
-        .boxed()
-    }
-
-    fn partition_of(&self, container: &str) -> u16 {
-        partition_of_container(container, self.0.partitions)
     }
 
     fn are_records_current(&self) -> bool {

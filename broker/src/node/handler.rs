@@ -1,30 +1,24 @@
 //! Answers the other nodes, and the nodes that want to join the hub.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use bytes::Bytes;
 use ironhub_cluster::NodeId;
 use ironhub_domain::HubError;
 use ironhub_peer::Handler;
 use ironhub_peer::IncomingStream;
-use ironhub_peer::forward::ForwardedConnection;
 use ironhub_peer::join::{Grant, JoinRequest, Refusal};
 use serde_json::Value;
 
 use super::calls::TransferLeader;
 use super::calls::{
-    self, Announce, Call, ChangeReplicas, GetDigest, GetReport, GetStatus, HubStatus, Leave,
-    ReportDamage, SetDraining,
+    self, Announce, Call, ChangeReplicas, GetDigest, GetReport, GetStatus, HubStatus, ReportDamage,
+    SetDraining,
 };
 use super::cluster::Cluster;
 use super::shared_files::SharedFiles;
-use super::{diagnostics, files, previous_format};
+use super::{diagnostics, files};
 use crate::clock;
 use crate::leader::stored_settings;
-
-/// How long a client waits for a hub that starts on this node.
-const HUB_START_TIME: Duration = Duration::from_secs(5);
 
 #[async_trait]
 impl Handler for Cluster {
@@ -58,10 +52,6 @@ impl Handler for Cluster {
                 self.move_leader(self.node, &calls::read(body)?).await?;
                 calls::answer::<TransferLeader>(&())
             }
-            Leave::METHOD => {
-                self.entry.node_stops(from);
-                calls::answer::<Leave>(&())
-            }
             GetDigest::METHOD => {
                 calls::answer::<GetDigest>(&self.digest(&calls::read(body)?).await?)
             }
@@ -71,7 +61,7 @@ impl Handler for Cluster {
             }
             _ if diagnostics::METHODS.contains(&method) => diagnostics::answer(method, body),
             _ if files::METHODS.contains(&method) => self.answer_for_files(method, body).await,
-            _ => previous_format::answer(self, from, method, &body).await,
+            _ => Err(format!("this version does not know the call {method:?}")),
         }
     }
 
@@ -86,19 +76,6 @@ impl Handler for Cluster {
 
     fn on_stream(&self, stream: IncomingStream) {
         self.link_entry.serve(stream);
-    }
-
-    fn on_forwarded(&self, connection: ForwardedConnection) {
-        let ForwardedConnection { stream, client, listener, via, .. } = connection;
-        let entry = self.entry.clone();
-        tokio::spawn(async move {
-            // After an election, clients arrive before the hub has started.
-            let is_open = entry.wait_until_open(HUB_START_TIME).await;
-            // Otherwise the connection is closed, and the client tries again.
-            if !is_open || !entry.serve(listener, stream, client, via) {
-                tracing::debug!(%client, via = via.0, "connection closed: the hub does not run here");
-            }
-        });
     }
 }
 

@@ -22,7 +22,7 @@ use crate::config::{ClusterConfig, Config};
 
 pub(super) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 
 /// Properties of a data directory. A copy is in the directory of the log, so that the loss of one file does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,14 +92,9 @@ impl NodeFile {
             if text.is_empty() {
                 continue;
             }
-            let mut node =
-                Self::check(&text, config).with_context(|| path.display().to_string())?;
-            // Versions before this one did not store the members of the node that created the hub. It has had clients since it has
-            // connection strings.
-            if node.is_creating() && config.data_dir.join("hub.env").exists() {
-                node.members.insert(node.node_id, (String::new(), node.incarnation.into()));
-            }
-            return Ok(Some(node));
+            return Self::check(&text, config)
+                .map(Some)
+                .with_context(|| path.display().to_string());
         }
         Ok(None)
     }
@@ -192,11 +187,6 @@ impl NodeFile {
     fn check(text: &str, config: &Config) -> anyhow::Result<Self> {
         let node: Self =
             serde_json::from_str(text).context("invalid node file in the data directory")?;
-        anyhow::ensure!(
-            node.format == FORMAT,
-            "the data directory has format {}, but this version of ironhub supports only format {FORMAT}",
-            node.format
-        );
         let asked = config.cluster.node_id;
         if asked != node.node_id {
             anyhow::ensure!(
@@ -222,6 +212,7 @@ impl NodeFile {
 
     /// Reads the file of a node that does not run.
     pub(super) fn load(dir: &Path) -> anyhow::Result<Self> {
+        check_format(dir)?;
         let path = dir.join(NODE_FILE);
         let text = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
         serde_json::from_slice(&text).with_context(|| path.display().to_string())
@@ -298,6 +289,26 @@ impl NodeFile {
             })
             .collect()
     }
+}
+
+/// Refuses a data directory of another format, before anything in it is changed.
+pub(super) fn check_format(dir: &Path) -> anyhow::Result<()> {
+    #[derive(Deserialize)]
+    struct Header {
+        format: u32,
+    }
+    for path in NodeFile::paths(dir) {
+        // `NodeFile::read` reports a damaged file.
+        if let Ok(Header { format }) = serde_json::from_str(&read_if_exists(&path)?) {
+            anyhow::ensure!(
+                format == FORMAT,
+                "the data directory {} has format {format}, but this version of ironhub supports only format {FORMAT}. Use the \
+                 version that has created it, or choose an empty directory with --data-dir",
+                dir.display()
+            );
+        }
+    }
+    Ok(())
 }
 
 fn new_hub_id() -> String {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::HubId;
 use ironhub_cluster::storage::StateStore;
@@ -38,23 +39,12 @@ pub(super) struct Membership {
     pub(super) nodes: BTreeMap<u64, NodeEntry>,
     #[serde(with = "clock_json")]
     pub(super) clock: ClockHistory,
-    /// No node needs the [previous format](super::previous_format). An old node drops this field.
-    #[serde(default)]
-    pub(super) has_codec: bool,
-    /// All nodes can apply the commands for replicated files. An old node drops this field.
-    #[serde(default)]
-    pub(super) replicates_files: bool,
-    /// All nodes can work with spread leaders. An old node drops this field.
-    #[serde(default)]
-    pub(super) spreads_leaders: bool,
-    /// All nodes can apply the documents of provisioning. An old node drops this field. `leader/provisioning` reads it.
-    #[serde(default)]
-    pub(super) has_provisioning: bool,
+    /// The lowest [`COMMANDS_VERSION`] of all nodes. During a rolling upgrade, no node may write a newer command, because a
+    /// replica stops at a command that it does not know.
+    pub(super) lowest_version: u32,
     /// By partition: the leader that an operator has chosen, and until when, in milliseconds since 1970.
-    #[serde(default)]
     pub(super) pins: BTreeMap<u32, (u64, u64)>,
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
-    #[serde(default)]
     pub(super) latest_backup: u64,
 }
 
@@ -78,23 +68,19 @@ pub(super) struct NodeEntry {
     /// `HOST:PORT` of its cluster port.
     pub(super) address: String,
     /// Its failure domain; may be empty.
-    #[serde(default)]
     pub(super) zone: String,
     /// Serial number that the node got when it joined with an empty disk.
     pub(super) incarnation: u32,
     /// Random number of the process that joined, so that a repeated application gets the same answer.
-    #[serde(default)]
     instance: String,
     /// The operator keeps leaderships away from the node until it restarts.
-    #[serde(default)]
     pub(super) draining: bool,
     /// Serial number of the node's request to stop, or 0. Nodes stop in this order.
-    #[serde(default)]
     pub(super) stop_turn: u32,
 }
 
 impl Membership {
-    /// The document of a new hub, or of one that was created before there were clusters.
+    /// The document of a new hub.
     pub(super) fn of_founder(node: u64, address: String, zone: String) -> Self {
         let entry = NodeEntry {
             address,
@@ -108,10 +94,7 @@ impl Membership {
             next_serial: 1,
             nodes: BTreeMap::from([(node, entry)]),
             clock: ClockHistory::default(),
-            has_codec: true,
-            replicates_files: true,
-            spreads_leaders: false,
-            has_provisioning: true,
+            lowest_version: COMMANDS_VERSION.into(),
             pins: BTreeMap::new(),
             latest_backup: 0,
         }
@@ -203,6 +186,12 @@ impl Membership {
         self.pins.get(&partition).filter(|(_, until)| *until > now.0).map(|(node, _)| NodeId(*node))
     }
 
+    /// The lowest version that the nodes report. A node that is down may still have the lowest known one.
+    pub(super) fn find_lowest_version(&self, reported: impl Fn(u64) -> Option<u32>) -> u32 {
+        let versions = self.nodes.keys().map(|node| reported(*node).unwrap_or(self.lowest_version));
+        versions.min().unwrap_or(self.lowest_version)
+    }
+
     /// Hands out a serial number, which is never used again.
     pub(super) fn serial(&mut self) -> u32 {
         let serial = self.next_serial;
@@ -289,6 +278,19 @@ mod tests {
         assert_eq!(incarnation(&hub, 1), 4);
         assert_eq!(hub.admit(&request(3, 8), false), Ok(true));
         assert!(matches!(hub.admit(&request(4, 9), false), Err(Refusal::Denied(_))));
+    }
+
+    #[test]
+    fn the_lowest_version_rises_only_when_all_nodes_report_a_higher_one() {
+        let mut hub = Membership::of_founder(1, "a:1".into(), String::new());
+        hub.admit(&request(2, 5), false).unwrap();
+        hub.lowest_version = 2;
+        for (second, lowest) in [(Some(3), 3), (Some(2), 2), (None, 2), (Some(1), 1)] {
+            assert_eq!(
+                hub.find_lowest_version(|node| if node == 2 { second } else { Some(3) }),
+                lowest
+            );
+        }
     }
 
     #[test]

@@ -13,7 +13,6 @@ mod digest;
 mod duties;
 mod files;
 mod first_step;
-mod forwarding;
 mod handler;
 mod identity;
 mod keys;
@@ -27,7 +26,6 @@ mod membership;
 mod monitor;
 mod network;
 mod placement;
-mod previous_format;
 mod reclaim;
 mod recover;
 mod runner;
@@ -88,6 +86,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     data_dir::open(&config.data_dir)?;
     let _lock = storage::lock(&config.data_dir)?;
     backup::restore::check_complete(&config.data_dir)?;
+    identity::check_format(&config.data_dir)?;
     let prometheus = metrics::install()?;
     crate::frontends::describe_metrics();
     if let Some(collector) = &config.traces {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -19,30 +18,18 @@ use crate::links::{Network, Stream};
 /// mistaken for a cut link.
 const STEADY_TIME: Duration = Duration::from_millis(1500);
 
-/// Whether all nodes lead, and which of them this one reaches.
+/// The other nodes, and which of them this one reaches.
 #[derive(Default)]
 pub(super) struct Neighbors {
-    /// The list of members says that one node leads. A node that has no list yet must not pass its clients on: they would
-    /// depend on the other node for as long as they stay connected.
-    is_together: AtomicBool,
-    /// Empty unless leaders are spread.
     others: ArcSwap<Vec<u64>>,
     /// Whether each node is connected, and since when.
     connections: Mutex<BTreeMap<u64, (bool, Instant)>>,
 }
 
 impl Cluster {
-    /// Whether all nodes lead partitions and serve their own clients.
-    pub(super) fn is_spread(&self) -> bool {
-        self.can_spread && !self.neighbors.is_together.load(Ordering::Relaxed)
-    }
-
     pub(super) fn set_neighbors(&self, membership: &Membership) {
-        let is_spread = self.can_spread && membership.spreads_leaders;
-        let others =
-            membership.nodes.keys().copied().filter(|node| is_spread && *node != self.node.0);
+        let others = membership.nodes.keys().copied().filter(|node| *node != self.node.0);
         self.neighbors.others.store(Arc::new(others.collect()));
-        self.neighbors.is_together.store(!is_spread, Ordering::Relaxed);
     }
 
     /// The other nodes that have been connected for a while, or not. Call it in each round.

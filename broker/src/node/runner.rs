@@ -1,25 +1,19 @@
-//! Starts and stops the hub on this node.
-//!
-//! With spread leaders, it runs while the node has contact with the majority. With leaders together, it runs while the node
-//! leads the system partition, and otherwise the node passes its clients on.
+//! Starts and stops the hub on this node. It runs while the node has contact with the majority.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::calls::{self, Leave};
 use super::cluster::Cluster;
 use super::{status, timekeeping};
 use crate::clock;
 use crate::hub::{Environment, Hub, StopMode};
 use crate::leader::context::LEASE_TIME;
-use crate::net::gradual_close;
 
 /// Time in which a change of leadership is known after a hub failed because of it.
 const LEADERSHIP_LAG_MAX: Duration = Duration::from_secs(2);
-/// Interval between checks whether the hub can start, another node leads, or all forwarded connections are closed.
+/// Interval between checks whether the hub can start, or another node leads.
 const CHECK: Duration = Duration::from_millis(20);
 /// Interval between checks whether a running hub must end.
 const RUNNING_CHECK: Duration = Duration::from_millis(200);
@@ -29,15 +23,13 @@ const SAVE_TIME: Duration = Duration::from_millis(500);
 const SUCCESSOR_TIME: Duration = Duration::from_secs(3);
 /// Time for clients to take the close of their protocol from a node without contact.
 const ISOLATED_CLOSE_TIME: Duration = Duration::from_millis(500);
+/// Time for which a client waits while this node has no contact with the majority.
+const CLIENT_WAIT_TIME: Duration = Duration::from_secs(5);
 
 /// Starts and stops the hub.
 pub(super) struct Runner {
     pub(super) cluster: Arc<Cluster>,
     pub(super) environment: Environment,
-    /// Whether the node accepts clients without a hub, to pass them on or to let them wait.
-    pub(super) forwarding: watch::Sender<bool>,
-    /// Whether the node closes the connections that it passes on.
-    pub(super) leaving: watch::Sender<bool>,
     pub(super) running: Option<Hub>,
 }
 
@@ -47,17 +39,21 @@ impl Runner {
         let cluster = self.cluster.clone();
         let system = self.environment.partitions[0].clone();
         loop {
-            while system.led_term().is_none() && !self.can_follow() {
-                self.forwarding.send_if_modified(|is_on| !std::mem::replace(is_on, true));
-                sleep(CHECK).await;
+            let can_start = async {
+                while system.led_term().is_none() && !self.can_follow() {
+                    sleep(CHECK).await;
+                }
+            };
+            tokio::select! {
+                () = can_start => {}
+                () = self.environment.listeners.expire_waiting(CLIENT_WAIT_TIME) => {}
             }
             let term = system.leadership().borrow().term;
-            self.forwarding.send_replace(false);
             cluster.condition.lease.end();
-            let wait_for_end = wait_for_end(&cluster, &self.environment);
+            let isolated = wait_for_isolation(&cluster, &self.environment);
             let hub = self.running.insert(Hub::start(self.environment.clone())?);
-            let mode = tokio::select! {
-                mode = wait_for_end => mode,
+            tokio::select! {
+                () = isolated => {}
                 ended = hub.join() => {
                     // A hub that starts also fails when the node loses the lead, or its replica.
                     let mut leadership = system.leadership();
@@ -67,18 +63,16 @@ impl Runner {
                     if timeout(LEADERSHIP_LAG_MAX, changed).await.is_err() {
                         return ended;
                     }
-                    StopMode::Handover
                 }
-            };
-            self.stop(mode).await;
+            }
+            self.stop(StopMode::Graceful(ISOLATED_CLOSE_TIME)).await;
         }
     }
 
     /// Whether the hub can start although another node leads the system partition. It needs the clock of that node.
     fn can_follow(&self) -> bool {
         let system = self.environment.partitions[0].status();
-        self.cluster.is_spread()
-            && system.leadership.is_complete
+        system.leadership.is_complete
             && status::has_caught_up(&system)
             && clock::history().is_some()
     }
@@ -103,27 +97,9 @@ impl Runner {
             // Without a majority, the last seconds of the running time are lost, as in a crash.
             let _ = timeout(SAVE_TIME, timekeeping::save(&self.cluster)).await;
         }
-        if !self.hand_over().await {
-            return self.stop(StopMode::Graceful(patience)).await;
-        }
-        self.forwarding.send_replace(false);
-        self.stop(if self.cluster.is_spread() { StopMode::Leave } else { StopMode::Handover })
-            .await;
-        if let (Some(leader), Some(peers)) = (self.cluster.leader(), self.cluster.peers.get())
-            && let Err(error) = calls::call(peers, leader, &Leave {}).await
-        {
-            tracing::debug!(%error, "the leader does not know that this node stops");
-        }
-        self.leaving.send_replace(true);
-        let closed = async {
-            self.environment.gradual_close.join().await;
-            while self.cluster.forwarded.get().is_some_and(|forwarded| forwarded() > 0) {
-                sleep(CHECK).await;
-            }
-        };
-        if timeout(gradual_close::TIME_MAX, closed).await.is_err() {
-            tracing::info!("some connections did not close within the time limit");
-        }
+        let mode =
+            if self.hand_over().await { StopMode::Leave } else { StopMode::Graceful(patience) };
+        self.stop(mode).await;
     }
 
     /// Makes other nodes lead, if possible. Returns whether one leads the system partition.
@@ -148,18 +124,15 @@ impl Runner {
     }
 }
 
-/// Returns when the hub must end on this node, and how.
-async fn wait_for_end(cluster: &Cluster, environment: &Environment) -> StopMode {
+/// Returns when this node has had no contact with the majority for too long.
+async fn wait_for_isolation(cluster: &Cluster, environment: &Environment) {
     let mut leadership = environment.partitions[0].leadership();
     let isolation = environment.config.cluster.isolation;
     loop {
         let leads = leadership.borrow_and_update().leading;
-        if !leads && !cluster.is_spread() {
-            return StopMode::Handover;
-        }
         if !leads && cluster.condition.lease.overdue() + LEASE_TIME >= isolation {
             tracing::warn!("no contact with a majority of the nodes; closing all connections");
-            return StopMode::Graceful(ISOLATED_CLOSE_TIME);
+            return;
         }
         // Also fails at once when the replica is gone.
         if let Ok(Err(_)) = timeout(RUNNING_CHECK, leadership.changed()).await {

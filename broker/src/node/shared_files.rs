@@ -109,9 +109,7 @@ impl SharedFiles {
                 write_with_mode(&dir.join(name), content, if is_public { 0o644 } else { 0o600 })?;
             }
         }
-        // In a hub of an earlier version, it is the authority for clients. Without state, the version is unknown.
-        Ok(dir.join(NODE_AUTHORITIES).exists()
-            || !self.0.is_empty() && dir.join("ca.key").exists() && dir.join("ca.pem").exists())
+        Ok(dir.join(NODE_AUTHORITIES).exists())
     }
 
     /// Writes the files that differ from those in the data directory. Returns whether there were any.
@@ -215,7 +213,7 @@ mod tests {
         let key = || fs::read_to_string(dir.join("ca.key")).unwrap();
         fs::write(dir.join("ca.key"), damaged).unwrap();
         assert!(SharedFiles::read(&dir).unwrap() == SharedFiles::default(), "not published");
-        // An earlier version stored the damaged key. The operator can delete it.
+        // The stored key is damaged, too. The operator can delete it.
         let stored = SharedFiles::new([file("ca.key", damaged)].into_iter());
         fs::remove_file(dir.join("ca.key")).unwrap();
         stored.restore_authority(&dir).unwrap();

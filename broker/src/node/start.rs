@@ -12,32 +12,29 @@ use ironhub_cluster::partition::limits::FLUSH_BYTES;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::{GroupId, NodeId};
-use ironhub_peer::forward::Forwarder;
 use ironhub_peer::{ClusterPort, Identity, Member, Members, PortConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::admin::Admin;
 use super::cluster::Cluster;
 use super::control::Control;
 use super::duties::Duties;
-use super::forwarding::Forwarding;
 use super::identity::{self, NodeFile};
 use super::links::Links;
 use super::membership::Membership;
 use super::runner::Runner;
 use super::shared_files::SharedFiles;
 use super::{backup, comparison, files, leader_log, secrets, status, storage, tasks};
-use crate::config::{ClusterConfig, Config, Leaders, ListenAddr, connection_files};
+use crate::config::{ClusterConfig, Config, ListenAddr};
 use crate::frontends::Listeners;
 use crate::hub::Environment;
 use crate::hub::guard;
 use crate::leader::context::NodeCondition;
 use crate::metrics;
-use crate::net::admission::Gate;
-use crate::net::{ClientMemory, GradualClose, accept};
+use crate::net::{ClientMemory, accept};
 use crate::partition::{GuardedStore, Partition};
 use crate::partition::{PartitionMachine, Watermarks};
 
@@ -113,9 +110,6 @@ pub(super) async fn start(
     actix_rt::spawn(leader_log::run(cluster.partitions()));
     actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
     let runner = create_runner(config, listeners, &cluster, place)?;
-    if let Some(port) = &port {
-        start_forwarding(&runner, port, members);
-    }
     Ok(Started { node, cluster, port, runner })
 }
 
@@ -134,9 +128,7 @@ fn create_cluster(
         host: config.cluster.host.clone(),
         store,
         watermarks: Watermarks::new(node_file.partitions),
-        entry: Arc::default(),
         link_entry: Arc::default(),
-        can_spread: config.cluster.leaders == Leaders::Spread,
         neighbors: Default::default(),
         lease_clock: Arc::default(),
         tickets: Arc::default(),
@@ -146,7 +138,6 @@ fn create_cluster(
         status: ArcSwap::from_pointee(json!({ "nodes": [], "partitions": [] })),
         engine: OnceLock::new(),
         peers: OnceLock::new(),
-        forwarded: OnceLock::new(),
         backups: backup::Sessions::new(),
         slowdown_bytes: guard::disk_levels(config).slowdown,
         files: OnceLock::new(),
@@ -193,7 +184,6 @@ fn start_replicas(
     node_config.sync_interval = config.sync_interval;
     node_config.engine.hub = cluster.hub;
     node_config.engine.incarnation = node_file.incarnation.into();
-    node_config.engine.leaders_together = config.cluster.leaders == Leaders::Together;
     let log_bytes = storage::log_bytes(config)?;
     node_config.engine.log_bytes_kept = log_bytes;
     node_config.engine.flush_bytes = FLUSH_BYTES.min(log_bytes / 4);
@@ -254,7 +244,6 @@ fn create_runner(
         move |group: GroupId| partitions.get(group.0 as usize).is_some_and(Partition::is_complete);
     let environment = Environment {
         addresses: listeners.addresses()?,
-        gradual_close: GradualClose::new(config.disconnects_per_second),
         config,
         partitions: cluster.partitions(),
         store: GuardedStore::new(cluster.store.clone(), is_complete),
@@ -262,7 +251,6 @@ fn create_runner(
         condition: cluster.condition.clone(),
         files: cluster.files()?.clone(),
         listeners,
-        entry: cluster.entry.clone(),
         control: Arc::new(Control(cluster.clone())),
         figures: cluster.figures.clone(),
         duties: Arc::new(Duties { cluster: cluster.clone(), place }),
@@ -271,39 +259,7 @@ fn create_runner(
         lease_clock: cluster.lease_clock.clone(),
         tickets: cluster.tickets.clone(),
     };
-    Ok(Runner {
-        cluster: cluster.clone(),
-        environment,
-        forwarding: watch::Sender::new(false),
-        leaving: watch::Sender::new(false),
-        running: None,
-    })
-}
-
-/// Starts the threads that pass clients on while another node leads.
-fn start_forwarding(runner: &Runner, port: &ClusterPort, members: watch::Receiver<Arc<Members>>) {
-    let cluster = &runner.cluster;
-    let Environment { config, listeners, gradual_close, .. } = &runner.environment;
-    let (leader, leaders) = watch::channel(None);
-    actix_rt::spawn(tasks::follow_leader(cluster.clone(), members, leader));
-    let peers = port.peers();
-    let is_connected = Arc::new(move |node| peers.is_connected(node));
-    let places = config.admission.connections;
-    let slots = Arc::new(Semaphore::new(places));
-    let free = slots.clone();
-    let _ = cluster.forwarded.set(Box::new(move || places - free.available_permits()));
-    let forwarding = Forwarding {
-        node: cluster.node,
-        forwarder: Forwarder::new(cluster.node, port.forwarding_keys(), leaders, is_connected),
-        proxies: config.proxies.clone(),
-        entry: cluster.entry.clone(),
-        gate: Gate::new(config.admission),
-        slots,
-        files: Arc::new(Semaphore::new(connection_files().min(Semaphore::MAX_PERMITS))),
-        leaving: runner.leaving.subscribe(),
-        gradual_close: gradual_close.clone(),
-    };
-    forwarding.start(listeners, config.workers, runner.forwarding.subscribe());
+    Ok(Runner { cluster: cluster.clone(), environment, running: None })
 }
 
 /// The members as far as this node knows them at its start.

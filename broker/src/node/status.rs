@@ -18,20 +18,11 @@ pub(super) fn cluster(
     reports: &BTreeMap<u64, Report>,
     partitions: &[(u32, GroupStatus)],
 ) -> Value {
-    // With leaders together, the leader also counts the connections that other nodes pass on to it.
-    let leader = partitions.first().and_then(|(_, status)| status.leadership.leader);
-    let others = reports.iter().filter(|(id, _)| leader.is_some_and(|leader| leader.0 != **id));
-    let others = others.filter(|_| !membership.spreads_leaders);
-    let passed: usize = others.map(|(_, report)| report.connections).sum();
-    // The list of members notes this a moment later.
-    let is_upgraded =
-        membership.replicates_files || reports.values().all(|report| report.replicates_files);
     let nodes = membership.nodes.iter().map(|(id, entry)| {
         let report = reports.get(id);
         let is_copying = membership.nodes.len() > 1
             && report
-                .is_some_and(|it| it.is_fetching_files || it.has_previous_files && is_upgraded);
-        let passed = if leader.is_some_and(|leader| leader.0 == *id) { passed } else { 0 };
+                .is_some_and(|it| it.is_fetching_files );
         json!({
             "id": id,
             "address": host(&entry.address),
@@ -48,7 +39,7 @@ pub(super) fn cluster(
                 _ => Some(entry.stop_turn).filter(|turn| *turn > 0),
             },
             "version": report.map(|report| &report.version),
-            "connections": report.map_or(0, |report| report.connections.saturating_sub(passed)),
+            "connections": report.map_or(0, |report| report.connections),
             "leaders": partitions.iter().filter(|(_, it)| it.leadership.leader == Some(NodeId(*id))).count(),
             "unreachable": report.map_or(&[][..], |report| &report.unreachable),
             "loses_large_packets": report.map_or(&[][..], |report| &report.loses_large_packets),
@@ -58,7 +49,7 @@ pub(super) fn cluster(
     });
     json!({
         "hub": if is_ready { "ready" } else { "starting" },
-        "leaders": if membership.spreads_leaders { "spread" } else { "together" },
+        "lowest_version": membership.lowest_version,
         "nodes": nodes.collect::<Vec<_>>(),
         "partitions": partitions.iter().map(|it| partition(it, reports)).collect::<Vec<_>>(),
     })
@@ -156,9 +147,8 @@ fn is_changing(lead: &LeadReport, reports: &BTreeMap<u64, Report>) -> bool {
     lead.is_changing && lead.behind.iter().any(|node| reports.contains_key(node))
 }
 
-/// Enters the present leaders. With leaders together, the hub on a new one has to start first.
+/// Enters the present leaders. A new leader of the system partition has to start its work first.
 pub(super) fn update_leaders(cluster: &mut Value, partitions: &[(u32, GroupStatus)]) {
-    let is_spread = cluster["leaders"] == "spread";
     let Some(known) = cluster["partitions"].as_array_mut() else { return };
     let mut must_start = false;
     for (entry, (group, status)) in known.iter_mut().zip(partitions) {
@@ -167,7 +157,7 @@ pub(super) fn update_leaders(cluster: &mut Value, partitions: &[(u32, GroupStatu
         let is_newer = leader.is_null() && status.replica.is_some() && status.failure.is_none()
             || entry["term"].as_u64() < Some(status.leadership.term);
         if entry["id"] == *group && entry["leader"] != leader && is_newer {
-            must_start |= !is_spread || *group == 0;
+            must_start |= *group == 0;
             entry["leader"] = leader;
             entry["term"] = json!(status.leadership.term);
         }

@@ -11,7 +11,6 @@ use ironhub_cluster::partition::GroupStatus;
 use ironhub_domain::HubError;
 use ironhub_domain::clock_history::ClockHistory;
 use ironhub_domain::time::UnixMs;
-use ironhub_peer::forward::Leader;
 use ironhub_peer::{Members, NodeName};
 use tokio::sync::watch;
 
@@ -19,7 +18,7 @@ use super::balancer::Balancer;
 use super::calls::{self, Announce, GetStatus, Report};
 use super::cluster::Cluster;
 use super::membership::Membership;
-use super::{placement, previous_format, status};
+use super::{placement, status};
 use crate::clock::{self, NodeClock};
 use crate::config::HubOptions;
 use crate::leader::stored_settings;
@@ -53,11 +52,9 @@ fn load_members(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> any
     let Some((membership, _)) = cluster.membership()? else { return Ok(()) };
     metrics::backups::set_latest(membership.latest_backup);
     cluster.set_file_nodes(&membership);
-    let was_spread = cluster.is_spread();
     let current = cluster.remember(&membership)?;
     members.send_if_modified(|known| {
-        // `follow_leader` also depends on the mode.
-        let changed = **known != current || was_spread != cluster.is_spread();
+        let changed = **known != current;
         if changed {
             *known = Arc::new(current);
         }
@@ -138,41 +135,6 @@ pub(super) async fn announce(
     }
 }
 
-/// Follows which node leads, and where clients must be passed on to.
-pub(super) async fn follow_leader(
-    cluster: Arc<Cluster>,
-    mut members: watch::Receiver<Arc<Members>>,
-    leader: watch::Sender<Option<Leader>>,
-) {
-    let Some(system) = cluster.partitions().into_iter().next() else { return };
-    let mut leadership = system.leadership();
-    loop {
-        let current = {
-            let now = leadership.borrow_and_update();
-            let members = members.borrow_and_update();
-            // Each node serves its own clients, so they wait for its hub.
-            let own = Leader { node: cluster.node, address: String::new(), term: 0 };
-            cluster.is_spread().then_some(own).or_else(|| {
-                let node = now.leader?;
-                let address = members.nodes.get(&node)?.address.clone();
-                Some(Leader { node, address, term: now.term })
-            })
-        };
-        leader.send_if_modified(|known| {
-            let changed = *known != current;
-            *known = current;
-            changed
-        });
-        let ended = tokio::select! {
-            changed = leadership.changed() => changed.is_err(),
-            changed = members.changed() => changed.is_err(),
-        };
-        if ended {
-            return;
-        }
-    }
-}
-
 /// Compares the options of this node with the settings of the hub, once it has them from another node. The hub does the same
 /// if it starts here.
 pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions) {
@@ -209,7 +171,7 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
             Some(leader) => follow(&cluster, leader).await,
             None => None,
         };
-        let is_waiting = current.is_none() || cluster.is_spread() && !cluster.link_entry.is_open();
+        let is_waiting = current.is_none() || !cluster.link_entry.is_open();
         let current = if current.is_some() { current } else { local_status(&cluster).await };
         if let Some(current) = current {
             cluster.status.store(Arc::new(current));
@@ -222,11 +184,7 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
 async fn collect_reports(cluster: &Cluster, membership: &Membership) -> BTreeMap<u64, Report> {
     let reports = cluster.reports(membership).await;
     cluster.set_file_reports(&reports);
-    if cluster.is_spread() {
-        cluster
-            .lease_clock
-            .advance(reports.values().filter_map(|it| it.lease_clock).max().map(UnixMs));
-    }
+    cluster.lease_clock.advance(reports.values().filter_map(|it| it.lease_clock).max().map(UnixMs));
     reports
 }
 
@@ -241,13 +199,32 @@ async fn maintain(cluster: &Cluster, balancer: &mut Balancer) -> Option<serde_js
     let partitions = cluster.statuses();
     // A new leader may not have applied the newest list of members yet.
     if partitions.first().is_some_and(|(_, system)| system.leadership.leading) {
-        previous_format::follow_versions(cluster, &membership, &reports).await;
+        follow_versions(cluster, &membership, &reports).await;
         reconcile(cluster, &membership, &reports, &partitions).await;
-        if cluster.is_spread() {
-            balancer.step(cluster, &membership, &reports, &partitions).await;
-        }
+        balancer.step(cluster, &membership, &reports, &partitions).await;
     }
     Some(status::cluster(is_ready, &membership, &reports, &partitions))
+}
+
+/// Stores the lowest version of all members if it has changed.
+async fn follow_versions(
+    cluster: &Cluster,
+    membership: &Membership,
+    reports: &BTreeMap<u64, Report>,
+) {
+    let lowest = membership.find_lowest_version(|node| Some(reports.get(&node)?.commands_version));
+    if lowest == membership.lowest_version {
+        return;
+    }
+    let change = cluster.change(|membership| {
+        membership.lowest_version = lowest;
+        Ok::<_, HubError>(true)
+    });
+    match change.await {
+        Ok(_) => tracing::info!(lowest, "the lowest version of the nodes has changed"),
+        // The next round tries again.
+        Err(error) => tracing::debug!(%error, "failed to store the lowest version of the nodes"),
+    }
 }
 
 fn follow_clocks(membership: &Membership, reports: &BTreeMap<u64, Report>) {
@@ -281,18 +258,11 @@ async fn follow(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> 
         cluster.status.store(Arc::new(current.clone()));
     }
     let Ok(Some((membership, _))) = cluster.membership() else { return current };
-    let leads = cluster.partitions().iter().any(|partition| partition.led_term().is_some());
-    if !leads && !cluster.is_spread() {
-        return current;
-    }
     let reports = collect_reports(cluster, &membership).await;
     // With an outdated list of members, this node would remove the replicas of new nodes.
     let members = current.as_ref()?["nodes"].as_array().into_iter().flatten();
     if members.filter_map(|node| node["id"].as_u64()).eq(membership.nodes.keys().copied()) {
         reconcile(cluster, &membership, &reports, &cluster.statuses()).await;
-        if cluster.can_spread && !cluster.is_spread() && current.as_ref()?["leaders"] != "spread" {
-            cluster.gather_leaders(leader);
-        }
     }
     current
 }
@@ -304,7 +274,7 @@ async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::V
     // This node may lead next.
     clock::follow(&[NodeClock { time: UnixMs(status.time), is_synchronized: false }]);
     let history = status.clock_history.and_then(|history| ClockHistory::from_json(history).ok());
-    if let Some(history) = history.filter(|_| cluster.is_spread()) {
+    if let Some(history) = history {
         clock::adopt(history, requested);
     }
     let keys = status.ticket_keys.iter().filter_map(|key| hex::decode(key).ok()?.try_into().ok());

@@ -267,10 +267,6 @@ impl Router {
     where
         F: Future<Output = Result<T, Refusal>>,
     {
-        if !self.leader.has_provisioning() {
-            let why = "a node of the hub has a version without provisioning";
-            return Err(RefusalCause::Unavailable.because(why));
-        }
         let end = Instant::now() + RETRY_TIME_MAX;
         let mut is_first = true;
         loop {

@@ -12,8 +12,6 @@
 //!                                frames, on its own threads
 //! TLS, protocol "ironhub-join"   a node without a hub. Both ends prove that     -> join/
 //!                                they know the join token
-//! PROXY protocol v2              a client of another member, which forwards     -> forward/
-//!                                it to the leader; the header is signed
 //! ```
 //!
 //! How a node starts:
@@ -21,9 +19,9 @@
 //! 1. Without data, and with `--join`, it calls [`join::find_hub`], which returns when a hub has admitted the node, or
 //!    when the node must create one.
 //! 2. It starts a [`ClusterPort`] with its [`Identity`], the [`Secrets`], the current [`Members`], and a [`Handler`]
-//!    for calls, join requests and forwarded clients.
+//!    for calls and join requests.
 //! 3. It starts the Raft engine with [`ClusterPort::transport`], and connects the two with [`ClusterPort::attach`].
-//! 4. [`Peers::call`] calls other members. [`forward::Forwarder`] forwards clients to the leader.
+//! 4. [`Peers::call`] calls other members.
 //!
 //! A node keeps four connections to each other member ([`Lane`]), so that heartbeats never wait behind bulk data.
 
@@ -47,7 +45,6 @@ mod stream;
 mod tls;
 mod transport;
 
-pub mod forward;
 pub mod join;
 
 pub use calls::{CallError, Peers};

@@ -77,19 +77,3 @@ pub(crate) const PROBE_TIME: Duration = Duration::from_secs(3);
 pub(crate) const JOIN_REQUEST_TIME: Duration = Duration::from_secs(15);
 /// Pause between two rounds of probes.
 pub(crate) const PROBE_PAUSE: Duration = Duration::from_millis(300);
-
-/// Time that a client waits for a leader to be elected. Longer than an election, shorter than the timeouts of clients.
-pub(crate) const LEADER_TIME: Duration = Duration::from_secs(5);
-/// Time for the connection to the leader.
-pub(crate) const FORWARD_CONNECT_TIME: Duration = Duration::from_secs(2);
-/// Longest name of a listener.
-pub(crate) const LISTENER_NAME_MAX: usize = 64;
-/// Connections that the leader has ended, and whose clients get some seconds to close them. Further ones are closed
-/// immediately, so that a flood cannot use up the connections of a node.
-pub(crate) const ENDED_MAX: usize = 1024;
-/// A client that reads no data for this long is disconnected, if the leader has ended the connection.
-pub(crate) const STALL_TIME: Duration = Duration::from_secs(10);
-/// Unsent bytes that the system may buffer for each socket of a forwarded connection.
-pub(crate) const FORWARD_UNSENT_BYTES: i32 = 128 << 10;
-/// Bytes that are copied at once. Each thread has one buffer of this size for all its connections.
-pub(crate) const COPY_BYTES: usize = 64 << 10;

@@ -18,10 +18,6 @@ const DROPPED: &str = "ironhub.peer.messages.dropped.total";
 const CALLS: &str = "ironhub.peer.calls.total";
 /// Requests of new nodes to join, by `outcome`.
 const JOIN_ATTEMPTS: &str = "ironhub.peer.join.attempts.total";
-/// Client connections that this node forwards to the leader.
-const FORWARDED: &str = "ironhub.peer.forwarded.connections";
-/// Client connections that other members forwarded to this node, by `outcome`.
-const RECEIVED_CONNECTIONS: &str = "ironhub.peer.passed.connections.total";
 
 /// Registers the metrics with the recorder of the process, which must be installed before.
 pub(crate) fn describe() {
@@ -37,17 +33,9 @@ pub(crate) fn describe() {
         );
         describe_counter!(CALLS, Unit::Count, "Calls to other nodes");
         describe_counter!(JOIN_ATTEMPTS, Unit::Count, "Requests of new nodes to join");
-        describe_gauge!(FORWARDED, Unit::Count, "Client connections forwarded to the leader");
-        describe_counter!(
-            RECEIVED_CONNECTIONS,
-            Unit::Count,
-            "Client connections received from other nodes"
-        );
-        for (name, outcomes) in [
-            (CALLS, ["ok", "failed"]),
-            (JOIN_ATTEMPTS, ["accepted", "refused"]),
-            (RECEIVED_CONNECTIONS, ["accepted", "refused"]),
-        ] {
+        for (name, outcomes) in
+            [(CALLS, ["ok", "failed"]), (JOIN_ATTEMPTS, ["accepted", "refused"])]
+        {
             for outcome in outcomes {
                 counter!(name, "outcome" => outcome).increment(0);
             }
@@ -96,25 +84,4 @@ pub(crate) fn count_call(outcome: &'static str) {
 
 pub(crate) fn count_join_attempt(outcome: &'static str) {
     counter!(JOIN_ATTEMPTS, "outcome" => outcome).increment(1);
-}
-
-pub(crate) fn count_forwarded(outcome: &'static str) {
-    counter!(RECEIVED_CONNECTIONS, "outcome" => outcome).increment(1);
-}
-
-/// Counts a forwarded connection while it exists.
-pub(crate) struct Forwarding(Gauge);
-
-impl Forwarding {
-    pub(crate) fn new() -> Self {
-        let gauge = gauge!(FORWARDED);
-        gauge.increment(1.0);
-        Self(gauge)
-    }
-}
-
-impl Drop for Forwarding {
-    fn drop(&mut self) {
-        self.0.decrement(1.0);
-    }
 }

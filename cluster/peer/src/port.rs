@@ -17,7 +17,6 @@ use tokio::task::JoinSet;
 
 use crate::accept::accept;
 use crate::calls::Peers;
-use crate::forward::{ForwardedConnection, ForwardingKeys};
 use crate::identity::{Identity, IdentityError, NodeName};
 use crate::join::{Grant, JoinEndpoint, JoinRequest, Refusal};
 use crate::join_list::{self, JoinList};
@@ -40,9 +39,6 @@ pub trait Handler: Send + Sync + 'static {
     /// Admits a node that knows the join token. A repeated request has the same [`JoinRequest::instance`]; the node may
     /// not have received the first answer.
     async fn admit(&self, request: JoinRequest) -> Result<Grant, Refusal>;
-
-    /// Takes a client connection that another member forwarded to this one.
-    fn on_forwarded(&self, connection: ForwardedConnection);
 
     /// Takes a stream that another member has opened. Dropping it closes it.
     fn on_stream(&self, _stream: IncomingStream) {}
@@ -119,7 +115,6 @@ pub(crate) struct Shared {
     pub(crate) peers: RwLock<HashMap<NodeId, Peer>>,
     pub(crate) handler: Arc<dyn Handler>,
     call_thread: Handle,
-    pub(crate) forwarding_keys: ForwardingKeys,
     pub(crate) join_endpoint: JoinEndpoint,
     pub(crate) log: LogLimit,
     /// Weak, because the engine owns the transport, which owns this.
@@ -163,7 +158,6 @@ impl Shared {
             Ok(tls) => *self.tls.write() = tls,
             Err(error) => return tracing::error!(%error, "the renewed secrets cannot be used"),
         }
-        self.forwarding_keys.replace(secrets);
         if !former.authorities.iter().all(|it| secrets.authorities.contains(it)) {
             self.peers.write().clear();
             self.update_peers(runtime);
@@ -215,7 +209,6 @@ impl ClusterPort {
             tls: RwLock::new(tls),
             newer,
             join_endpoint: JoinEndpoint::new(identity.node, known.tokens.clone(), program.clone())?,
-            forwarding_keys: ForwardingKeys::new(&known),
             secrets: secrets.clone(),
             program,
             address: advertised,
@@ -280,11 +273,6 @@ impl ClusterPort {
     /// there is one, the data of this node is outdated.
     pub fn newer_member(&self) -> watch::Receiver<Option<NodeName>> {
         self.shared.newer.subscribe()
-    }
-
-    /// The keys that sign forwarded connections.
-    pub fn forwarding_keys(&self) -> ForwardingKeys {
-        self.shared.forwarding_keys.clone()
     }
 
     /// The local address of the port.

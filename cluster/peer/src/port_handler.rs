@@ -16,19 +16,16 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::accept::ConnectionHandler;
-use crate::forward::ForwardedConnection;
 use crate::identity::NodeName;
 use crate::join::Question;
 use crate::port::Shared;
+use crate::service;
 use crate::socket::{CloseOnDrop, detect_failures_quickly};
 use crate::stream::IncomingStream;
 use crate::tls::{JOIN_PROTOCOL, STREAM_PROTOCOL, offers, server_peer};
-use crate::{forward, metrics, service};
 
 /// First byte of a TLS connection: a handshake record (RFC 8446 section 5.1).
 pub(crate) const TLS_FIRST_BYTE: u8 = 0x16;
-/// First byte of a PROXY protocol header of version 2.
-const PROXY_FIRST_BYTE: u8 = b'\r';
 
 /// The connections to the cluster port of a member.
 pub(crate) struct PortHandler(pub(crate) Arc<Shared>);
@@ -38,7 +35,6 @@ pub(crate) enum AuthenticatedConnection {
     Member(Box<TlsStream<TcpStream>>, NodeName, CloseOnDrop),
     Stream(Box<IncomingStream>),
     Joining(Box<Question>),
-    Client(ForwardedConnection),
 }
 
 /// Completes a TLS handshake. Its first step computes a signature, which any unauthenticated client can trigger. The
@@ -75,18 +71,6 @@ impl ConnectionHandler for PortHandler {
     ) -> Option<AuthenticatedConnection> {
         match first_byte(&stream).await? {
             TLS_FIRST_BYTE => self.handshake(stream, from).await,
-            PROXY_FIRST_BYTE => {
-                let forwarded =
-                    forward::receive(stream, &self.0.forwarding_keys, self.0.name.node).await;
-                metrics::count_forwarded(if forwarded.is_ok() { "accepted" } else { "refused" });
-                match forwarded {
-                    Ok(forwarded) => Some(AuthenticatedConnection::Client(forwarded)),
-                    Err(error) => {
-                        self.log_refusal(from, &error);
-                        None
-                    }
-                }
-            }
             _ => None,
         }
     }
@@ -101,7 +85,6 @@ impl ConnectionHandler for PortHandler {
                 let shared = Arc::clone(&self.0);
                 self.0.run_aside(async move { shared.answer(*question).await }).await;
             }
-            AuthenticatedConnection::Client(forwarded) => self.0.handler.on_forwarded(forwarded),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use tokio::net::TcpStream;
 
-use crate::limits::{FORWARD_UNSENT_BYTES, FULL_PACKET_BYTES_MAX, PING_TIME, UNACKNOWLEDGED_MAX};
+use crate::limits::{FULL_PACKET_BYTES_MAX, PING_TIME, UNACKNOWLEDGED_MAX};
 
 /// Makes the system notice within about a second when packets to the peer are dropped.
 pub(crate) fn detect_failures_quickly(stream: &TcpStream) -> io::Result<()> {
@@ -63,26 +63,6 @@ pub(crate) fn full_packet_bytes(stream: &TcpStream) -> usize {
     };
     let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes > 0);
     bytes.map_or(FULL_PACKET_BYTES_MAX, |bytes| bytes.min(FULL_PACKET_BYTES_MAX))
-}
-
-/// Limits the unsent data that the system keeps for a connection of a client, as the leader does for its own.
-pub(crate) fn limit_unsent(stream: &TcpStream) -> io::Result<()> {
-    set(stream, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, FORWARD_UNSENT_BYTES)
-}
-
-/// Whether the peer has ended the connection, even if there is unread data.
-pub(crate) fn has_ended(stream: &TcpStream) -> bool {
-    let mut poll = libc::pollfd { fd: stream.as_raw_fd(), events: libc::POLLRDHUP, revents: 0 };
-    // SAFETY: there is one entry, and the call returns at once.
-    unsafe { libc::poll(&raw mut poll, 1, 0) == 1 }
-}
-
-/// Bytes that were written, but that the peer's system has not acknowledged.
-pub(crate) fn unacknowledged_bytes(stream: &TcpStream) -> usize {
-    let mut bytes: libc::c_int = 0;
-    // SAFETY: the call writes one int.
-    unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
-    usize::try_from(bytes).unwrap_or(0)
 }
 
 /// Closes a connection when dropped, even if other tasks still use it.

@@ -24,8 +24,6 @@ pub struct EngineConfig {
     /// the membership changes in its log. Writes that only the lost replicas had are lost. Set this only on the
     /// decision of an operator, and only until these groups have a leader.
     pub orphaned: Vec<GroupId>,
-    /// Whether the leader of group 0 should lead all groups. Otherwise each group elects its own leader.
-    pub leaders_together: bool,
     /// Version of the command set that this node writes; at most [`StateMachine::COMMANDS_VERSION`]. `None` is the
     /// newest. In a rolling upgrade the nodes keep the old version until all of them know the new one.
     ///
@@ -51,7 +49,6 @@ impl EngineConfig {
             run: 0,
             founders,
             orphaned: Vec::new(),
-            leaders_together: false,
             commands_version: None,
             flush_bytes: FLUSH_BYTES,
             flush_ticks: FLUSH_TICKS,

@@ -138,7 +138,6 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.heartbeat_ticks = (self.heartbeat_ticks + 1) % HEARTBEAT_TICKS;
         let heartbeat_ticks = self.heartbeat_ticks;
         for slot in 0..self.slots.len() {
-            let preferred = self.common_leader().filter(|_| self.slots[slot].id != GroupId(0));
             let peers = std::mem::take(&mut self.peers);
             let leads = self.with(slot, |group, out| {
                 if passed as usize >= LEASE_TICKS {
@@ -147,7 +146,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 is_stagnant |= group.step_down_if_stagnant(&peers, acknowledged);
                 group.tick(reason.any(), out);
                 group.align_heartbeat(heartbeat_ticks);
-                group.transfer_if_needed(reason, preferred, &peers);
+                group.transfer_if_needed(reason, &peers);
                 Ok(group.leads())
             });
             self.peers = peers;

@@ -35,7 +35,7 @@ use super::stagnation::Stagnation;
 use super::tail::{ReadBudget, TailStorage};
 use super::views::ViewRequests;
 use crate::log::LogStore;
-use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
+use crate::machine::{GroupId, ReplicaId, StateMachine};
 use crate::storage::StateStore;
 
 /// The parts that all groups of a node share.
@@ -168,10 +168,6 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
 
     pub(super) fn defects(&self) -> Defects {
         self.shared.config.defects
-    }
-
-    pub(super) fn node(&self) -> NodeId {
-        self.replica.node()
     }
 
     /// Queues a command, or returns its reply handle with an error. With `term`, this replica must lead in that term.

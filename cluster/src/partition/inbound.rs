@@ -42,7 +42,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 self.on_position_message(&message.payload);
                 continue;
             }
-            let refuses_lead = self.refuses_lead(message.group, sender.report);
+            let refuses_lead = self.report.reluctant;
             if message.kind != MessageKind::Snapshot
                 && let Some(&slot) = self.slot_of_group.get(&message.group)
             {

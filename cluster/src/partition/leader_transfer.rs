@@ -1,14 +1,11 @@
-//! Leadership transfers: away from a node that should not lead, or to the node that leads all groups.
-//!
-//! With `leaders_together`, only group 0 looks for a better leader. The other groups move to the leader of group 0,
-//! even if its disk is bad, because the hub does not run while different nodes lead.
+//! Leadership transfers: away from a node that should not lead, or to a chosen node.
 
 use super::engine::Engine;
 use super::group::Group;
 use super::limits::LEASE_TICKS;
 use super::peers::Peers;
 use super::transport::NodeReport;
-use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
+use crate::machine::{NodeId, ReplicaId, StateMachine};
 
 /// Entries by which a successor may lag. It receives them during the transfer, while no command is proposed.
 const LAG_MAX: u64 = 64;
@@ -36,49 +33,26 @@ pub(crate) struct TransferReason {
     pub(crate) has_slow_disk: bool,
     /// The node is about to stop. Only a node that is not reluctant may take over.
     pub(crate) is_draining: bool,
-    /// One node should lead all groups, but in some group this node is not a running voter with intact state. Any node
-    /// that is not incomplete may take over, even with a bad disk.
-    pub(crate) is_incomplete: bool,
 }
 
 impl TransferReason {
     pub(crate) fn any(self) -> bool {
-        self.cannot_commit || self.has_slow_disk || self.is_draining || self.is_incomplete
+        self.cannot_commit || self.has_slow_disk || self.is_draining
     }
 
     /// The report that this node sends to its peers.
     pub(super) fn report(self, leaders: u32) -> NodeReport {
-        NodeReport { reluctant: self.any(), incomplete: self.is_incomplete, leaders }
+        NodeReport { reluctant: self.any(), leaders }
     }
 
     /// Whether the node with this report may take over. A reluctant node would ignore the transfer, and the group would
     /// accept no commands until the transfer times out.
     fn permits(self, successor: NodeReport, is_stable: bool) -> bool {
-        !successor.incomplete
-            && (self.is_incomplete
-                || if self.cannot_commit || self.is_draining {
-                    !successor.reluctant
-                } else {
-                    is_stable
-                })
+        if self.cannot_commit || self.is_draining { !successor.reluctant } else { is_stable }
     }
 }
 
 impl<M: StateMachine, P, D> Engine<M, P, D> {
-    /// The node that should lead all groups: the leader of group 0, or the node that is about to take over from it.
-    /// While group 0 has no leader, returns this node, so that the other groups stay where they are. `None` without
-    /// `leaders_together`, or if this node has no replica of group 0.
-    pub(super) fn common_leader(&self) -> Option<NodeId> {
-        let together = self.shared.config.leaders_together;
-        let first = self.group(GroupId(0)).filter(|_| together)?;
-        let successor = first.raft.raft.lead_transferee.map(|id| ReplicaId(id).node());
-        // The other groups move to a reluctant successor only after it has become the leader of group 0.
-        successor
-            .filter(|node| !self.peers.report(*node).reluctant)
-            .or_else(|| first.leader())
-            .or(Some(first.node()))
-    }
-
     pub(super) fn transfer_reason(&self) -> TransferReason {
         TransferReason {
             cannot_commit: self.is_storage_full()
@@ -87,29 +61,11 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 || self.groups().any(|group| group.stalled.is_some()),
             has_slow_disk: self.disk_speed.is_slow() && !self.is_bridge,
             is_draining: self.is_draining,
-            is_incomplete: self.shared.config.leaders_together && !self.has_all_votes(),
         }
-    }
-
-    fn has_all_votes(&self) -> bool {
-        (0..self.slots.len()).all(|slot| self.at(slot).is_some_and(Group::is_intact_voter))
-    }
-
-    /// Whether this node ignores a request to lead a group.
-    pub(super) fn refuses_lead(&self, group: GroupId, sender: NodeReport) -> bool {
-        self.report.reluctant
-            && match group {
-                GroupId(0) => self.report.incomplete || !sender.incomplete,
-                _ => self.common_leader() != Some(self.shared.config.node),
-            }
     }
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
-    fn is_intact_voter(&self) -> bool {
-        self.fetching.is_none() && !self.is_damaged && self.members.voters.contains(&self.replica)
-    }
-
     /// Whether a full disk is a reason to refuse commands. While another node may take over, they wait as in any transfer,
     /// and then go to that node. `StorageFull` would reach the client, and end its connection over MQTT.
     pub(super) fn refuses_when_full(&self) -> bool {
@@ -130,21 +86,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         false
     }
 
-    /// Called with each tick. Transfers the leadership to `preferred`, or, without a preferred node, to any suitable
-    /// voter if this node should not lead. Tries one successor after the other; Raft aborts each attempt after a lease.
-    pub(crate) fn transfer_if_needed(
-        &mut self,
-        reason: TransferReason,
-        preferred: Option<NodeId>,
-        peers: &Peers,
-    ) {
+    /// Called with each tick. Transfers the leadership to a suitable voter if this node should not lead.
+    /// Tries one successor after the other; Raft aborts each attempt after a lease.
+    pub(crate) fn transfer_if_needed(&mut self, reason: TransferReason, peers: &Peers) {
         let is_stuck = self.leads() && reason.cannot_commit;
         let mut others = self.members.voters.iter().filter(|voter| **voter != self.replica);
         let transfer = &mut self.leader_transfer;
         transfer.has_candidate = others.any(|voter| !peers.report(voter.node()).reluctant);
         transfer.stuck_ticks = if is_stuck { transfer.stuck_ticks + 1 } else { 0 };
-        let should_move =
-            preferred.map_or(reason.any() || self.is_damaged, |node| node != self.node());
+        let should_move = reason.any() || self.is_damaged;
         if !self.leads() || !should_move {
             self.leader_transfer.tried.clear();
             return;
@@ -163,13 +113,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 let progress = raft.prs().get(voter.0).filter(|peer| peer.recent_active)?;
                 let lag = last.saturating_sub(progress.matched);
                 let report = peers.report(voter.node());
-                let is_fit = match preferred {
-                    Some(node) => {
-                        let is_ready = lag <= LAG_MAX && !report.incomplete;
-                        node == voter.node() && (is_ready || reason.any())
-                    }
-                    None => reason.permits(report, peers.is_stable(voter.node())),
-                };
+                let is_fit = reason.permits(report, peers.is_stable(voter.node()));
                 // Prefers nodes that are not reluctant, then the smallest lag, then the fewest led groups.
                 is_fit.then_some((report.reluctant, lag / LAG_MAX, report.leaders, *voter))
             })
@@ -179,7 +123,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             Some((.., successor)) => {
                 let group = self.id.0;
                 let to = successor.node().0;
-                tracing::debug!(group, to, why = ?reason, ?preferred, "handing the leadership over");
+                tracing::debug!(group, to, why = ?reason,  "handing the leadership over");
                 self.leader_transfer.tried.push(*successor);
                 self.raft.transfer_leader(successor.0);
             }

@@ -211,11 +211,9 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         before * ELECTION_TICKS_SPREAD / voters.len().max(1)
     }
 
-    /// The key by which voters are ordered in an election. If one node should lead all groups, all groups use the same
-    /// order, so that this node wins all elections.
+    /// The key by which voters are ordered in an election.
     fn election_rank(&self, term: u64, replica: ReplicaId) -> (u64, ReplicaId) {
-        let together = self.shared.config.leaders_together;
-        (if together { 0 } else { order(self.id, term, replica) }, replica)
+        (order(self.id, term, replica), replica)
     }
 }
 

@@ -44,9 +44,7 @@ impl Peers {
         let mut log = if incarnation == peer.incarnation { peer.log } else { new };
         log.update(new);
         self.has_unstored_changes |= log != peer.log;
-        // A node that is incomplete for a moment, for example after a pause, does not have a bad disk.
-        let is_reluctant = report.reluctant && !report.incomplete;
-        let reluctant_at = if is_reluctant { Some(self.ticks) } else { peer.reluctant_at };
+        let reluctant_at = if report.reluctant { Some(self.ticks) } else { peer.reluctant_at };
         *peer = Peer { incarnation, report, reluctant_at, log };
         true
     }

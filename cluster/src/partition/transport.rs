@@ -37,10 +37,8 @@ pub struct PeerMessage {
 /// Facts about a node that its peers consider when they choose a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {
-    /// The node avoids leadership, because its disk is full or slow, it is draining, or it is incomplete.
+    /// The node avoids leadership, because its disk is full or slow, or it is draining.
     pub reluctant: bool,
-    /// One node should lead all groups, but in some group this node is not a running voter with intact state.
-    pub incomplete: bool,
     /// Number of groups that the node leads.
     pub leaders: u32,
 }
@@ -118,7 +116,6 @@ impl From<Envelope> for proto::Envelope {
             node: node.0,
             incarnation,
             reluctant: report.reluctant,
-            incomplete: report.incomplete,
             leaders: report.leaders,
             log: (log.writes > 0).then(|| log.into()),
             messages: envelope.messages.into_iter().map(Into::into).collect(),
@@ -131,8 +128,8 @@ impl TryFrom<proto::Envelope> for Envelope {
 
     /// Fails if the hub id is invalid. Skips messages of unknown kinds.
     fn try_from(envelope: proto::Envelope) -> Result<Self, ()> {
-        let proto::Envelope { reluctant, incomplete, leaders, .. } = envelope;
-        let report = NodeReport { reluctant, incomplete, leaders };
+        let proto::Envelope { reluctant, leaders, .. } = envelope;
+        let report = NodeReport { reluctant, leaders };
         Ok(Self {
             sender: Sender {
                 hub: HubId(envelope.hub.as_ref().try_into().map_err(|_| ())?),
@@ -180,7 +177,7 @@ mod tests {
                 hub: HubId([7; 16]),
                 node: NodeId(3),
                 incarnation: 9,
-                report: NodeReport { reluctant: true, incomplete: true, leaders: 5 },
+                report: NodeReport { reluctant: true, leaders: 5 },
                 log: LogPosition { run: 4, serial: 3, start: 2, writes: 8 },
             },
             messages: vec![

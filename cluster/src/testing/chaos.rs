@@ -56,7 +56,6 @@ pub fn run<W: Workload>(seed: u64, defects: Defects, workload: W) -> Result<Repo
         defects,
         flush_bytes: 8 << 10,
         log_bytes_kept: 4 << 10,
-        leaders_together: seed.is_multiple_of(2),
         ..SimOptions::default()
     };
     let sim = Sim::new(seed, options, workload)?;
@@ -159,10 +158,7 @@ impl<W: Workload> Chaos<W> {
             12 => sim.transfer_leader(leader, group, node),
             13 | 14 => {
                 let nodes = others.into_iter().choose_multiple(&mut sim.rng, 3);
-                let together = sim.options.leaders_together;
-                for group in sim.groups().filter(|it| together || *it == group) {
-                    sim.place(group, nodes.clone());
-                }
+                sim.place(group, nodes);
             }
             15 => {
                 let log = sim.rng.random_bool(0.7);
@@ -242,7 +238,6 @@ impl<W: Workload> Chaos<W> {
         for group in sim.groups() {
             wait_until_replicated(sim, group)?;
         }
-        wait_for_common_leader(sim)?;
         for group in sim.groups() {
             let Some(leader) = sim.leader(group) else { return Err("a leader was lost".into()) };
             let Some(status) = sim.status(leader, group) else {
@@ -310,20 +305,6 @@ fn wait_until_replicated<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Resul
         sim.reconcile();
     }
     Err(format!("replicas of group {} never agree{}", group.0, statuses(sim, group)))
-}
-
-/// With `leaders_together`, waits until one node leads all groups.
-fn wait_for_common_leader<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
-    if sim.options.leaders_together && !sim.run_until(RECOVERY, has_common_leader)? {
-        let all: String = sim.groups().map(|group| statuses(sim, group)).collect();
-        return Err(format!("the groups keep different leaders{all}"));
-    }
-    Ok(())
-}
-
-fn has_common_leader<W: Workload>(sim: &Sim<W>) -> bool {
-    let first = sim.leader(GroupId(0));
-    first.is_some() && sim.groups().all(|group| sim.leader(group) == first)
 }
 
 /// Whether all members of a group have applied everything.

@@ -43,8 +43,6 @@ pub struct SimOptions {
     pub log_bytes_kept: u64,
     /// Bytes of one message of a snapshot. The default is so small that every snapshot needs several messages.
     pub snapshot_bytes: usize,
-    /// The leader of group 0 leads all groups.
-    pub leaders_together: bool,
 }
 
 impl Default for SimOptions {
@@ -58,7 +56,6 @@ impl Default for SimOptions {
             flush_ticks: 80,
             log_bytes_kept: 64 << 10,
             snapshot_bytes: 2 << 10,
-            leaders_together: false,
         }
     }
 }
@@ -124,7 +121,6 @@ impl<W: Workload> Sim<W> {
                 config.flush_bytes = options.flush_bytes;
                 config.flush_ticks = options.flush_ticks;
                 config.log_bytes_kept = options.log_bytes_kept;
-                config.leaders_together = options.leaders_together;
                 config.defects = options.defects;
                 SimNode::new(config, options.snapshot_bytes, &mut rng)
             })

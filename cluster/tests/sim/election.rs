@@ -13,9 +13,7 @@ fn lone_voter_leads_before_any_tick() {
 #[test]
 fn silent_leader_is_replaced_within_two_seconds() {
     for seed in 1..=100 {
-        let leaders_together = seed % 2 == 0;
-        let mut sim =
-            cluster(seed, SimOptions { groups: 8, leaders_together, ..SimOptions::default() });
+        let mut sim = cluster(seed, SimOptions { groups: 8, ..SimOptions::default() });
         let old = leader(&sim);
         acknowledge(&mut sim, 3);
         // Its packets are dropped, so no broken connection reveals that it is gone.

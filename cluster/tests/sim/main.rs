@@ -19,7 +19,6 @@ mod defects;
 mod election;
 mod identity;
 mod leader_transfer;
-mod leaders_together;
 mod membership;
 mod recover;
 mod replication;

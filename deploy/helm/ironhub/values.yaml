@@ -11,7 +11,7 @@ partitions: 32
 # value
 settings: {}
 # Settings of the nodes, with the keys of docs/reference/settings.md, such as `limits: {connections: 50000}` or
-# `cluster: {leaders: spread, isolation_seconds: 10}`. A change restarts the nodes one after another
+# `cluster: {isolation_seconds: 10}`. A change restarts the nodes one after another
 nodeSettings: {}
 
 log:

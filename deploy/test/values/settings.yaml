@@ -5,6 +5,6 @@ settings:
   query: {indexed_tags: [floor, location.building]}
   fault_injection: true
 nodeSettings:
-  cluster: {leaders: together, isolation_seconds: 20}
+  cluster: {isolation_seconds: 20}
   limits: {connections: 50000, memory_bytes: 3000000000}
   outbound: {allow: [10.0.0.0/8, 127.0.0.1]}

@@ -85,7 +85,7 @@ class ThreeNodes:
         if wait:
             until(self.ready, lambda: f"three nodes are ready; their logs:\n{self.tail()}")
             self.until_replicated()
-            if is_first_start and os.environ.get("IRONHUB_CLUSTER_LEADERS") != "together":
+            if is_first_start:
                 self.until_spread()
         return self
 

@@ -159,3 +159,11 @@ def test_version_and_help_are_printed(tmp_path):
     for flag in ("--config", "--data-dir", "--hostname", "--mqtt-listen", "--mqtts-listen", "--amqps-listen",
                  "--https-listen", "--admin-listen"):
         assert flag in output
+
+
+def test_data_directory_of_another_format_is_refused_before_its_storage_is_opened(tmp_path):
+    (tmp_path / "node.json").write_text('{"format": 3}')
+    for command in (["serve"], ["cluster", "recover"]):
+        output = run(*command, "--data-dir", str(tmp_path), expect=1, cwd=tmp_path)
+        assert "has format 3" in output and "empty directory" in output
+    assert not [path for path in tmp_path.iterdir() if path.is_dir()]

@@ -26,7 +26,7 @@ request! {
     4 ListDevices {
         /// At most [`DEVICE_LIST_MAX`](ironhub_domain::limits::DEVICE_LIST_MAX).
         1 top: usize,
-        /// Only devices with a greater id. Leaders of earlier versions ignore it.
+        /// Only devices with a greater id.
         2 after: Option<DeviceId>,
     } -> Vec<DeviceView>, Read at |_| Place::Hub;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ironhub_domain::blob::lease::LeaseError;
 use ironhub_domain::blob::lease::{Action, Lease};
 use ironhub_domain::blob::{
-    Blob, BlobAction, BlobChange, BlobCommand, Block, BlockOrigin, Claim, Conditions, Container,
+    Blob, BlobAction, BlobChange, BlobCommand, BlockOrigin, Claim, Conditions, Container,
     ContainerId, ContentSource, FileId, FileRecord, HeaderChange, NewContent, Segment, StagedBlock,
     Staging, Stamp, Usage,
 };
@@ -19,9 +19,8 @@ message!(ContainerId { 1 name, 2 number as Fixed32 });
 message!(Container { 1 id as Inline, 3 etag, 4 modified, 5 metadata });
 message!(Usage { 1 blobs, 2 bytes });
 message!(Lease { 1 id, 2 seconds, 3 until, 4 broken });
-message!(Block { 1 id, 2 bytes });
 message!(Blob {
-    1 etag, 2 created, 3 modified, 4 md5, 5 headers, 6 lease, 7 bytes, 8 content_tag, 9 blocks,
+    1 etag, 2 created, 3 modified, 4 md5, 5 headers, 6 lease, 7 bytes, 8 content_tag,
     10 segments
 });
 through!(FileId, [u8; 20], |it| it.0, |bytes| Ok(FileId(bytes)));
@@ -91,8 +90,6 @@ enum Change {
     DeleteContainer,
     Clear,
     Write { etag: String, headers: Headers, md5: Option<String>, content: Bytes },
-    Place { blob: Box<Blob>, content: Bytes },
-    Remove,
     SetBlobMetadata { etag: String, headers: Headers },
     SetBlobProperties { etag: String, headers: Headers, md5: Option<String> },
     Lease(Action),
@@ -101,7 +98,6 @@ enum Change {
     Commit { etag: String, headers: Headers, md5: Option<String>, list: Vec<(BlockOrigin, Bytes)> },
     Stage(StagedBlock),
     DropBlocks(UnixMs),
-    Import { blob: Box<Blob>, segments: Vec<Segment> },
 }
 choice!(Change {
     1 Create { 1 etag, 2 metadata },
@@ -109,8 +105,6 @@ choice!(Change {
     3 DeleteContainer,
     4 Clear,
     5 Write { 1 etag, 2 headers, 3 md5, 4 content },
-    6 Place { 1 blob as Required, 2 content },
-    7 Remove,
     8 SetBlobMetadata { 1 etag, 2 headers },
     9 SetBlobProperties { 1 etag, 2 headers, 3 md5 },
     10 Lease(..action),
@@ -118,8 +112,7 @@ choice!(Change {
     12 WriteFiles { 1 etag, 2 headers, 3 md5, 4 segments },
     13 Commit { 1 etag, 2 headers, 3 md5, 4 list },
     14 Stage(..block),
-    15 DropBlocks(expired),
-    16 Import { 1 blob as Required, 2 segments }
+    15 DropBlocks(expired)
 });
 
 fn flatten(action: &BlobAction) -> FlatAction {
@@ -154,9 +147,6 @@ fn flatten_change(change: BlobChange) -> (Option<Conditions>, Change) {
         }
         BlobChange::Stage { block, conditions } => (Some(conditions), Change::Stage(block)),
         BlobChange::DropBlocks(expired) => (None, Change::DropBlocks(expired)),
-        BlobChange::Import { blob, segments } => (None, Change::Import { blob, segments }),
-        BlobChange::Place { blob, content } => (None, Change::Place { blob, content }),
-        BlobChange::Remove => (None, Change::Remove),
         BlobChange::Describe { headers: HeaderChange::Metadata(headers), etag, conditions } => {
             (Some(conditions), Change::SetBlobMetadata { etag, headers })
         }
@@ -190,9 +180,6 @@ fn unflatten(action: FlatAction) -> Result<BlobAction, Malformed> {
         }
         Change::Stage(block) => BlobChange::Stage { block, conditions: conditions? },
         Change::DropBlocks(expired) => BlobChange::DropBlocks(expired),
-        Change::Import { blob, segments } => BlobChange::Import { blob, segments },
-        Change::Place { blob, content } => BlobChange::Place { blob, content },
-        Change::Remove => BlobChange::Remove,
         Change::SetBlobMetadata { etag, headers } => {
             let headers = HeaderChange::Metadata(headers);
             BlobChange::Describe { headers, etag, conditions: conditions? }

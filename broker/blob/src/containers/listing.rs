@@ -56,7 +56,6 @@ impl Container {
     /// Reads a page. Blobs that are written or deleted during the listing may be missing; all others are on exactly one
     /// page.
     pub async fn list(&self, request: PageRequest) -> Result<Page, BlobError> {
-        self.files.wait_for_import(&self.id, None).await?;
         let container = self.clone();
         blocking(move || container.read_page(&request)).await
     }

@@ -53,7 +53,6 @@ impl Container {
 
     /// The properties of a blob. `None` if the blob does not exist.
     pub async fn find(&self, name: &BlobName) -> Result<Option<Blob>, BlobError> {
-        self.files.wait_for_import(&self.id, Some(name.as_str())).await?;
         self.state.blob(&self.id, name.as_str())
     }
 
@@ -75,21 +74,15 @@ impl Container {
         &self,
         name: &BlobName,
     ) -> Result<(Vec<ListedBlock>, Vec<ListedBlock>), BlobError> {
-        self.files.wait_for_import(&self.id, Some(name.as_str())).await?;
         let name = name.clone();
         self.read_list(move |Self { id, state, .. }| {
             let staged = state.blocks(id, name.as_str())?;
             let stored = state.content(id, name.as_str())?;
-            let (blob, content) = match stored {
+            let (_, content) = match stored {
                 None if staged.is_empty() => return Err(BlobError::NotFound),
                 stored => stored.unwrap_or_default(),
             };
-            let inline = blob
-                .blocks
-                .iter()
-                .filter_map(|it| Some((BlockId::parse(&it.id)?, it.bytes.into())));
-            let committed =
-                content.segments.into_iter().filter_map(BlockId::of_segment).chain(inline);
+            let committed = content.segments.into_iter().filter_map(BlockId::of_segment);
             let uncommitted = staged.into_iter().filter_map(|it| BlockId::of_segment(it.segment));
             Ok((committed.collect(), uncommitted.collect()))
         })

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ironhub_domain::blob::record::SMALL_BLOBS_MAX;
-use ironhub_domain::blob::{Block, BlockOrigin, Conditions, Usage};
+use ironhub_domain::blob::{Conditions, Usage};
 
 use super::writing::NewBlob;
 use super::*;
@@ -45,19 +45,6 @@ fn named(container: &str) -> ContainerName {
 
 fn name() -> BlobName {
     BlobName::new("a".into()).unwrap()
-}
-
-#[tokio::test]
-async fn blocks_that_an_earlier_version_stored_in_the_state_can_be_committed_again() {
-    let node = Node::new();
-    let container = node.create("abc").await;
-    container.put_small(&name(), "one,two".into(), NewBlob::default(), STAMP).await.unwrap();
-    let blocks = vec![Block { id: "AAAA".into(), bytes: 4 }, Block { id: "BBBB".into(), bytes: 3 }];
-    node.state.records.lock().blobs.values_mut().for_each(|(blob, _)| blob.blocks = blocks.clone());
-    let (committed, _) = container.blocks(&name()).await.unwrap();
-    let list = vec![(BlockOrigin::Committed, committed[1].0.clone())];
-    container.commit(&name(), list, NewBlob::default(), STAMP).await.unwrap();
-    assert_eq!(node.read_first_part(&container).await, "two");
 }
 
 #[tokio::test]

@@ -99,30 +99,8 @@ impl Container {
         if list.is_empty() {
             return self.put_small(name, Bytes::new(), new, stamp).await;
         }
-        self.files.check_upgraded()?;
-        if self.find(name).await?.is_some_and(|blob| !blob.blocks.is_empty()) {
-            self.move_blocks_to_files(name, stamp).await?;
-        }
         let list = list.into_iter().map(|(origin, id)| (origin, id.into_bytes())).collect();
         to_blob(self.change(name, to_write(ContentSource::Blocks(list), new), stamp).await?)
-    }
-
-    /// Earlier versions stored short blocks in the state, where a block list cannot refer to them.
-    async fn move_blocks_to_files(&self, name: &BlobName, stamp: Stamp) -> Result<(), BlobError> {
-        let (blob, mut content) = self.read(name).await?;
-        let mut segments = Vec::new();
-        for block in &blob.blocks {
-            let part = content.inline.split_to(content.inline.len().min(block.bytes as usize));
-            let block = BlockId::parse(&block.id).map(BlockId::into_bytes).unwrap_or_default();
-            segments.push(Segment { block, ..self.write_small_file(part).await? });
-        }
-        if !segments.is_empty() {
-            // It is refused if the blob was replaced in the meantime.
-            let _ = self
-                .change(name, BlobChange::Import { blob: Box::new(blob), segments }, stamp)
-                .await?;
-        }
-        Ok(())
     }
 
     /// Stores a copy of a blob, which may be in another container. The copy has the headers of the source, except for
@@ -190,7 +168,6 @@ impl Container {
         change: BlobChange,
         stamp: Stamp,
     ) -> Result<Result<BlobOutcome, BlobRefusal>, BlobError> {
-        self.files.wait_for_import(&self.id, Some(name.as_str())).await?;
         let files = change.new_files();
         let action = BlobAction::Blob { name: name.as_str().to_owned(), change };
         // After an error the command may still be applied, so its files must stay until their deadline.

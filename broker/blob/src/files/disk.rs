@@ -244,14 +244,6 @@ impl Disk {
         ignore_missing(fs::remove_file(copy_path(&self.dir, id)))
     }
 
-    /// Deletes a folder so that a crash leaves no part of it.
-    pub(super) fn remove_folder(&self, dir: &Path) -> io::Result<()> {
-        let gone = self.incoming(rand::random());
-        self.create_dir(&self.dir.join("incoming"))?;
-        fs::rename(dir, &gone)?;
-        fs::remove_dir_all(gone)
-    }
-
     /// The copies of a shard, in no order.
     pub(super) fn list(&self, shard: u8) -> io::Result<Vec<FileId>> {
         let names = names_in(&shard_dir(&self.dir, shard))?;

@@ -9,7 +9,6 @@
 
 mod disk;
 pub mod metrics;
-mod previous_format;
 mod reader;
 mod repair;
 mod requests;
@@ -28,7 +27,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ironhub_domain::blob::file::{COPIES, quorum, rank_nodes};
-use ironhub_domain::blob::{BlobCommand, FileChange, FileId, FileRecord};
+use ironhub_domain::blob::{FileChange, FileId, FileRecord};
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -36,7 +35,6 @@ use tokio::sync::Semaphore;
 use crate::error::BlobError;
 use disk::Disk;
 pub use disk::{CHUNK_BYTES, restore_file};
-use previous_format::PreviousFiles;
 pub use reader::FileExport;
 pub(crate) use reader::FileReader;
 pub use repair::Verification;
@@ -64,13 +62,6 @@ pub trait FileHost: Send + Sync + 'static {
     /// Calls [`Files::answer`] on another node. The time for it is limited.
     fn call(&self, node: u64, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
 
-    /// Applies a command on the node that leads. Returns false if it was refused for good, for example because a newer
-    /// version of the blob exists. After an error, the command may have been applied.
-    fn propose(&self, command: BlobCommand) -> BoxFuture<'_, Result<bool, String>>;
-
-    /// The device partition (0..) of a container.
-    fn partition_of(&self, container: &str) -> u16;
-
     /// Whether the replicas of this node have caught up since its start.
     fn are_records_current(&self) -> bool;
 
@@ -88,25 +79,16 @@ pub trait FileHost: Send + Sync + 'static {
     fn take_changes(&self) -> Option<Vec<FileChange>>;
 }
 
-/// The nodes of a hub, from its replicated state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileNodes {
-    /// Their ids, including that of this node.
-    pub ids: Vec<u64>,
-    /// No node runs a version that cannot apply the commands for files.
-    pub are_upgraded: bool,
-}
-
 /// The copies of files on this node, and the access to those on other nodes.
 pub struct Files {
     /// The id of this node.
     node: u64,
     host: Arc<dyn FileHost>,
-    nodes: ArcSwap<FileNodes>,
+    /// The ids of all nodes of the hub, including this one.
+    nodes: ArcSwap<Vec<u64>>,
     /// The latest [`Files::room`] of the nodes that have reported it.
     rooms: Mutex<BTreeMap<u64, i64>>,
     disk: Disk,
-    previous: PreviousFiles,
     upkeep: Mutex<Upkeep>,
     requests: Arc<Semaphore>,
     reads: Semaphore,
@@ -119,7 +101,7 @@ impl Files {
         data_dir: &Path,
         (free, reserve): (FreeSpace, u64),
         node: u64,
-        nodes: FileNodes,
+        nodes: Vec<u64>,
         host: Arc<dyn FileHost>,
     ) -> io::Result<Arc<Self>> {
         let dir = data_dir.join(BLOBS_DIR);
@@ -129,7 +111,6 @@ impl Files {
             nodes: ArcSwap::from_pointee(nodes),
             rooms: Mutex::default(),
             disk: Disk::open(&dir, free, reserve)?,
-            previous: PreviousFiles::open(&dir)?,
             upkeep: Mutex::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
             reads: Semaphore::new(READS_MAX),
@@ -139,12 +120,7 @@ impl Files {
 
     /// Keeps the copies of this node complete and intact, until dropped.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(
-            self.follow_records(),
-            self.fetch_copies(),
-            self.scrub(),
-            self.import_previous()
-        );
+        tokio::join!(self.follow_records(), self.fetch_copies(), self.scrub());
     }
 
     /// Waits until an fsync fails, and returns the error. The node must then stop.
@@ -153,7 +129,7 @@ impl Files {
     }
 
     /// Follows a change of the hub's nodes.
-    pub fn set_nodes(&self, nodes: FileNodes) {
+    pub fn set_nodes(&self, nodes: Vec<u64>) {
         if **self.nodes.load() != nodes {
             self.nodes.store(Arc::new(nodes));
             self.upkeep.lock().request_scan();
@@ -176,7 +152,7 @@ impl Files {
     }
 
     pub(crate) fn has_other_nodes(&self) -> bool {
-        self.nodes.load().ids.len() > 1
+        self.nodes.load().len() > 1
     }
 
     /// Checks whether a quorum of nodes can store this many more bytes. Nodes that have not reported count as empty.
@@ -185,19 +161,11 @@ impl Files {
         let nodes = self.nodes.load();
         let own = self.room();
         let rooms = self.rooms.lock();
-        let roomy = nodes.ids.iter().filter(|node| {
+        let roomy = nodes.iter().filter(|node| {
             let room = if **node == self.node { Some(&own) } else { rooms.get(node) };
             room.is_none_or(|room| *room >= bytes)
         });
-        if roomy.count() < quorum(nodes.ids.len()) { Err(BlobError::Full) } else { Ok(()) }
-    }
-
-    /// Fails until all nodes can apply the commands for files.
-    pub(crate) fn check_upgraded(&self) -> Result<(), BlobError> {
-        if self.nodes.load().are_upgraded {
-            return Ok(());
-        }
-        Err(BlobError::Unavailable("blocks and large blobs need the new version on all nodes"))
+        if roomy.count() < quorum(nodes.len()) { Err(BlobError::Full) } else { Ok(()) }
     }
 
     /// Creates a file without a name on this node, for a request body of at most `bytes`. It may use a part of the reserve,
@@ -221,11 +189,11 @@ impl Files {
 
     /// All nodes, beginning with those that store the files with this content key.
     fn rank(&self, content_key: u64) -> Vec<u64> {
-        rank_nodes(content_key, self.nodes.load().ids.clone())
+        rank_nodes(content_key, self.nodes.load().to_vec())
     }
 
     fn belongs_here(&self, id: FileId) -> bool {
-        self.nodes.load().ids.len() <= COPIES || self.place(id.content_key()).0.contains(&self.node)
+        self.nodes.load().len() <= COPIES || self.place(id.content_key()).0.contains(&self.node)
     }
 
     /// Runs `work` on a thread for blocking work.

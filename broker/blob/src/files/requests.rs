@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ironhub_api::{choice, wire};
-use ironhub_domain::blob::{ContainerId, FileId};
+use ironhub_domain::blob::FileId;
 
 use super::Files;
 
@@ -24,8 +24,6 @@ pub(super) enum FileRequest {
     Link(Vec<(FileId, FileId)>),
     /// Deletes the copies of files that never get a record.
     Discard(Vec<FileId>),
-    /// Succeeds if the node has yet to import this blob of the previous version, or any blob of the container.
-    FindPrevious { container: ContainerId, name: Option<String> },
 }
 
 /// The reply to a [`FileRequest`].
@@ -49,8 +47,7 @@ choice!(FileRequest {
     2 Cancel(transfer),
     3 Read { 1 id, 2 bytes, 3 index },
     4 Link(pairs),
-    5 Discard(ids),
-    6 FindPrevious { 1 container, 2 name }
+    5 Discard(ids)
 });
 choice!(FileReply { 1 Done, 2 Chunk(chunk), 3 Linked(ids), 4 NoCopy, 5 Full, 6 Failed(reason) });
 
@@ -125,11 +122,6 @@ impl Files {
             // Not at once, because the copy on this node may still be arriving.
             FileRequest::Discard(ids) => {
                 ids.into_iter().for_each(|id| self.upkeep.lock().release(id))
-            }
-            FileRequest::FindPrevious { container, name } => {
-                if !self.previous.contain(&container, name.as_deref()) {
-                    return Ok(FileReply::NoCopy);
-                }
             }
         }
         Ok(FileReply::Done)

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use ironhub_domain::blob::{BlockOrigin, Conditions};
-use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 
 use super::*;
@@ -77,9 +76,9 @@ impl Hub {
         Ok(read)
     }
 
-    fn set_nodes(&self, count: u64, are_upgraded: bool) {
+    fn set_nodes(&self, count: u64) {
         for node in &self.nodes {
-            node.files.set_nodes(FileNodes { ids: (1..=count).collect(), are_upgraded });
+            node.files.set_nodes((1..=count).collect());
         }
     }
 
@@ -253,7 +252,7 @@ async fn files_spread_to_new_nodes_and_stay_readable_meanwhile() {
         hub.put(&number.to_string(), &content).await.unwrap();
     }
     hub.nodes.extend((4..=6).map(|id| TestNode::start(&hub.state, id, 6, |_| {})));
-    hub.set_nodes(6, true);
+    hub.set_nodes(6);
     hub.service = hub.nodes[5].lead();
     hub.put("new", &content).await.unwrap();
     for number in 0..30 {
@@ -262,52 +261,4 @@ async fn files_spread_to_new_nodes_and_stay_readable_meanwhile() {
     hub.work(8).await;
     let copies = hub.count_copies();
     assert!(copies.iter().sum::<usize>() == 31 * COPIES && !copies.contains(&0), "{copies:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn blobs_of_the_previous_version_are_replicated_from_any_node_after_the_upgrade() {
-    let mut hub = Hub::new(3).await;
-    let content = generate(CHUNK + 1);
-    hub.nodes[2] = TestNode::start(&hub.state, 3, 3, |dir| {
-        let digest = hex::encode(Sha256::digest("a"));
-        let blob = dir.join(format!("blobs/stored/{}/{digest}", &digest[..2]));
-        let deleted = dir.join("blobs/containers/gone.0000002a/stored/ab/ab");
-        let segment = serde_json::json!({ "file": "0f", "bytes": CHUNK + 1, "block": "AAAA" });
-        let manifest = serde_json::json!({
-            "name": "a", "etag": "e", "bytes": 2 * CHUNK + 2, "created": 1, "modified": 2, "md5": null,
-            "headers": {}, "segments": [segment, segment],
-        });
-        for blob in [blob, deleted] {
-            fs::create_dir_all(&blob).unwrap();
-            fs::write(blob.join("blob.json"), manifest.to_string()).unwrap();
-            fs::write(blob.join("0f"), &content).unwrap();
-        }
-    });
-    let files = hub.nodes[2].files.clone();
-    hub.nodes[0].files.set_importing_nodes(vec![3]);
-    hub.set_nodes(3, false);
-    tokio::spawn(files.clone().run());
-    assert!(matches!(hub.get("a", None).await, Err(BlobError::Unavailable(_))));
-    assert!(matches!(hub.put("b", &content).await, Err(BlobError::Unavailable(_))));
-    hub.put("small", b"x").await.unwrap();
-    hub.set_nodes(3, true);
-    assert!(hub.get("a", None).await.unwrap() == content.repeat(2));
-    let (committed, _) = hub.service.containers.uploads().blocks(&name("a")).await.unwrap();
-    assert_eq!(committed.len(), 2);
-    hub.work(2).await;
-    assert_eq!((hub.count_copies(), files.report()), (vec![1; 3], FilesReport::default()));
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_upload_in_blocks_continues_after_the_upgrade_of_the_only_node() {
-    let node = TestNode::start(&TestState::new(NOW), 1, 1, |dir| {
-        let pending = dir.join(format!("blobs/pending/{}", hex::encode(Sha256::digest("a"))));
-        fs::create_dir_all(&pending).unwrap();
-        fs::write(pending.join("name"), "a").unwrap();
-        fs::write(pending.join("00000fffffffffff-ffffff"), "block").unwrap();
-    });
-    let service = node.lead();
-    tokio::spawn(node.files.clone().run());
-    let (_, uncommitted) = service.containers.uploads().blocks(&name("a")).await.unwrap();
-    assert_eq!(uncommitted, [(BlockId::parse("////").unwrap(), 5)]);
 }

@@ -38,8 +38,6 @@ pub struct FilesReport {
     pub missing: u64,
     /// Files of which no node has an intact copy.
     pub lost: u64,
-    /// The node has blobs in the format of the previous version, which are not replicated yet.
-    pub has_previous_format: bool,
 }
 
 /// The work that waits on this node.
@@ -147,7 +145,6 @@ impl Upkeep {
             is_catching_up: !self.has_caught_up,
             missing: self.needs.len() as u64 - lost + self.overflow,
             lost,
-            has_previous_format: false,
         })
     }
 }
@@ -156,8 +153,7 @@ impl Files {
     /// The state of the copies on this node.
     pub fn report(&self) -> FilesReport {
         let first = FilesReport { is_catching_up: true, ..FilesReport::default() };
-        let report = self.upkeep.lock().report.unwrap_or(first);
-        FilesReport { has_previous_format: self.previous.exist(), ..report }
+        self.upkeep.lock().report.unwrap_or(first)
     }
 
     pub(super) async fn follow_records(self: &Arc<Self>) {

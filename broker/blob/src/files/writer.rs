@@ -54,7 +54,6 @@ pub(crate) struct FileWriter {
 impl FileWriter {
     /// Starts a file with at least `announced` bytes.
     pub(crate) fn new(files: &Arc<Files>, announced: u64) -> Result<Self, BlobError> {
-        files.check_upgraded()?;
         let content_key = rand::random();
         let (nodes, needed) = files.place(content_key);
         let mut copies = JoinSet::new();
@@ -230,7 +229,7 @@ impl Files {
 
     /// Deletes the copies of files whose command was refused, without waiting for their deadline.
     pub(crate) fn discard(self: &Arc<Self>, ids: &[FileId]) {
-        for node in self.nodes.load().ids.iter().filter(|_| !ids.is_empty()) {
+        for node in self.nodes.load().iter().filter(|_| !ids.is_empty()) {
             self.notify(*node, FileRequest::Discard(ids.to_vec()));
         }
     }

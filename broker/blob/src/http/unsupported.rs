@@ -100,7 +100,7 @@ pub(super) fn check_headers(operation: Operation, request: &HeaderMap) -> Result
             return Err(BlobError::UnsupportedHeader { name, feature });
         }
     }
-    // Azure permits only C# identifiers. Earlier versions of the hub accepted more, so hyphens and dots stay valid.
+    // Azure permits only C# identifiers. The hub also accepts hyphens and dots.
     let names = request.keys().filter_map(|name| name.as_str().strip_prefix(METADATA));
     if names
         .flat_map(str::bytes)

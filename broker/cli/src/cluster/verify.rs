@@ -69,11 +69,7 @@ async fn verify_files(rest: &RestClient) -> Result<Vec<Value>, ClientError> {
     let bar = create_bar("reading files {bar:40} {percent} %, {elapsed}");
     let mut nodes = BTreeMap::new();
     for part in 0.. {
-        let result = match retry(|| rest.verify_files(part)).await {
-            // The previous version does not replicate files.
-            Err(ClientError::Refused { status: 404, .. }) => break,
-            result => result?,
-        };
+        let result = retry(|| rest.verify_files(part)).await?;
         for node in list(&result["nodes"]) {
             let sums =
                 nodes.entry(node["id"].as_u64()).or_insert_with(|| json!({ "id": node["id"] }));

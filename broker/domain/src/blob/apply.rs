@@ -166,10 +166,6 @@ fn change_blob<R: BlobRecords + ?Sized>(
             entry.drop_blocks(expired)?;
             Ok(Ok(BlobOutcome::Deleted))
         }
-        (BlobChange::Import { blob, segments }, _) => entry.import(*blob, segments),
-        (BlobChange::Place { blob, content }, _) => {
-            entry.put(*blob, Some(Content { inline: content, segments: Vec::new() }))
-        }
         (BlobChange::Describe { headers, etag, .. }, Some(mut blob)) => {
             headers.apply(&mut blob.headers, &mut blob.md5);
             blob.lease = lease::after_write(blob.lease.as_ref(), clock);
@@ -181,12 +177,11 @@ fn change_blob<R: BlobRecords + ?Sized>(
                 Err(refusal) => Ok(Err(refusal.into())),
             }
         }
-        (BlobChange::Delete(_) | BlobChange::Remove, Some(_)) => {
+        (BlobChange::Delete(_), Some(_)) => {
             entry.update_usage(None, false)?;
             entry.delete()?;
             Ok(Ok(BlobOutcome::Deleted))
         }
-        (BlobChange::Remove, None) => Ok(Ok(BlobOutcome::Deleted)),
         (BlobChange::Describe { .. } | BlobChange::Lease { .. } | BlobChange::Delete(_), None) => {
             Ok(Err(BlobRefusal::NotFound))
         }
@@ -208,10 +203,7 @@ fn check_change(
         | BlobChange::Delete(conditions) => {
             conditions.check_write(Some(current.ok_or(BlobRefusal::NotFound)?), clock)?;
         }
-        BlobChange::DropBlocks(_)
-        | BlobChange::Import { .. }
-        | BlobChange::Place { .. }
-        | BlobChange::Remove => {}
+        BlobChange::DropBlocks(_) => {}
     }
     if change.new_files().iter().any(|file| file.deadline() < clock) {
         return Err(BlobRefusal::DeadlinePassed);

@@ -78,20 +78,6 @@ pub enum BlobChange {
     },
     /// Deletes the uncommitted blocks that expire at this time or earlier.
     DropBlocks(UnixMs),
-    /// Stores a blob of an earlier version with all its properties, unless the state has a newer one. If the state has the
-    /// same content as a small blob, only the place of this content changes.
-    Import {
-        blob: Box<Blob>,
-        segments: Vec<Segment>,
-    },
-    /// Stores a small blob with all its properties. Only earlier versions propose this.
-    Place {
-        /// The blob. `content_tag` is its ETag.
-        blob: Box<Blob>,
-        content: Bytes,
-    },
-    /// Removes the record of the blob, because one node has a larger version. Only earlier versions propose this.
-    Remove,
     Describe {
         headers: HeaderChange,
         /// The new ETag, quoted.
@@ -115,7 +101,6 @@ impl BlobChange {
                 ContentSource::Inline(_) | ContentSource::Blocks(_) => &[][..],
             },
             Self::Stage { block, .. } => std::slice::from_ref(&block.segment),
-            Self::Import { segments, .. } => segments,
             _ => &[],
         };
         segments.iter().map(|segment| segment.file).collect()

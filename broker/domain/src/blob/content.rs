@@ -51,7 +51,6 @@ impl<R: BlobRecords + ?Sized> BlobEntry<'_, R> {
             bytes: content.inline.len() as u64 + sizes.sum::<u64>(),
             content_tag: new.etag.clone(),
             etag: new.etag,
-            blocks: Vec::new(),
             segments: content.segments.len() as u32,
         };
         let kept = file_ids(&content.segments);
@@ -60,24 +59,6 @@ impl<R: BlobRecords + ?Sized> BlobEntry<'_, R> {
             self.release(&committed, &staged, &kept);
         }
         Ok(outcome)
-    }
-
-    /// See [`BlobChange::Import`](super::BlobChange::Import).
-    pub(super) fn import(&mut self, blob: Blob, segments: Vec<Segment>) -> ApplyResult<R::Error> {
-        let blob = match &self.existing {
-            // Only a blob from the state has blocks in its record, so it was deleted in the meantime.
-            None if !blob.blocks.is_empty() => return Ok(Err(BlobRefusal::NotFound)),
-            None => blob,
-            Some(old) if old.is_small() && old.content_tag == blob.content_tag => old.clone(),
-            // Each node that has led the hub may have its own version.
-            Some(old) if !old.is_small() && old.modified < blob.modified => blob,
-            Some(_) => return Ok(Err(BlobRefusal::AlreadyExists)),
-        };
-        let committed = self.read_segments()?;
-        self.release(&committed, &[], &file_ids(&segments));
-        self.add_files(&segments);
-        let blob = Blob { blocks: Vec::new(), segments: segments.len() as u32, ..blob };
-        self.put(blob, Some(Content { inline: Bytes::new(), segments }))
     }
 
     /// Stores the records of the blob. `content` is `None` if only its properties change.

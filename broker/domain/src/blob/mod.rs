@@ -23,6 +23,5 @@ pub use command::{
 pub use conditions::{Claim, Conditions, Current};
 pub use file::{FileChange, FileId, FileRecord};
 pub use record::{
-    Blob, Block, Container, ContainerId, Content, HeaderChange, Segment, StagedBlock, Staging,
-    Usage,
+    Blob, Container, ContainerId, Content, HeaderChange, Segment, StagedBlock, Staging, Usage,
 };

@@ -72,8 +72,6 @@ pub struct Blob {
     /// The ETag with which the content was written. The record of the content contains it, too, so that readers never
     /// combine two versions.
     pub content_tag: String,
-    /// The blocks of a small blob, in order. Only earlier versions stored blocks in the state.
-    pub blocks: Vec<Block>,
     /// The number of [`Content::segments`]; 0 for a small blob.
     pub segments: u32,
 }
@@ -119,14 +117,6 @@ pub struct Staging {
     pub expires: UnixMs,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Block {
-    /// The block id in base64.
-    pub id: String,
-    /// Length in bytes.
-    pub bytes: u32,
-}
-
 impl Blob {
     /// The properties that conditional requests compare.
     pub fn current(&self) -> Current<'_> {
@@ -142,8 +132,7 @@ impl Blob {
     pub fn size(&self, name: &str) -> u64 {
         let headers: usize =
             self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-        let blocks: usize = self.blocks.iter().map(|block| block.id.len() + 4).sum();
-        RECORD_BYTES + self.bytes + (name.len() + headers + blocks) as u64
+        RECORD_BYTES + self.bytes + (name.len() + headers) as u64
     }
 }
 

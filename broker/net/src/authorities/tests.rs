@@ -6,6 +6,7 @@ use rustls::pki_types::pem::PemObject as _;
 use super::*;
 use crate::test_certificates::{
     DAY_MS, NOW, TestCertificate, VERSION_1, at, authority, device, self_signed, sign,
+    sign_version_1,
 };
 use crate::x509::{UploadedAuthority, peer_certificate};
 
@@ -161,7 +162,7 @@ fn an_authority_may_issue_certificates_of_version_1() {
             .try_into()
             .unwrap();
     let at = VERSION_1.find("-----END CERTIFICATE-----\n").unwrap() + 26;
-    let root_pem = &VERSION_1[at..VERSION_1.find("-----BEGIN PRIVATE").unwrap()];
+    let root_pem = &VERSION_1[at..];
     let issuer = registered_pem(root_pem);
     let verified = |authorities: &[Authority], now| {
         verify(authorities, &peer_certificate(&[leaf.clone(), root.clone()]).unwrap(), now)
@@ -171,32 +172,6 @@ fn an_authority_may_issue_certificates_of_version_1() {
     // An authority with the same name, but another key.
     let namesake = self_signed(authority("Root of version 1 tests"));
     assert!(verified(&[registered(&namesake)], NOW).is_err());
-}
-
-/// Removes the version from a certificate without extensions, which makes it version 1, and signs it again.
-fn sign_version_1(name: &str, by: &TestCertificate) -> TestCertificate {
-    fn element(tag: u8, content: &[u8]) -> Vec<u8> {
-        let length = match u16::try_from(content.len()).unwrap().to_be_bytes() {
-            [0, short @ 0..=127] => vec![short],
-            [0, low] => vec![0x81, low],
-            [high, low] => vec![0x82, high, low],
-        };
-        [&[tag], &length[..], content].concat()
-    }
-    const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
-    const ECDSA_SHA256: [u8; 12] = [0x30, 10, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
-    let mut params = device(name);
-    params.extended_key_usages.clear();
-    let made = sign(params, by);
-    let (_, parsed) = X509Certificate::from_der(&made.der).unwrap();
-    let body = parsed.tbs_certificate.as_ref();
-    let key = parsed.public_key().raw;
-    let find = |part: &[u8]| body.windows(part.len()).position(|it| it == part).unwrap();
-    let body = element(0x30, &body[find(&VERSION_3) + VERSION_3.len()..find(key) + key.len()]);
-    let signature = rcgen::SigningKey::sign(&by.key, &body).unwrap();
-    let signature = element(3, &[&[0], &signature[..]].concat());
-    let der = element(0x30, &[&body[..], &ECDSA_SHA256, &signature].concat());
-    TestCertificate { der: der.into(), ..made }
 }
 
 #[test]

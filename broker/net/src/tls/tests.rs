@@ -17,7 +17,9 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::client_auth::{CLIENT_CHAIN_BYTES_MAX, CLIENT_CHAIN_MAX};
-use crate::test_certificates::{TestCertificate, VERSION_1, authority, device, self_signed, sign};
+use crate::test_certificates::{
+    TestCertificate, authority, device, self_signed, sign, sign_version_1,
+};
 use crate::{certificates, handshake};
 
 const VERSIONS: [&SupportedProtocolVersion; 2] = [&version::TLS12, &version::TLS13];
@@ -177,8 +179,9 @@ async fn what_is_no_certificate_and_endless_chains_are_refused() {
 #[tokio::test]
 async fn a_client_may_show_a_certificate_of_version_1() {
     let server = Server::new("version-1");
-    let own = CertificateDer::from_pem_slice(VERSION_1.as_bytes()).unwrap();
-    let key = PrivateKeyDer::from_pem_slice(VERSION_1.as_bytes()).unwrap();
+    let made = sign_version_1("dev1", &self_signed(authority("root")));
+    let own = made.der;
+    let key = PrivateKeyDer::Pkcs8(made.key.serialize_der().into());
     let key = ring::sign::any_supported_type(&key).unwrap();
     let shows: Arc<dyn ResolvesClientCert> =
         Arc::new(Shows(Arc::new(CertifiedKey::new(vec![own], key))));

@@ -169,7 +169,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 return end.into();
             }
             if std::mem::take(&mut must_leave) {
-                Box::pin(self.leave()).await;
+                self.leave();
             }
         }
     }
@@ -196,13 +196,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         })
     }
 
-    /// Closes the connection because the hub ends. A connection that only devices use may stay open for a while.
-    async fn leave(&mut self) {
-        let is_for_devices = self.is_for_devices();
+    /// Closes the connection because the hub ends.
+    fn leave(&mut self) {
         self.devices.clear(&Report::new(Event::Disconnected, Cause::HubStopping, ""));
-        if let Some(gradual) = self.context.options.handover.get().filter(|_| is_for_devices) {
-            gradual.wait(self.socket.stream(), self.raw_socket).await;
-        }
         let text = "the hub is shutting down";
         self.close_with(Error::new(condition::CONNECTION_FORCED, text));
     }

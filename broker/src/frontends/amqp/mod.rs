@@ -42,7 +42,7 @@ use ironhub_wire::amqp::ConnectionConfig;
 use tokio::sync::watch;
 
 use crate::leader::event_source::EventSource;
-use crate::net::gradual_close::Handover;
+use crate::net::gradual_close::LeavingPace;
 use crate::router::Router;
 
 pub use listener::serve;
@@ -67,10 +67,8 @@ pub struct AmqpOptions {
     pub token_grace: Duration,
     /// All connections close when this becomes true.
     pub draining: watch::Receiver<bool>,
-    /// How connections of devices close then.
-    pub handover: Handover,
     /// If set then, connections of devices work until their turn.
-    pub pace: Handover,
+    pub pace: LeavingPace,
 }
 
 impl AmqpOptions {
@@ -86,8 +84,7 @@ impl AmqpOptions {
             handshake_timeout: Duration::from_secs(30),
             token_grace: Duration::from_millis(SAS_CLOCK_SKEW_MS),
             draining,
-            handover: Handover::default(),
-            pace: Handover::default(),
+            pace: LeavingPace::default(),
         }
     }
 }

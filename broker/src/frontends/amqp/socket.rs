@@ -113,11 +113,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         Ok(progress)
     }
 
-    /// The stream, to wait until the client sends something. The data must not be processed.
-    pub(super) fn stream(&mut self) -> &mut S {
-        &mut self.stream
-    }
-
     /// Whether the stream has sent all data.
     pub(super) fn is_flushed(&self) -> bool {
         !self.flush && !self.broken

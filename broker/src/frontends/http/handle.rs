@@ -152,10 +152,6 @@ async fn act(
     let operation = matched.operation;
     context.router.wait_for_facts().await?;
     let sender = admit(matched, head, context).await?;
-    let is_of_service = matches!(sender, Sender::Service(_));
-    if operation.of_provisioning && is_of_service && !context.router.leader().has_provisioning() {
-        return Err(HttpError::NotSupported("provisioning, until all nodes are upgraded"));
-    }
     if operation.at_leader && context.cluster.is_some() {
         return super::at_leader::forward(head, context).await;
     }

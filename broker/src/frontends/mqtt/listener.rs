@@ -6,7 +6,6 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::net::Peer;
-use crate::router::request::CloseReason;
 
 use super::errors::Cause;
 use super::{MqttContext, connect, metrics, reports};
@@ -40,19 +39,12 @@ where
             cause = session.run() => cause,
             () = peer.login.closing() => Cause::Memory,
         };
-        let cause = match cause {
-            // The device has not failed, so its will must not be published.
-            Cause::EndOfStream | Cause::Io(_) if peer.node_stops() => {
-                Cause::Owner(CloseReason::ShuttingDown)
-            }
-            cause => cause,
-        };
         if matches!(cause, Cause::WriteStalled | Cause::Memory) {
             peer.raw_socket.discard_unsent();
         }
         metrics::count_close(cause.label());
         tracing::debug!(%peer, device = %session.identity(), reason = %cause, "MQTT connection closed");
         reports::record_close(&cause, session.identity(), peer.client());
-        Box::pin(session.close(&cause, &context.handover)).await;
+        Box::pin(session.close(&cause)).await;
     }
 }

@@ -35,7 +35,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::config::Config;
-use crate::net::gradual_close::Handover;
 use crate::router::Router;
 
 pub use listener::serve;
@@ -45,18 +44,12 @@ pub struct MqttContext {
     router: Router,
     handshake_timeout: Duration,
     draining: watch::Receiver<bool>,
-    handover: Handover,
 }
 
 impl MqttContext {
     /// Uses the `handshake_timeout` of `config` as the time limit for CONNECT. Connections without a CONNECT close when
-    /// `draining` becomes true. `handover` determines how sessions close when the hub ends.
-    pub fn new(
-        router: Router,
-        config: &Config,
-        draining: watch::Receiver<bool>,
-        handover: Handover,
-    ) -> Arc<Self> {
-        Arc::new(Self { router, handshake_timeout: config.handshake_timeout, draining, handover })
+    /// `draining` becomes true.
+    pub fn new(router: Router, config: &Config, draining: watch::Receiver<bool>) -> Arc<Self> {
+        Arc::new(Self { router, handshake_timeout: config.handshake_timeout, draining })
     }
 }

@@ -20,29 +20,21 @@ const LEAVE_TIME: Duration = Duration::from_secs(1);
 impl Parts {
     pub(super) async fn stop(self, mode: StopMode) {
         let Self { environment, workers, facts, state, router, gate, drain, .. } = self;
-        let gradual_close = &environment.gradual_close;
         environment.figures.ready.store(false, Ordering::Relaxed);
         tracing::info!("stopping the hub: refusing new connections and closing sessions");
-        environment.entry.close();
         gate.close();
         facts.stopping.store(true, Ordering::Relaxed);
-        if matches!(mode, StopMode::Handover) {
-            let _ = self.handover.set(gradual_close.clone());
-        }
-        if matches!(mode, StopMode::Leave) {
-            let _ = self.pace.set(gradual_close.clone());
-        }
+        let patience = match mode {
+            StopMode::Graceful(patience) => patience,
+            StopMode::Leave => {
+                self.pace
+                    .get_or_init(|| GradualClose::new(environment.config.disconnects_per_second));
+                gradual_close::TIME_MAX + LEAVE_TIME
+            }
+        };
         // Sending fails if there are no receivers.
         let _ = drain.send(true);
-        let stop = |pace, patience| stop_workers(workers, router, gate, pace, patience);
-        match mode {
-            StopMode::Graceful(patience) => stop(None, patience).await,
-            StopMode::Leave => {
-                stop(Some(gradual_close.clone()), gradual_close::TIME_MAX + LEAVE_TIME).await
-            }
-            // The threads run until the idle clients are disconnected.
-            StopMode::Handover => gradual_close.spawn(stop(None, gradual_close::TIME_MAX)),
-        }
+        stop_workers(workers, router, gate, self.pace.get().cloned(), patience).await;
         environment.link_entry.0.store(None);
         state.links.close();
         state.services.store(None);

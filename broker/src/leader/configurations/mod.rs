@@ -19,7 +19,7 @@ use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
 
 use super::hub_state::HubState;
-use super::{Leader, documents, previous_format};
+use super::{Leader, documents};
 use crate::clock;
 use crate::leader::context::{Configurations, configuration_target};
 use crate::partition::reader::hub_error;
@@ -186,7 +186,7 @@ fn check(configuration: &Configuration) -> Result<(), HubError> {
         Query::parse(query)
             .map_err(|error| HubError::InvalidArgument(format!("metric {name:?}: {error}")))?;
     }
-    previous_format::check_configuration(configuration)
+    Ok(())
 }
 
 fn is_conflict(error: &HubError) -> bool {

@@ -30,17 +30,9 @@ pub(crate) struct NodeCondition {
     pub(crate) memory: Arc<ClientMemory>,
     /// Write limits of devices while disk space is scarce.
     pub(crate) disk: Arc<DiskShares>,
-    /// Other nodes of the hub may know only the [previous format](crate::leader::previous_format).
-    pub(crate) old_nodes: Arc<AtomicBool>,
     pub(crate) lease: Arc<FactsLease>,
     pub(crate) rounds: Arc<Rounds>,
     pub(crate) twin_turns: Arc<TwinTurns>,
-}
-
-impl NodeCondition {
-    pub(crate) fn has_old_nodes(&self) -> bool {
-        self.old_nodes.load(Ordering::Relaxed)
-    }
 }
 
 pub(crate) struct NodeFacts {

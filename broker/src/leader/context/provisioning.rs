@@ -1,7 +1,5 @@
 //! The facts of provisioning that every node has in memory.
 
-use std::sync::atomic::AtomicBool;
-
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::provisioning::{Enrollment, LinkedHub};
@@ -15,8 +13,6 @@ pub(crate) struct ProvisioningFacts {
     pub(crate) groups: ArcSwap<Vec<Enrollment>>,
     pub(crate) linked_hubs: ArcSwap<Vec<LinkedHub>>,
     pub(crate) issuer: ArcSwapOption<DeviceIssuer>,
-    /// A node of the hub has a version without provisioning.
-    pub(crate) has_old_nodes: AtomicBool,
 }
 
 impl ProvisioningFacts {

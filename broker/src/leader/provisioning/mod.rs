@@ -15,7 +15,6 @@ mod register;
 mod registry;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
@@ -28,7 +27,6 @@ use ironhub_domain::provisioning::{
     RegistrationId, Throttle,
 };
 use parking_lot::Mutex;
-use serde_json::Value;
 
 use self::attempts::AttemptLog;
 use self::http_client::HttpClient;
@@ -80,23 +78,13 @@ impl HubState {
                 let issuer = authority.first().map(DeviceIssuer::open).transpose();
                 facts.issuer.store(issuer.map_err(internal_error)?.map(Arc::new));
             }
-            // The list of nodes, see `node/membership.rs`.
-            _ => {
-                let lists = documents.iter().map(|it| serde_json::from_slice::<Value>(&it.body));
-                let has_old_nodes = lists.flatten().any(|list| list["has_provisioning"] != true);
-                facts.has_old_nodes.store(has_old_nodes, Ordering::Relaxed);
-            }
+            _ => {}
         }
         Ok(())
     }
 }
 
 impl Leader {
-    /// Whether all nodes can apply the documents of provisioning. A replica stops at a document that it does not know.
-    pub(crate) fn has_provisioning(&self) -> bool {
-        !self.facts().provisioning.has_old_nodes.load(Ordering::Relaxed)
-    }
-
     /// The hubs to which devices can be assigned, in the order of their host names.
     pub(crate) fn linked_hubs(&self) -> Arc<Vec<LinkedHub>> {
         self.facts().provisioning.linked_hubs.load_full()

@@ -13,8 +13,6 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::{Policy, PolicySet};
 use sha2::{Digest, Sha256};
 
-use crate::leader::previous_format;
-
 const SIGNATURE_BYTES: usize = 16;
 /// Valid tokens are always shorter.
 const CHARS_MAX: usize = 1024;
@@ -41,17 +39,8 @@ impl TokenKey {
         Self(new_hmac(&derived.into_bytes()))
     }
 
-    pub(super) fn seal(
-        &self,
-        continuation: &Continuation,
-        query: &str,
-        has_old_nodes: bool,
-    ) -> String {
-        let mut bytes = if has_old_nodes {
-            previous_format::write_token(hash(query), continuation)
-        } else {
-            wire::encode(&(hash(query), continuation.clone()))
-        };
+    pub(super) fn seal(&self, continuation: &Continuation, query: &str) -> String {
+        let mut bytes = wire::encode(&(hash(query), continuation.clone()));
         let signature = self.0.clone().chain_update(&bytes).finalize().into_bytes();
         bytes.extend_from_slice(&signature[..SIGNATURE_BYTES]);
         BASE64.encode(bytes)
@@ -76,10 +65,7 @@ impl TokenKey {
         let bytes = BASE64.decode(token).ok()?;
         let (content, signature) = bytes.split_last_chunk::<SIGNATURE_BYTES>()?;
         self.0.clone().chain_update(content).verify_truncated_left(signature).ok()?;
-        match content {
-            [previous_format::TOKEN_VERSION, rest @ ..] => previous_format::read_token(rest),
-            _ => wire::decode(Bytes::copy_from_slice(content)).ok(),
-        }
+        wire::decode(Bytes::copy_from_slice(content)).ok()
     }
 }
 
@@ -129,16 +115,14 @@ mod tests {
             after(None, &long, Some(&long)),
             after(Some("job-1"), "d", None),
         ] {
-            for has_old_nodes in [false, true] {
-                let token = key("k").seal(&continuation, QUERY, has_old_nodes);
-                assert_eq!(key("k").open(&token, QUERY).as_ref(), Ok(&continuation));
-            }
+            let token = key("k").seal(&continuation, QUERY);
+            assert_eq!(key("k").open(&token, QUERY).as_ref(), Ok(&continuation));
         }
     }
 
     #[test]
     fn a_token_is_valid_only_for_its_query_and_hub() {
-        let token = key("k").seal(&after(None, "d", None), QUERY, false);
+        let token = key("k").seal(&after(None, "d", None), QUERY);
         let error =
             |key: TokenKey, token: &str, query| key.open(token, query).unwrap_err().to_string();
         assert!(error(key("k"), &token, "SELECT * FROM devices.modules").contains("another query"));

@@ -113,9 +113,7 @@ impl Queries {
                     self.steps.run(scan, collector, &caller, true).await?;
                 let rows_left = sink.rows_left();
                 let next = at.filter(|_| rows_left != Some(0));
-                let has_old_nodes = self.contexts[0].facts().condition.has_old_nodes();
-                let token =
-                    next.map(|at| key.seal(&Continuation { at, rows_left }, text, has_old_nodes));
+                let token = next.map(|at| key.seal(&Continuation { at, rows_left }, text));
                 Ok(sink.page(token))
             }
         }

@@ -33,28 +33,19 @@ pub(super) struct Export {
     cluster: Arc<Cluster>,
     view: Box<dyn StateView>,
     membership: Membership,
-    /// The nodes that may have large blobs of the previous version, which have no records.
-    unreplicated: Vec<u64>,
     created: UnixMs,
 }
 
 impl Export {
     pub(super) async fn new(cluster: Arc<Cluster>, created: UnixMs) -> anyhow::Result<Self> {
         let (membership, _) = cluster.membership()?.context("the list of nodes is missing")?;
-        let reports = cluster.reports(&membership).await;
-        let unreplicated = membership.nodes.keys().copied().filter(|node| {
-            reports.get(node).map_or(!membership.replicates_files, |it| {
-                it.has_previous_files || !it.replicates_files
-            })
-        });
-        let unreplicated = unreplicated.collect();
         cluster.keep_files_for_backup(Some(created.0));
         let view = cluster.store.view()?;
-        Ok(Self { cluster, view, membership, unreplicated, created })
+        Ok(Self { cluster, view, membership, created })
     }
 
     pub(super) fn write(self, output: &mut Output) -> anyhow::Result<()> {
-        let Self { cluster, view, membership, unreplicated, created } = self;
+        let Self { cluster, view, membership, created } = self;
         let (settings, _) = stored_settings::load(&*cluster.store)?.context("no settings")?;
         let totals = backup::measure(&*view, cluster.partitions)?;
         output.send(&BackupEntry::Header(Header {
@@ -69,10 +60,6 @@ impl Export {
             large_blobs: totals.large_blobs,
             clock: membership.clock.to_json().to_string(),
         }))?;
-        for node in unreplicated {
-            let reason = "the previous version stored them, and they are not replicated yet".into();
-            output.send(&BackupEntry::Missing(Missing { node, file: String::new(), reason }))?;
-        }
         write_files(&cluster, &*view, output)?;
         for area in [Area::Records, Area::Events] {
             write_rows(&*view, area, cluster.partitions, output)?;
@@ -153,11 +140,7 @@ impl FileBatch<'_> {
                 Ok(Some(content)) => content,
                 Ok(None) => return Ok(()),
                 Err(error) => {
-                    let missing = Missing {
-                        node: self.cluster.node.0,
-                        file: file.owner,
-                        reason: error.to_string(),
-                    };
+                    let missing = Missing { file: file.owner, reason: error.to_string() };
                     return self.output.send(&BackupEntry::Missing(missing));
                 }
             };

@@ -69,11 +69,10 @@ pub struct FilePart {
     pub content: Bytes,
 }
 
-/// Large files that are not in the backup.
+/// A large file that is not in the backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Missing {
-    pub node: u64,
-    /// Container and name. Empty if the node did not say which files it has.
+    /// Container and name.
     pub file: String,
     pub reason: String,
 }
@@ -91,7 +90,7 @@ message!(Header {
     10 large_blobs
 });
 message!(FilePart { 1 id, 2 content });
-message!(Missing { 1 node, 2 file, 3 reason });
+message!(Missing {  2 file, 3 reason });
 
 /// The checksum of the previous frame.
 #[derive(Default)]

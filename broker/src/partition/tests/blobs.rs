@@ -6,12 +6,12 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use ironhub_api::commands::decode;
 use ironhub_cluster::partition::limits::COMMAND_BYTES_MAX;
-use ironhub_domain::blob::lease::{Action, Lease};
+use ironhub_domain::blob::lease::Action;
 use ironhub_domain::blob::record::BLOCKS_MAX;
 use ironhub_domain::blob::{
-    Blob, BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Block, BlockOrigin, Claim,
-    Conditions, ContainerId, Content, ContentSource, FileId, HeaderChange, NewContent, Segment,
-    StagedBlock, Stamp,
+    BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, BlockOrigin, Claim, Conditions,
+    ContainerId, Content, ContentSource, FileId, HeaderChange, NewContent, Segment, StagedBlock,
+    Stamp,
 };
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
@@ -92,18 +92,6 @@ fn blob_commands_can_be_decoded() {
         must_be_new: true,
         claim: Some(Claim(Some("lease".into()))),
     };
-    let blob = Blob {
-        etag: "\"e1\"".into(),
-        created: UnixMs(1),
-        modified: UnixMs(2),
-        md5: None,
-        headers: headers(),
-        lease: Some(Lease { id: "l".into(), seconds: None, until: u64::MAX, broken: true }),
-        bytes: 3,
-        content_tag: "\"e1\"".into(),
-        blocks: vec![Block { id: "AAAA".into(), bytes: 3 }],
-        segments: 1,
-    };
     let describe = |headers| BlobChange::Describe {
         headers,
         etag: "\"e2\"".into(),
@@ -120,9 +108,6 @@ fn blob_commands_can_be_decoded() {
         ])),
         stage(1),
         BlobChange::DropBlocks(UnixMs(7)),
-        BlobChange::Import { blob: Box::new(blob.clone()), segments: vec![segment(1)] },
-        BlobChange::Place { blob: Box::new(blob), content: Bytes::from_static(b"abc") },
-        BlobChange::Remove,
         describe(HeaderChange::Metadata(headers())),
         describe(HeaderChange::Properties(headers(), Some("md5".into()))),
         lease(Action::Acquire("a".into(), Some(15))),

@@ -11,13 +11,12 @@ use ironhub_cluster::partition::{
     Envelope, HubId, MessageKind, NodeReport, PeerMessage, Sender, Transport,
 };
 use ironhub_cluster::{GroupId, NodeId};
-use ironhub_peer::forward::ForwardedConnection;
 use ironhub_peer::join::{Grant, JoinRequest, JoinToken, Refusal};
 use ironhub_peer::{
     Authority, ClusterPort, Engine, Handler, Identity, Member, Members, PortConfig, Secrets,
 };
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 /// Generous, because the machine may be busy.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -114,14 +113,12 @@ impl TestHub {
         address: String,
         join: Vec<String>,
     ) -> TestNode {
-        let (forwarded, connections) = mpsc::unbounded_channel();
         let handler = Arc::new(TestHandler {
             hub: self.clone(),
             leader: Mutex::new(identity.node),
             node: identity.node,
             requests: Mutex::default(),
             refusal: Mutex::default(),
-            forwarded,
         });
         let config = PortConfig {
             identity,
@@ -134,7 +131,7 @@ impl TestHub {
         let port = ClusterPort::start(listener, config, Arc::clone(&handler) as _).unwrap();
         let engine = Arc::new(Recorder::default());
         port.attach(&engine);
-        TestNode { identity, port, engine, handler, connections }
+        TestNode { identity, port, engine, handler }
     }
 }
 
@@ -143,7 +140,6 @@ pub struct TestNode {
     pub port: ClusterPort,
     pub engine: Arc<Recorder>,
     pub handler: Arc<TestHandler>,
-    pub connections: mpsc::UnboundedReceiver<ForwardedConnection>,
 }
 
 impl TestNode {
@@ -206,7 +202,6 @@ pub struct TestHandler {
     pub leader: Mutex<NodeId>,
     pub requests: Mutex<Vec<JoinRequest>>,
     pub refusal: Mutex<Option<Refusal>>,
-    forwarded: mpsc::UnboundedSender<ForwardedConnection>,
 }
 
 #[async_trait]
@@ -239,10 +234,5 @@ impl Handler for TestHandler {
             members: (**self.hub.members.borrow()).clone(),
             secrets: Bytes::from_static(b"secrets"),
         })
-    }
-
-    fn on_forwarded(&self, connection: ForwardedConnection) {
-        // Fails only when the test has ended.
-        let _ = self.forwarded.send(connection);
     }
 }

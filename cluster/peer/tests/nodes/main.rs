@@ -6,7 +6,6 @@ mod addresses;
 mod authentication;
 mod calls;
 mod exchange;
-mod forwarding;
 mod hub;
 mod joining;
 mod proxy;

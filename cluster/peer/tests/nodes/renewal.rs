@@ -1,6 +1,5 @@
 //! Renewals of the secrets that all members share.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,11 +7,7 @@ use bytes::Bytes;
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::MessageKind;
 use ironhub_peer::Secrets;
-use ironhub_peer::forward::{Forwarder, ForwardingKeys, Leader};
 use ironhub_peer::join::{JoinConfig, JoinError, JoinOutcome, JoinToken, find_hub};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::hub::{PATIENCE, TOKEN, TestHub, TestNode, authority, eventually, secrets};
@@ -117,35 +112,4 @@ async fn both_join_tokens_work_until_the_old_one_is_retired() {
     assert!(matches!(join(4, NEW_TOKEN).await, Ok(JoinOutcome::Joined(_))));
     let refused = join(5, TOKEN).await;
     assert_eq!(refused, Err(JoinError::WrongToken { address: one.address().to_string() }));
-}
-
-#[tokio::test]
-async fn keys_of_a_retired_authority_cannot_forward_clients() {
-    let hub = TestHub::new();
-    let old = authority();
-    let new = authority();
-    let before = secrets(vec![old.clone()], &[TOKEN]);
-    let (view, mut leader) = start(&hub, 1, &secrets(vec![new.clone(), old], &[TOKEN]));
-    let now = Leader { node: NodeId(1), address: leader.address().to_string(), term: 7 };
-    let (_moves, current) = watch::channel(Some(now));
-    let keys = ForwardingKeys::new(&before);
-    let forwarder = Forwarder::new(NodeId(2), keys, current, Arc::new(|_| false));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client = async || {
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (accepted, from) = listener.accept().await.unwrap();
-        let forwarder = forwarder.clone();
-        tokio::spawn(async move {
-            forwarder.forward(accepted, from, "mqtts", pending(), &false.into()).await
-        });
-        client.write_all(b"hello").await.unwrap();
-        client
-    };
-    let _accepted = client().await;
-    assert!(timeout(PATIENCE, leader.connections.recv()).await.unwrap().is_some());
-    view.secrets.send_replace(secrets(vec![new], &[TOKEN]));
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    let mut refused = client().await;
-    assert!(!matches!(timeout(PATIENCE, refused.read(&mut [0])).await.unwrap(), Ok(1..)));
-    assert!(leader.connections.try_recv().is_err());
 }

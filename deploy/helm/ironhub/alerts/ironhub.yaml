@@ -35,7 +35,7 @@ groups:
           description: The hub refuses the devices of these partitions. Without partition 0, it refuses all clients of this node.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/no-leader.md
       - alert: IronhubLeadersUnbalanced
-        # If one node leads all partitions by design, the others forward their clients and report no open connections.
+        # A node without clients may be starting or stopping.
         expr: |
           max by (job) (ironhub_partitions_leading) - on (job) group_right ironhub_partitions_leading > 1
             and on (job, instance) ironhub_connections_open > 0
@@ -114,7 +114,7 @@ groups:
           description: Above the limit, the hub refuses new connections.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/memory-high.md
       - alert: IronhubCertificateExpires
-        # A node that only forwards its clients keeps reporting the certificate that it used last.
+        # A node whose hub has stopped keeps reporting the certificate that it used last.
         expr: |
           min by (job, key) (
             ironhub_tls_certificate_expiry_timestamp_seconds - time() < clamp_max(

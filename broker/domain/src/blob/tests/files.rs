@@ -36,12 +36,6 @@ fn commit(list: &[(BlockOrigin, &'static str)]) -> BlobChange {
     replace(ContentSource::Blocks(list.iter().map(|(from, id)| (*from, (*id).into())).collect()))
 }
 
-fn import(number: u64, content_tag: &str, modified: u64) -> BlobChange {
-    let content_tag = content_tag.into();
-    let blob = Blob { bytes: number, modified: UnixMs(modified), content_tag, ..Blob::default() };
-    BlobChange::Import { blob: Box::new(blob), segments: vec![segment(number, "")] }
-}
-
 impl Rig {
     /// Applies a change. Returns the files of the blob and those of its uncommitted blocks, or the refusal. Checks that
     /// exactly these files have records, and that all sums are right.
@@ -91,10 +85,7 @@ fn exactly_the_files_in_use_have_records() {
         (commit(&[(Latest, "x")]), "[7] []"),
         (stage(14, "x", 10), "[7] [14]"),
         (write("e2", "small", Conditions::default()), "[] []"),
-        (import(10, "other", u64::MAX), "AlreadyExists"),
-        (import(5, "e2", 0), "[5] []"),
-        (import(11, "older", NOW.0), "AlreadyExists"),
-        (import(12, "newer", NOW.0 + 1), "[12] []"),
+        (put(12), "[12] []"),
         (stage(13, "x", 10), "[12] [13]"),
         (BlobChange::Delete(Conditions::default()), "[] []"),
         (commit(&[]), "[] []"),
@@ -113,7 +104,7 @@ fn no_command_adds_a_file_after_its_deadline() {
     assert_eq!(rig.describe_change(commit(&[(BlockOrigin::Latest, "x")])), "[1] []");
     // The stored clock counts, because the nodes delete by it.
     rig.stamp.lease_clock = NOW;
-    for change in [put(2), stage(3, "y", 10), import(4, "newer", u64::MAX)] {
+    for change in [put(2), stage(3, "y", 10)] {
         assert_eq!(rig.describe_change(change), "DeadlinePassed");
     }
 }

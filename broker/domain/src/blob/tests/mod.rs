@@ -208,27 +208,7 @@ fn a_container_has_limited_room_and_its_blobs_can_always_shrink() {
         assert_eq!(rig.records.usage[&id], usage);
     }
     rig.records.usage.insert(id.clone(), used);
-    for change in [BlobChange::Remove, BlobChange::Remove] {
-        rig.act(BlobAction::Blob { name: "a".into(), change }).unwrap();
-        assert_eq!(rig.records.usage[&id], Usage::default());
-    }
-}
-
-#[test]
-fn a_blob_that_was_a_file_keeps_its_properties() {
-    let mut rig = Rig::new();
-    let written = rig.write("e1", "one", Conditions::default()).unwrap();
-    let old = Blob {
-        etag: "e0".into(),
-        content_tag: "e0".into(),
-        created: UnixMs(1),
-        modified: UnixMs(2),
-        bytes: 3,
-        blocks: vec![Block { id: "AAAA".into(), bytes: 3 }],
-        ..written
-    };
-    let place =
-        BlobChange::Place { blob: Box::new(old.clone()), content: Bytes::from_static(b"old") };
-    assert_eq!(rig.change(place), Ok(old));
-    assert_eq!(rig.content(), Some(&b"old"[..]));
+    let change = BlobChange::Delete(Conditions::default());
+    rig.act(BlobAction::Blob { name: "a".into(), change }).unwrap();
+    assert_eq!(rig.records.usage[&id], Usage::default());
 }

@@ -17,7 +17,7 @@ use super::request::json_reply;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Access, Call, OBJECT, OWNER, Operation, Path, Subject};
 
-/// Query of a drain before the node stops. Versions without it ignore it.
+/// Query of a drain before the node stops.
 const STOP: &str = "stop=true";
 
 /// An operation of the administrator on the nodes of the hub.

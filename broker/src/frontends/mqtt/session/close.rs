@@ -8,8 +8,6 @@ use tokio::time::timeout;
 
 use super::Session;
 use crate::frontends::mqtt::errors::Cause;
-use crate::net::gradual_close::Handover;
-use crate::router::request::CloseReason;
 
 /// Time limit for closing the socket, because a TLS client may have stopped reading.
 const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(2);
@@ -17,8 +15,8 @@ const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(2);
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     /// Publishes the will, ends the session and closes the socket. A newer session of the identity starts after the
     /// will, so that its messages have later positions.
-    pub(crate) async fn close(self: Box<Self>, cause: &Cause, handover: &Handover) {
-        let Self { mut stream, socket, device, will, .. } = *self;
+    pub(crate) async fn close(self: Box<Self>, cause: &Cause) {
+        let Self { mut stream, device, will, .. } = *self;
         let will = will.filter(|_| cause.publishes_will());
         let end = async move {
             match will {
@@ -31,11 +29,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
         };
         let shutdown = async move {
-            if let (Cause::Owner(CloseReason::ShuttingDown), Some(gradual)) =
-                (cause, handover.get())
-            {
-                gradual.wait(&mut stream, socket).await;
-            }
             if !matches!(cause, Cause::Fault(MqttFault::DropTcp)) {
                 let _ = timeout(SHUTDOWN_TIME_MAX, stream.shutdown()).await;
             }
