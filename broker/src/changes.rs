@@ -3,29 +3,32 @@
 
 use std::collections::VecDeque;
 
+use ironhub_api::replies::status::HubChange;
 use ironhub_domain::console::Person;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 
 use crate::clock;
 
 /// Number of changes that a node keeps, and that the status shows.
 pub(crate) const CHANGES_MAX: usize = 20;
 
-static CHANGES: Mutex<VecDeque<Value>> = Mutex::new(VecDeque::new());
+static CHANGES: Mutex<VecDeque<HubChange>> = Mutex::new(VecDeque::new());
 
 /// `person` is known only for people who have signed in with OpenID Connect.
 pub(crate) fn record(operation: &str, ids: &str, policy: &str, person: Option<&Person>) {
-    let time = clock::now().iso8601();
     let mut changes = CHANGES.lock();
-    changes.push_front(json!({
-        "time": time, "operation": operation, "ids": ids, "policy": policy,
-        "person": person.map(|it| &it.name), "subject": person.map(|it| &it.subject),
-    }));
+    changes.push_front(HubChange {
+        time: clock::now(),
+        operation: operation.into(),
+        ids: ids.into(),
+        policy: policy.into(),
+        person: person.map(|person| person.name.clone()),
+        subject: person.map(|person| person.subject.clone()),
+    });
     changes.truncate(CHANGES_MAX);
 }
 
 /// The newest change comes first.
-pub(crate) fn read() -> Vec<Value> {
+pub(crate) fn read() -> Vec<HubChange> {
     CHANGES.lock().iter().cloned().collect()
 }

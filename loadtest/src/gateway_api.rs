@@ -1,11 +1,10 @@
 //! A client of the gateway API of Ironhub, through which adapters connect devices with other protocols.
 
-use std::fmt;
 use std::future::Future;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::{fmt, io};
 
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};

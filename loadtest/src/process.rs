@@ -1,7 +1,6 @@
 //! CPU time and memory of processes, read from `/proc`, and the limit of open files.
 
-use std::fs;
-use std::io;
+use std::{fs, io};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProcessError {

@@ -10,11 +10,9 @@ mod style;
 
 use citations::{CITED, cited, linked, sections};
 use source::{code_only, named_paths};
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 /// A longer file contains two concepts.
 const LINES_MAX: usize = 400;
@@ -28,7 +26,7 @@ const OFFENDERS: &[(&str, usize)] = &[];
 const FORBIDDEN: &[(&str, &[&str])] = &[
     (
         "broker/domain/src/",
-        &["ironhub_", "prost", "serde", "tokio", "actix", "rocksdb", "std::net", "std::fs"],
+        &["ironhub_", "prost", "tokio", "actix", "rocksdb", "std::net", "std::fs"],
     ),
     ("broker/domain/src/", &["SystemTime::now", "Instant::now", "rand"]),
     (

@@ -10,6 +10,7 @@
 mod macros;
 pub mod commands;
 pub mod records;
+pub mod replies;
 pub mod requests;
 pub mod session;
 #[cfg(test)]

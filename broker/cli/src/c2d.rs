@@ -8,9 +8,8 @@ use clap::{Args, Subcommand};
 
 use super::confirmation::{Confirmation, devices};
 use super::connection::ConnectionArgs;
-use super::device_log::list;
 use super::message::fields;
-use super::output::{print_json, println};
+use super::output::{list, print_json, println};
 use super::{CommandError, table};
 pub(super) use send::parse_property;
 

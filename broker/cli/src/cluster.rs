@@ -5,16 +5,15 @@ mod source;
 mod stopping;
 mod verify;
 
-use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use ironhub_api::replies::cluster::{ClusterStatus, NodeState, NodeStatus, PartitionStatus};
 use ironhub_client::ClientError;
-use serde_json::Value;
 
 use super::duration::parse_seconds;
-use super::output::{print_json, text};
+use super::output::{join_ids, print_json};
 use super::{CommandError, table};
 use recover::RecoverNode;
 pub use source::SourceArgs;
@@ -161,7 +160,7 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
     match &args.command {
         NodeCommand::CanStop(args) => {
             let status = status(&args.source).await?;
-            refuse(ironhub_client::cluster::find_obstacle(&status, args.node).into_iter().collect())
+            refuse(status.find_obstacle(args.node).into_iter().collect())
         }
         NodeCommand::Drain(DrainArgs { before_stop: Some(seconds), node: args, .. }) => {
             stopping::wait(&args.source, args.node, Duration::from_secs(*seconds)).await
@@ -170,8 +169,7 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
             args.source.connection.rest()?.drain(args.node, true).await?;
             if *wait {
                 let node = args.node;
-                wait_until(&args.source, |status| leaders(status).all(|it| it != Some(node)))
-                    .await?;
+                wait_until(&args.source, |status| !status.is_leader(node)).await?;
             }
             Ok(())
         }
@@ -186,10 +184,7 @@ pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
     let PartitionCommand::Transfer(args) = &args.command;
     args.source.check_same_hub().await?;
     args.source.connection.rest()?.transfer_partition(args.partition, args.to).await?;
-    wait_until(&args.source, |status| {
-        leaders(status).nth(args.partition as usize) == Some(Some(args.to))
-    })
-    .await
+    wait_until(&args.source, |status| status.leader_of(args.partition) == Some(args.to)).await
 }
 
 fn refuse(reasons: Vec<String>) -> Result<(), CommandError> {
@@ -199,12 +194,12 @@ fn refuse(reasons: Vec<String>) -> Result<(), CommandError> {
 /// Waits for a change of the leaders. While they move, the hub may not answer.
 async fn wait_until(
     source: &SourceArgs,
-    is_done: impl Fn(&Value) -> bool,
+    is_done: impl Fn(&ClusterStatus) -> bool,
 ) -> Result<(), CommandError> {
     let end = Instant::now() + MOVE_TIME;
     loop {
         match status(source).await {
-            Ok(status) if status["hub"] == "ready" && is_done(&status) => return Ok(()),
+            Ok(status) if status.is_ready() && is_done(&status) => return Ok(()),
             Ok(_) | Err(CommandError::Client(ClientError::Connect { .. })) => {}
             Err(error) if Instant::now() > end => return Err(error),
             Err(_) => {}
@@ -217,68 +212,50 @@ async fn wait_until(
     }
 }
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
-fn leaders(status: &Value) -> impl Iterator<Item = Option<u64>> {
-    list(&status["partitions"]).map(|partition| partition["leader"].as_u64())
-}
-
-fn count(value: &Value) -> String {
-    value.as_u64().map_or_else(String::new, |count| count.to_string())
-}
-
-fn ids(value: &Value) -> BTreeSet<u64> {
-    list(value).filter_map(Value::as_u64).collect()
-}
-
 /// Returns the missing nodes, leaders and replicas, one text for each.
-fn problems(status: &Value) -> Vec<String> {
-    let nodes: BTreeSet<u64> = list(&status["nodes"]).filter_map(|it| it["id"].as_u64()).collect();
-    let mut problems: Vec<String> = list(&status["nodes"])
-        .filter(|node| node["state"] != "up")
-        .map(|node| format!("node {} is {}", node["id"], text(&node["state"])))
+fn problems(status: &ClusterStatus) -> Vec<String> {
+    let nodes = &status.nodes;
+    let mut problems: Vec<String> = nodes
+        .iter()
+        .filter(|node| node.state != NodeState::Up)
+        .map(|node| format!("node {} is {}", node.id, node.state.label()))
         .collect();
-    for node in list(&status["nodes"]) {
-        let id = &node["id"];
-        let lossy = ids(&node["loses_large_packets"]);
-        for other in &lossy {
+    for node in nodes {
+        let id = node.id;
+        for other in &node.loses_large_packets {
             problems.push(format!("the link from node {id} to node {other} loses large packets; check the MTU of the network"));
         }
-        for other in ids(&node["unreachable"]).difference(&lossy) {
-            if list(&status["nodes"]).any(|it| it["id"] == *other && it["state"] != "down") {
+        for other in node.unreachable.difference(&node.loses_large_packets) {
+            if status.node(*other).is_some_and(|other| other.state != NodeState::Down) {
                 problems.push(format!("node {id} cannot reach node {other}"));
             }
         }
-        if let Some(count @ 1..) = node["missing_files"].as_u64() {
+        if let count @ 1.. = node.missing_files {
             problems.push(format!("node {id} has yet to fetch {count} files; if this persists, check its free disk space"));
         }
-        if let Some(count @ 1..) = node["lost_files"].as_u64() {
+        if let count @ 1.. = node.lost_files {
             problems.push(format!("no node has an intact copy of {count} files; the log of node {id} names their blobs"));
         }
     }
     if nodes.is_empty() {
         problems.push("the node does not belong to a hub yet".into());
     }
-    for partition in list(&status["partitions"]) {
-        let id = &partition["id"];
-        if partition["leader"].is_null() {
+    for partition in &status.partitions {
+        let PartitionStatus { id, replicas: voters, learners, .. } = partition;
+        if partition.leader.is_none() {
             problems.push(format!("partition {id} has no leader, so the hub refuses its devices"));
         }
-        let voters = ids(&partition["replicas"]);
-        let learners = ids(&partition["learners"]);
         let is_complete = match nodes.len() {
-            0..=2 => voters.union(&learners).count() == nodes.len(),
+            0..=2 => voters.union(learners).count() == nodes.len(),
             _ => voters.len() == 3 && learners.is_empty(),
         };
         if !is_complete {
             problems.push(format!("partition {id} does not have all its replicas"));
-        } else if partition["changing"] == true {
+        } else if partition.changing {
             // Until the end of the change is on their disks, not every majority could continue after a crash.
             problems.push(format!("partition {id} is still changing its replicas"));
         }
-        for node in ids(&partition["failed"]) {
+        for node in &partition.failed {
             let problem = "has stopped; the log of the node contains the reason";
             problems.push(format!("the replica of partition {id} on node {node} {problem}"));
             if nodes.len() == 1 {
@@ -290,58 +267,71 @@ fn problems(status: &Value) -> Vec<String> {
     problems
 }
 
-fn show(status: &Value) -> Result<(), CommandError> {
+fn show(status: &ClusterStatus) -> Result<(), CommandError> {
     let heading = ["NODE", "ADDRESS", "ZONE", "HOST", "STATE", "VERSION", "CONNECTIONS", "LEADERS"];
-    table::print(&heading, list(&status["nodes"]).map(node_row))?;
+    table::print(&heading, status.nodes.iter().map(node_row))?;
     if std::io::stdout().is_terminal() {
         println!();
     }
     let heading = ["PARTITION", "LEADER", "REPLICAS", "LEARNERS", "INDEX"];
-    table::print(&heading, list(&status["partitions"]).map(partition_row))
+    table::print(&heading, status.partitions.iter().map(partition_row))
 }
 
-fn node_row(node: &Value) -> Vec<String> {
+fn node_row(node: &NodeStatus) -> Vec<String> {
     vec![
-        count(&node["id"]),
-        text(&node["address"]),
-        text(&node["zone"]),
-        text(&node["host"]),
-        text(&node["state"]),
-        text(&node["version"]),
-        count(&node["connections"]),
-        count(&node["leaders"]),
+        node.id.to_string(),
+        node.address.clone(),
+        node.zone.clone(),
+        node.host.clone().unwrap_or_default(),
+        node.state.label().into(),
+        node.version.clone().unwrap_or_default(),
+        node.connections.to_string(),
+        node.leaders.to_string(),
     ]
 }
 
-fn partition_row(partition: &Value) -> Vec<String> {
+fn partition_row(partition: &PartitionStatus) -> Vec<String> {
     vec![
-        count(&partition["id"]),
-        count(&partition["leader"]),
-        join_ids(&partition["replicas"]),
-        join_ids(&partition["learners"]),
-        count(&partition["applied_index"]),
+        partition.id.to_string(),
+        join_ids(partition.leader, ","),
+        join_ids(&partition.replicas, ","),
+        join_ids(&partition.learners, ","),
+        partition.applied_index.to_string(),
     ]
-}
-
-fn join_ids(value: &Value) -> String {
-    ids(value).iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use NodeState::{Down, Up};
+    use ironhub_api::replies::cluster::Readiness;
 
     use super::*;
 
-    fn status(states: &[&str], replicas: &[u64], learners: &[u64], behind: &[u64]) -> Value {
-        let node = |(place, state): (usize, &&str)| json!({ "id": place + 1, "state": state });
-        let nodes: Vec<Value> = states.iter().enumerate().map(node).collect();
-        json!({
-            "nodes": nodes,
-            "partitions": [{
-                "id": 4, "leader": 1, "replicas": replicas, "learners": learners, "behind": behind,
-            }],
-        })
+    /// A hub with one partition, and nodes in these states.
+    pub(super) fn status(
+        states: &[NodeState],
+        replicas: &[u64],
+        learners: &[u64],
+        behind: &[u64],
+    ) -> ClusterStatus {
+        let nodes =
+            (1..).zip(states).map(|(id, &state)| NodeStatus { id, state, ..NodeStatus::default() });
+        let [replicas, learners, behind] =
+            [replicas, learners, behind].map(|ids| ids.iter().copied().collect());
+        let partition = PartitionStatus {
+            id: 4,
+            leader: Some(1),
+            replicas,
+            learners,
+            behind,
+            ..PartitionStatus::default()
+        };
+        ClusterStatus {
+            hub: Readiness::Ready,
+            lowest_version: 1,
+            nodes: nodes.collect(),
+            partitions: vec![partition],
+        }
     }
 
     #[test]
@@ -349,38 +339,38 @@ mod tests {
         let mtu =
             "the link from node 1 to node 3 loses large packets; check the MTU of the network";
         for (state, lossy, expected) in [
-            ("down", json!([]), &["node 3 is down"][..]),
-            ("down", json!([3]), &["node 3 is down", mtu]),
-            ("up", json!([3]), &[mtu]),
-            ("up", json!([]), &["node 1 cannot reach node 3"]),
+            (Down, [].into(), &["node 3 is down"][..]),
+            (Down, [3].into(), &["node 3 is down", mtu]),
+            (Up, [3].into(), &[mtu]),
+            (Up, [].into(), &["node 1 cannot reach node 3"]),
         ] {
-            let mut status = status(&["up", "up", state], &[1, 2, 3], &[], &[]);
-            status["nodes"][0]["unreachable"] = json!([3]);
-            status["nodes"][0]["loses_large_packets"] = lossy;
+            let mut status = status(&[Up, Up, state], &[1, 2, 3], &[], &[]);
+            status.nodes[0].unreachable = [3].into();
+            status.nodes[0].loses_large_packets = lossy;
             assert_eq!(problems(&status), expected);
         }
     }
 
     #[test]
     fn a_cluster_is_complete_with_all_nodes_and_replicas() {
-        let is_complete = |status: Value| problems(&status).is_empty();
-        assert!(is_complete(status(&["up"], &[1], &[], &[])));
-        assert!(is_complete(status(&["up", "up"], &[1], &[2], &[])));
-        assert!(!is_complete(status(&["up", "up"], &[1], &[], &[])));
-        assert!(is_complete(status(&["up", "up", "up"], &[1, 2, 3], &[], &[])));
-        assert!(!is_complete(status(&["up", "up", "up"], &[1, 2], &[3], &[])));
-        assert!(!is_complete(status(&["up", "up", "down"], &[1, 2, 3], &[], &[])));
-        assert!(!is_complete(json!({ "nodes": [], "partitions": [] })));
-        let mut changing = status(&["up", "up", "up"], &[1, 2, 3], &[], &[]);
-        changing["partitions"][0]["changing"] = json!(true);
+        let is_complete = |status: ClusterStatus| problems(&status).is_empty();
+        assert!(is_complete(status(&[Up], &[1], &[], &[])));
+        assert!(is_complete(status(&[Up, Up], &[1], &[2], &[])));
+        assert!(!is_complete(status(&[Up, Up], &[1], &[], &[])));
+        assert!(is_complete(status(&[Up, Up, Up], &[1, 2, 3], &[], &[])));
+        assert!(!is_complete(status(&[Up, Up, Up], &[1, 2], &[3], &[])));
+        assert!(!is_complete(status(&[Up, Up, Down], &[1, 2, 3], &[], &[])));
+        assert!(!is_complete(ClusterStatus::default()));
+        let mut changing = status(&[Up, Up, Up], &[1, 2, 3], &[], &[]);
+        changing.partitions[0].changing = true;
         assert!(!is_complete(changing));
-        for count in ["missing_files", "lost_files"] {
-            let mut lacking = status(&["up", "up", "up"], &[1, 2, 3], &[], &[]);
-            lacking["nodes"][1][count] = json!(1);
+        for counts in [(1, 0), (0, 1)] {
+            let mut lacking = status(&[Up, Up, Up], &[1, 2, 3], &[], &[]);
+            (lacking.nodes[1].missing_files, lacking.nodes[1].lost_files) = counts;
             assert!(!is_complete(lacking));
         }
-        let mut stopped = status(&["up", "up", "up"], &[1, 2, 3], &[], &[]);
-        stopped["partitions"][0]["failed"] = json!([2]);
+        let mut stopped = status(&[Up, Up, Up], &[1, 2, 3], &[], &[]);
+        stopped.partitions[0].failed = [2].into();
         let problems = problems(&stopped);
         assert!(
             matches!(&problems[..], [it] if it.contains("partition 4 on node 2")),

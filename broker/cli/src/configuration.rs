@@ -216,7 +216,7 @@ pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
         ConfigurationCommand::Metrics(args) => {
             let numbers = numbers(&args.connection.rest()?.configuration(&args.id).await?);
             if args.json {
-                return print_json(&numbers.into());
+                return print_json(&numbers);
             }
             let rows = numbers.iter().map(|(name, number)| vec![name.clone(), number.to_string()]);
             table::print(&["METRIC", "ROWS"], rows)

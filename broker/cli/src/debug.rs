@@ -8,7 +8,6 @@ use std::path::Path;
 
 use clap::{Args, Subcommand};
 use ironhub_client::admin;
-use serde_json::Value;
 
 use super::CommandError;
 use super::connection::LocalArgs;
@@ -119,14 +118,10 @@ pub async fn run(args: &DebugArgs) -> Result<(), CommandError> {
 /// The admin listeners of all nodes that this node knows, itself included.
 async fn nodes(own: &str) -> Vec<String> {
     let mut addresses = vec![own.to_owned()];
-    let status = admin::get(own, "/cluster").await.unwrap_or_default();
-    let status: Value = serde_json::from_slice(&status).unwrap_or_default();
+    let status = ironhub_client::cluster::admin_status(own).await.unwrap_or_default();
     let port = own.rsplit_once(':').map_or(ADMIN_PORT, |(_, port)| port);
-    let hosts = status["nodes"].as_array().into_iter().flatten();
-    let hosts = hosts.filter_map(|node| node["address"].as_str()).filter(|host| !host.is_empty());
-    let others = hosts.map(|host| {
-        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-    });
+    let others =
+        status.nodes.iter().filter(|node| !node.address.is_empty()).map(|node| node.listener(port));
     addresses.extend(others.filter(|address| address != own));
     addresses
 }

@@ -7,12 +7,16 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use ironhub_api::replies::diagnostics::{DeviceLogPage, LogEntry};
 use ironhub_client::{ClientError, RestClient};
-use serde_json::Value;
+use ironhub_domain::time::UnixMs;
+use serde_json::{Value, json};
 
 use super::connection::ConnectionArgs;
-use super::output::{escape, paint, print_fields, print_json, println, text};
-use super::sessions::{address, identity};
+use super::output::{
+    escape, join_ids, note_missing_nodes, paint, print_fields, print_json, println, text,
+};
+use super::sessions::{address, format_address};
 use super::{CommandError, colored_stdout, hint};
 
 /// Time between two requests of `--follow`.
@@ -64,21 +68,21 @@ pub(crate) async fn run(args: &LogArgs) -> Result<(), CommandError> {
         return follow(args, &rest).await;
     }
     let log = read(args, &rest, args.limit).await?;
-    let entries = list(&log, "entries");
+    let entries = &log.entries;
     if args.json {
-        print_json(&entries.into())?;
+        print_json(&entries)?;
     } else {
         entries.iter().try_for_each(print_entry)?;
     }
     if entries.is_empty() {
         explain_empty(args, &rest).await;
     }
-    list(&log, "unidentified").iter().for_each(note_unidentified);
-    note_missing_nodes(&log);
+    log.unidentified.iter().flatten().for_each(note_unidentified);
+    note_missing_nodes(&log.missing_nodes);
     Ok(())
 }
 
-async fn read(args: &LogArgs, rest: &RestClient, top: u16) -> Result<Value, ClientError> {
+async fn read(args: &LogArgs, rest: &RestClient, top: u16) -> Result<DeviceLogPage, ClientError> {
     match &args.id {
         Some(id) => rest.device_log(id, top).await,
         None => rest.client_log(args.address, top).await,
@@ -97,35 +101,34 @@ async fn explain_empty(args: &LogArgs, rest: &RestClient) {
 /// Prints each entry when it is new or its count has grown. Continues while the hub restarts or changes its leader.
 async fn follow(args: &LogArgs, rest: &RestClient) -> Result<(), CommandError> {
     let mut log = read(args, rest, TOP_MAX).await?;
-    note_missing_nodes(&log);
+    note_missing_nodes(&log.missing_nodes);
     hint("Waiting for new entries. Press Ctrl-C to stop.");
-    let older = list(&log, "entries").iter().rev().skip(args.limit.into());
-    let mut known: HashSet<String> = older.map(Value::to_string).collect();
+    let older = log.entries.iter().rev().skip(args.limit.into());
+    let mut known: HashSet<LogEntry> = older.cloned().collect();
     // While a node is missing, entries that were too old for a full response take the place of its entries.
-    let mut oldest = String::new();
-    let mut noted = String::new();
+    let mut oldest = UnixMs(0);
+    let mut noted = UnixMs(0);
     loop {
-        let entries = list(&log, "entries");
-        let recent = entries.iter().filter(|it| text(&it["time"]) >= oldest);
-        for entry in recent.filter(|it| !known.contains(&it.to_string())) {
-            if args.json { println(&entry.to_string()) } else { print_entry(entry) }?;
+        let entries = &log.entries;
+        for entry in entries.iter().filter(|entry| entry.time >= oldest && !known.contains(entry)) {
+            if args.json { println(&json!(entry).to_string()) } else { print_entry(entry) }?;
         }
         if entries.len() == usize::from(TOP_MAX) {
-            oldest = oldest.max(text(&entries[0]["time"]));
+            oldest = oldest.max(entries[0].time);
         }
-        let unidentified = list(&log, "unidentified");
-        unidentified.iter().filter(|it| text(&it["time"]) > noted).for_each(note_unidentified);
-        noted = unidentified.iter().map(|it| text(&it["time"])).fold(noted, String::max);
+        let unidentified = log.unidentified.unwrap_or_default();
+        unidentified.iter().filter(|entry| entry.time > noted).for_each(note_unidentified);
+        noted = unidentified.iter().map(|entry| entry.time).fold(noted, UnixMs::max);
         // The entries of a missing node may return.
-        if list(&log, "missingNodes").is_empty() || known.len() > 10 * usize::from(TOP_MAX) {
+        if log.missing_nodes.is_empty() || known.len() > 10 * usize::from(TOP_MAX) {
             known.clear();
         }
-        known.extend(entries.iter().map(Value::to_string));
+        known.extend(log.entries);
         log = read_again(args, rest).await?;
     }
 }
 
-async fn read_again(args: &LogArgs, rest: &RestClient) -> Result<Value, ClientError> {
+async fn read_again(args: &LogArgs, rest: &RestClient) -> Result<DeviceLogPage, ClientError> {
     let mut has_failed = false;
     loop {
         tokio::time::sleep(FOLLOW_EVERY).await;
@@ -139,25 +142,29 @@ async fn read_again(args: &LogArgs, rest: &RestClient) -> Result<Value, ClientEr
     }
 }
 
-/// A list in a response.
-pub(crate) fn list<'a>(response: &'a Value, name: &str) -> &'a [Value] {
-    response[name].as_array().map_or(&[], Vec::as_slice)
-}
-
-fn print_entry(entry: &Value) -> Result<(), CommandError> {
-    let cells = [text(&entry["time"]), identity(entry), address(entry), text(&entry["protocol"])];
+fn print_entry(entry: &LogEntry) -> Result<(), CommandError> {
+    let identity = join_ids(entry.device_id.iter().chain(&entry.module_id), "/");
+    let address =
+        entry.address.as_deref().zip(entry.port).map(|(host, port)| format_address(host, port));
+    let cells = [
+        entry.time.iso8601(),
+        identity,
+        address.unwrap_or_default(),
+        entry.protocol.clone().unwrap_or_default(),
+    ];
     let mut cells =
         cells.map(|cell| if cell.is_empty() { "-".into() } else { escape(&cell) }).to_vec();
     let [event, cause, message, fix] =
-        ["event", "cause", "message", "fix"].map(|name| escape(&text(&entry[name])));
+        [&entry.event, &entry.cause, &entry.message, entry.fix.as_deref().unwrap_or_default()]
+            .map(escape);
     if !std::io::stdout().is_terminal() {
-        cells.extend([event, cause, entry["count"].to_string(), message, fix]);
+        cells.extend([event, cause, entry.count.to_string(), message, fix]);
         return println(&cells.join("\t"));
     }
     let color = if fix.is_empty() { "32" } else { "1;31" };
     let event = paint(colored_stdout(), color, &event.replace('_', " "));
     println(&format!("{}  {event}{}", cells.join("  "), repeats(entry)))?;
-    if entry["cause"] != entry["event"] {
+    if entry.cause != entry.event {
         println(&format!("    {message} [{cause}]"))?;
     }
     if !fix.is_empty() {
@@ -166,61 +173,56 @@ fn print_entry(entry: &Value) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn repeats(entry: &Value) -> String {
-    match entry["count"].as_u64() {
-        Some(count @ 2..) => {
-            format!(", {count} times since {}", escape(&text(&entry["firstTime"])))
+fn repeats(entry: &LogEntry) -> String {
+    match entry.count {
+        count @ 2.. => {
+            format!(", {count} times since {}", entry.first_time.iso8601())
         }
         _ => String::new(),
     }
 }
 
 /// One line for a problem.
-fn summarize(entry: &Value) -> String {
-    let [time, message, cause] = ["time", "message", "cause"].map(|name| text(&entry[name]));
-    let module = entry["moduleId"].as_str().map(|id| format!(" module {id}")).unwrap_or_default();
-    let from = entry["address"].as_str().map(|it| format!(" from {it}")).unwrap_or_default();
+fn summarize(entry: &LogEntry) -> String {
+    let LogEntry { message, cause, .. } = entry;
+    let time = entry.time.iso8601();
+    let module = entry.module_id.as_ref().map(|id| format!(" module {id}")).unwrap_or_default();
+    let from = entry.address.as_ref().map(|address| format!(" from {address}")).unwrap_or_default();
     escape(&format!("{time}{module}{from}: {message} [{cause}]{}", repeats(entry)))
 }
 
-fn note_unidentified(entry: &Value) {
+fn note_unidentified(entry: &LogEntry) {
     eprintln!("A client failed before it sent its id, and may be this device:");
     eprintln!("    {}", summarize(entry));
-    if let Some(fix) = entry["fix"].as_str() {
+    if let Some(fix) = &entry.fix {
         eprintln!("    Fix: {}", escape(fix));
-    }
-}
-
-/// Says which nodes are not part of a response.
-pub(crate) fn note_missing_nodes(response: &Value) {
-    for missing in list(response, "missingNodes") {
-        eprintln!("node {} did not answer: {}", missing["node"], escape(&text(&missing["reason"])));
     }
 }
 
 /// The connections and the newest problems of a device.
 pub(crate) struct Diagnosis {
     connections: Vec<Value>,
-    problems: Vec<Value>,
-    unidentified: Option<Value>,
+    problems: Vec<LogEntry>,
+    unidentified: Option<LogEntry>,
 }
 
 impl Diagnosis {
-    /// Omits what the hub does not return, so that `device show` also works with older hubs.
+    /// Omits what the hub does not return, because the device itself is more important.
     pub(crate) async fn read(rest: &RestClient, id: &str) -> Self {
         let (connections, log) =
             tokio::join!(rest.connections(Some(id)), rest.device_log(id, TOP_MAX));
         let log = log.unwrap_or_default();
-        let problems = list(&log, "entries").iter().filter(|entry| entry["problem"] == true);
-        let mut problems: Vec<Value> = problems.cloned().collect();
+        let problems = log.entries.iter().filter(|entry| entry.problem);
+        let mut problems: Vec<LogEntry> = problems.cloned().collect();
         problems.drain(..problems.len().saturating_sub(PROBLEMS_SHOWN));
-        let unidentified = list(&log, "unidentified").last().cloned();
+        let unidentified = log.unidentified.unwrap_or_default().pop();
         Self { connections: connections.unwrap_or_default(), problems, unidentified }
     }
 
     /// Adds the lists that are not empty to the JSON of the device.
     pub(crate) fn add_to(self, mut device: Value) -> Value {
-        for (name, items) in [("connections", self.connections), ("problems", self.problems)] {
+        let problems = self.problems.iter().map(|problem| json!(problem)).collect();
+        for (name, items) in [("connections", self.connections), ("problems", problems)] {
             if let Some(members) = device.as_object_mut().filter(|_| !items.is_empty()) {
                 members.insert(name.into(), items.into());
             }
@@ -238,7 +240,7 @@ impl Diagnosis {
         }
         self.problems.iter().try_for_each(|problem| print_row("Problem", &summarize(problem)))?;
         if let Some(newest) = self.problems.last() {
-            print_row("Fix", &text(&newest["fix"]))?;
+            print_row("Fix", newest.fix.as_deref().unwrap_or_default())?;
         }
         // Not about this device for sure, so only for people.
         if let Some(entry) = self.unidentified.as_ref().filter(|_| std::io::stderr().is_terminal())

@@ -246,7 +246,7 @@ async fn list(args: &ListArgs) -> Result<(), CommandError> {
         for mut endpoint in document["endpoints"][list].as_array().cloned().unwrap_or_default() {
             let health = rest.endpoint_health(&text(&endpoint["name"])).await?;
             endpoint["type"] = kind.into();
-            endpoint["health"] = health;
+            endpoint["health"] = json!(health);
             endpoints.push(endpoint);
         }
     }
@@ -275,7 +275,7 @@ fn row(endpoint: &Value) -> Vec<String> {
 async fn show(args: &NamedArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     let mut endpoint = rest.routing_part(RoutingList::Endpoints, &args.name).await?;
-    endpoint["health"] = rest.endpoint_health(&args.name).await?;
+    endpoint["health"] = json!(rest.endpoint_health(&args.name).await?);
     print_json(&endpoint)
 }
 

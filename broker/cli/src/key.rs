@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use ironhub_api::replies::keys::{KeyList, KeyStatus};
 use ironhub_client::{ClientError, RestClient};
 use serde_json::Value;
 
 use super::connection::ConnectionArgs;
-use super::output::{print_json, println, text};
+use super::output::{format_time, join_ids, note_missing_nodes, print_json, println, text};
 use super::{CommandError, hint, table};
 
 /// Attempts to find out the outcome of a step whose response was lost.
@@ -186,11 +187,10 @@ pub async fn run(args: &KeyArgs) -> Result<(), CommandError> {
 
 async fn lock_out(LockOutArgs { keep, list }: &LockOutArgs) -> Result<(), CommandError> {
     let rest = list.connection.rest()?;
-    let before = find_node_authority(&rest.keys().await?)["created"].clone();
-    let is_done = |key: &Value| key["old"].is_null() && key["created"] != before;
+    let before = find_node_authority(&rest.keys().await?).and_then(|key| key.created);
+    let is_done = |key: &KeyStatus| key.old.is_none() && key.created != before;
     let keys = confirm_end(&rest, rest.lock_out(keep).await, is_done).await?;
-    let keep: Vec<String> = keep.iter().map(u64::to_string).collect();
-    eprintln!("locked out all nodes except {}", keep.join(", "));
+    eprintln!("locked out all nodes except {}", join_ids(keep, ", "));
     hint(
         "The new join token is in DIR/join-token. Now renew the other keys, as docs/operations/keys.md says.",
     );
@@ -201,13 +201,13 @@ async fn lock_out(LockOutArgs { keep, list }: &LockOutArgs) -> Result<(), Comman
 /// node that got the request. The state of the key then shows the outcome.
 async fn confirm_end(
     rest: &RestClient,
-    result: Result<Value, ClientError>,
-    is_done: impl Fn(&Value) -> bool,
-) -> Result<Value, ClientError> {
+    result: Result<KeyList, ClientError>,
+    is_done: impl Fn(&KeyStatus) -> bool,
+) -> Result<KeyList, ClientError> {
     if matches!(result, Err(ClientError::Refused { status: 500, .. })) {
         for _ in 0..CHECKS_MAX {
             match rest.keys().await {
-                Ok(keys) if is_done(find_node_authority(&keys)) => return Ok(keys),
+                Ok(keys) if find_node_authority(&keys).is_some_and(&is_done) => return Ok(keys),
                 _ => tokio::time::sleep(CHECK_EVERY).await,
             }
         }
@@ -215,9 +215,8 @@ async fn confirm_end(
     result
 }
 
-fn find_node_authority(keys: &Value) -> &Value {
-    let mut keys = keys["keys"].as_array().into_iter().flatten();
-    keys.find(|key| key["name"] == "node-ca").unwrap_or(&Value::Null)
+fn find_node_authority(keys: &KeyList) -> Option<&KeyStatus> {
+    keys.keys.iter().find(|key| key.name == "node-ca")
 }
 
 async fn change(key: Key, step: &str, args: &ListArgs) -> Result<(), CommandError> {
@@ -231,7 +230,7 @@ async fn change(key: Key, step: &str, args: &ListArgs) -> Result<(), CommandErro
     let rest = args.connection.rest()?;
     let mut result = rest.change_key(name, step).await;
     if key == Key::NodeCa && step != "renew" {
-        result = confirm_end(&rest, result, |key| key["old"].is_null()).await;
+        result = confirm_end(&rest, result, |key| key.old.is_none()).await;
     }
     let keys = result?;
     if step == "renew" {
@@ -250,44 +249,44 @@ async fn change(key: Key, step: &str, args: &ListArgs) -> Result<(), CommandErro
     show(&keys, args.json)
 }
 
-fn show(keys: &Value, json: bool) -> Result<(), CommandError> {
+fn show(keys: &KeyList, json: bool) -> Result<(), CommandError> {
+    note_missing_nodes(&keys.missing_nodes);
     if json {
         return print_json(keys);
     }
-    let rows = keys["keys"].as_array().into_iter().flatten().map(row);
+    let rows = keys.keys.iter().map(row);
     table::print(&["KEY", "CREATED", "OLD KEY", "STATE"], rows)
 }
 
-fn row(key: &Value) -> Vec<String> {
-    let old = &key["old"];
-    let nodes: Vec<String> =
-        old["nodes"].as_array().into_iter().flatten().map(Value::to_string).collect();
-    let refusals = key["refusals"].as_object().map_or(0, serde_json::Map::len);
-    let state = if old.is_null() {
-        String::new()
-    } else if key["switched"] == false {
-        "both trusted, the old one signs".into()
-    } else if refusals > 0 {
-        format!("the new one signs; clients at {refusals} addresses refuse it")
-    } else if key["switched"] == true {
-        "the new one signs".into()
-    } else if !nodes.is_empty() {
-        format!("node {} needs the old one", nodes.join(", "))
-    } else if old["lastUsed"].is_string() {
-        format!("old key used {}", text(&old["lastUsed"]))
-    } else {
-        "both valid".into()
+fn row(key: &KeyStatus) -> Vec<String> {
+    let refusals = key.refusals.iter().flatten().count();
+    let state = match (&key.old, key.switched) {
+        (None, _) => String::new(),
+        (_, Some(false)) => "both trusted, the old one signs".into(),
+        _ if refusals > 0 => {
+            format!("the new one signs; clients at {refusals} addresses refuse it")
+        }
+        (_, Some(true)) => "the new one signs".into(),
+        (Some(old), _) if !old.nodes.is_empty() => {
+            format!("node {} needs the old one", join_ids(&old.nodes, ", "))
+        }
+        (Some(old), _) if old.last_used.is_some() => {
+            format!("old key used {}", format_time(old.last_used))
+        }
+        _ => "both valid".into(),
     };
-    vec![text(&key["name"]), text(&key["created"]), text(&old["created"]), state]
+    let old = key.old.as_ref().and_then(|old| old.created);
+    vec![key.name.clone(), format_time(key.created), format_time(old), state]
 }
 
 async fn devices(args: &ListArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     let keys = rest.keys().await?;
-    if !keys["keys"].as_array().into_iter().flatten().any(|key| key["switched"] == true) {
+    if !keys.keys.iter().any(|key| key.switched == Some(true)) {
         let why = "the hub can tell only after `ironhub key switch hub-ca` which devices accept the new one";
         return Err(CommandError::Refused(why.into()));
     }
+    note_missing_nodes(&keys.missing_nodes);
     let mut all = Vec::new();
     let mut continuation = None;
     loop {
@@ -310,26 +309,28 @@ async fn devices(args: &ListArgs) -> Result<(), CommandError> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use ironhub_api::replies::keys::OldKey;
 
     use super::*;
 
     #[test]
     fn the_state_says_who_needs_the_old_key() {
-        let old = json!({ "created": "2026-01-01T00:00:00.000Z" });
-        for (key, expected) in [
-            (json!({ "old": null }), ""),
-            (json!({ "old": old }), "both valid"),
-            (json!({ "old": { "nodes": [] } }), "both valid"),
-            (json!({ "old": { "nodes": [2, 3] } }), "node 2, 3 needs the old one"),
-            (json!({ "old": old, "switched": false }), "both trusted, the old one signs"),
-            (json!({ "old": old, "switched": true, "refusals": {} }), "the new one signs"),
+        for (needed_by, switched, refusals, expected) in [
+            (None, None, None, ""),
+            (Some(vec![]), None, None, "both valid"),
+            (Some(vec![2, 3]), None, None, "node 2, 3 needs the old one"),
+            (Some(vec![]), Some(false), None, "both trusted, the old one signs"),
+            (Some(vec![]), Some(true), Some([].into()), "the new one signs"),
             (
-                json!({ "old": old, "switched": true, "refusals": { "10.0.0.9": 7 } }),
+                Some(vec![]),
+                Some(true),
+                Some([("10.0.0.9".into(), 7)].into()),
                 "the new one signs; clients at 1 addresses refuse it",
             ),
         ] {
-            assert_eq!(row(&key)[3], expected, "{key}");
+            let old = needed_by.map(|nodes| OldKey { nodes, ..OldKey::default() });
+            let key = KeyStatus { old, switched, refusals, ..KeyStatus::default() };
+            assert_eq!(row(&key)[3], expected, "{key:?}");
         }
     }
 }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
+use ironhub_api::replies::diagnostics::LogLevels;
+use ironhub_domain::time::UnixMs;
 
 use super::connection::ConnectionArgs;
-use super::device_log::{list, note_missing_nodes};
 use super::duration::parse_lifetime;
-use super::output::{escape, print_json, text};
+use super::output::{escape, note_missing_nodes, print_json};
 use super::{CommandError, table};
 
 const EXAMPLES: &str = "\
@@ -55,23 +55,23 @@ pub async fn run(args: &LogLevelArgs) -> Result<(), CommandError> {
         None if args.reset => rest.reset_log_level().await?,
         None => rest.log_level().await?,
     };
-    note_missing_nodes(&levels);
+    note_missing_nodes(&levels.missing_nodes);
     if args.json {
         print_json(&levels)?;
     } else {
         print_table(&levels)?;
     }
-    if (args.filter.is_some() || args.reset) && !list(&levels, "missingNodes").is_empty() {
+    if (args.filter.is_some() || args.reset) && !levels.missing_nodes.is_empty() {
         let why = "the level has changed only on the nodes that answered; repeat the command when all are running";
         return Err(CommandError::Refused(why.into()));
     }
     Ok(())
 }
 
-fn print_table(levels: &Value) -> Result<(), CommandError> {
-    let rows = list(levels, "nodes").iter().map(|node| {
-        let until = node["until"].as_str().unwrap_or("-");
-        vec![node["node"].to_string(), escape(&text(&node["filter"])), escape(until)]
+fn print_table(levels: &LogLevels) -> Result<(), CommandError> {
+    let rows = levels.nodes.iter().map(|level| {
+        let until = level.until.map_or("-".into(), UnixMs::iso8601);
+        vec![level.node.to_string(), escape(&level.filter), until]
     });
     table::print(&["NODE", "LEVEL", "UNTIL"], rows)
 }

@@ -9,8 +9,7 @@ use ironhub_domain::event::MessageKey;
 use serde_json::Value;
 
 use super::connection::ConnectionArgs;
-use super::device_log::list;
-use super::output::{escape, print_fields, print_json, println, text};
+use super::output::{escape, list, print_fields, print_json, println, text};
 use super::{CommandError, hint, table};
 
 /// Pause between two requests for the activity of a device.
@@ -129,7 +128,7 @@ async fn print_list(args: &ListArgs) -> Result<(), CommandError> {
     let messages =
         find(&rest, args.device.as_deref(), args.message_id.as_deref(), args.limit).await?;
     if args.json {
-        return print_json(&messages.into());
+        return print_json(&messages);
     }
     let rows = messages
         .iter()

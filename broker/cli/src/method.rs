@@ -144,7 +144,7 @@ impl MethodCall<'_> {
 
 fn print(calls: &[MethodCall<'_>], json: bool) -> Result<(), CommandError> {
     if json {
-        return print_json(&calls.iter().map(MethodCall::json).collect());
+        return print_json(&calls.iter().map(MethodCall::json).collect::<Vec<_>>());
     }
     table::print(&["ID", "STATUS", "RESPONSE"], calls.iter().map(MethodCall::row))
 }

@@ -1,7 +1,11 @@
 //! Output of results to standard output.
 
+use std::fmt::Display;
 use std::io::Write;
 
+use ironhub_api::replies::MissingNode;
+use ironhub_domain::time::UnixMs;
+use serde::Serialize;
 use serde_json::Value;
 
 use super::{CommandError, colored_stdout};
@@ -12,8 +16,8 @@ pub(super) fn println(line: &str) -> Result<(), CommandError> {
 }
 
 /// Prints indented JSON.
-pub(super) fn print_json(value: &Value) -> Result<(), CommandError> {
-    println(&format!("{value:#}"))
+pub(super) fn print_json(value: &impl Serialize) -> Result<(), CommandError> {
+    println(&serde_json::to_string_pretty(value).map_err(std::io::Error::from)?)
 }
 
 /// Prints a line with a name and a value for each field that is not empty.
@@ -43,4 +47,25 @@ pub(super) fn escape(text: &str) -> String {
             plain.into_iter().chain(control.then(|| c.escape_default()).into_iter().flatten())
         })
         .collect()
+}
+
+/// A list in a response.
+pub(super) fn list<'a>(response: &'a Value, name: &str) -> &'a [Value] {
+    response[name].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Formats a time in ISO 8601, or returns an empty text.
+pub(super) fn format_time(time: Option<UnixMs>) -> String {
+    time.map(UnixMs::iso8601).unwrap_or_default()
+}
+
+pub(super) fn join_ids(ids: impl IntoIterator<Item: Display>, separator: &str) -> String {
+    ids.into_iter().map(|id| id.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// Says which nodes are not part of a reply.
+pub(super) fn note_missing_nodes(missing: &[MissingNode]) {
+    for MissingNode { node, reason } in missing {
+        eprintln!("node {node} did not answer: {}", escape(reason));
+    }
 }

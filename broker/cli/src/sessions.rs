@@ -89,17 +89,17 @@ pub async fn run(args: &SessionArgs) -> Result<(), CommandError> {
     }
 }
 
-/// `DEVICE` or `DEVICE/MODULE` of a connection or of an entry of the device log.
-pub(crate) fn identity(item: &Value) -> String {
+/// `DEVICE` or `DEVICE/MODULE` of a connection.
+fn identity(item: &Value) -> String {
     let device = text(&item["deviceId"]);
     item["moduleId"].as_str().map(|module| format!("{device}/{module}")).unwrap_or(device)
 }
 
-/// The address and port of a connection or of an entry of the device log.
+/// The address and port of a connection.
 pub(crate) fn address(item: &Value) -> String {
-    match item["address"].as_str() {
-        Some(address) if address.contains(':') => format!("[{address}]:{}", item["port"]),
-        Some(address) => format!("{address}:{}", item["port"]),
-        None => String::new(),
-    }
+    item["address"].as_str().map(|host| format_address(host, &item["port"])).unwrap_or_default()
+}
+
+pub(crate) fn format_address(host: &str, port: impl std::fmt::Display) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

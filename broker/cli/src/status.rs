@@ -1,13 +1,14 @@
 //! `ironhub status`: shows whether everything works.
 
 use clap::Args;
+use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
+use ironhub_api::replies::status::HubStatus;
 use ironhub_client::ClientError;
 use ironhub_client::cluster::admin_status;
-use serde_json::Value;
+use ironhub_domain::monitor::{Problem, Severity};
 
 use super::cluster::SourceArgs;
-use super::device_log::{list, note_missing_nodes};
-use super::output::{escape, print_fields, print_json, println, text};
+use super::output::{escape, join_ids, note_missing_nodes, print_fields, print_json, println};
 use super::{CommandError, table};
 
 const EXAMPLES: &str = "\
@@ -32,14 +33,14 @@ pub async fn run(args: &StatusArgs) -> Result<(), CommandError> {
         Err(error) => return Err(explain(error, &args.source).await),
         Ok(status) => status,
     };
-    note_missing_nodes(&status);
+    note_missing_nodes(&status.monitoring.missing_nodes);
     if args.json {
         print_json(&status)?
     } else {
         print_status(&status)?
     }
-    match list(&status, "problems").iter().find(|it| it["severity"] == "critical") {
-        Some(problem) => Err(CommandError::Refused(escape(&text(&problem["summary"])))),
+    match status.monitoring.problems.iter().find(|problem| problem.severity == Severity::Critical) {
+        Some(problem) => Err(CommandError::Refused(escape(&problem.summary))),
         None => Ok(()),
     }
 }
@@ -58,54 +59,56 @@ async fn explain(error: ClientError, source: &SourceArgs) -> CommandError {
 }
 
 /// `pages/outage.js` of the console has the same advice.
-fn diagnose(cluster: &Value) -> Option<String> {
-    let nodes = list(cluster, "nodes");
-    let down = nodes.iter().filter(|node| node["state"] == "down");
-    let down: Vec<String> = down.map(|node| node["id"].to_string()).collect();
+fn diagnose(cluster: &ClusterStatus) -> Option<String> {
+    let nodes = &cluster.nodes;
+    let down = cluster.nodes_in(NodeState::Down);
     if 2 * down.len() >= nodes.len() && !down.is_empty() {
         return Some(format!(
             "the hub accepts no messages, because {} of {} nodes are not reachable. Check the network, start node {}, and \
              keep all data directories. `ironhub cluster status` shows the nodes",
             down.len(),
             nodes.len(),
-            down.join(" or ")
+            join_ids(&down, " or ")
         ));
     }
-    (cluster["hub"] != "ready").then(|| {
+    (!cluster.is_ready()).then(|| {
         "the hub is starting, or has no leader yet. If this lasts, run `ironhub cluster status` and read the logs of the nodes".into()
     })
 }
 
-fn print_status(status: &Value) -> Result<(), CommandError> {
-    let problems = list(status, "problems");
+fn print_status(status: &HubStatus) -> Result<(), CommandError> {
+    let problems = &status.monitoring.problems;
     if problems.is_empty() {
         println("No problems.")?;
     }
-    for problem in problems {
+    for Problem { severity, summary, since, advice, .. } in problems {
         let [severity, summary, since, advice] =
-            ["severity", "summary", "since", "advice"].map(|name| escape(&text(&problem[name])));
+            [severity.label(), summary, &since.iso8601(), advice].map(escape);
         println(&format!("{severity}: {summary} (since {since})\n  {advice}"))?;
     }
-    let rate =
-        |name: &str| format!("{:.1}/s", status["figures"][name].as_f64().unwrap_or_default());
-    let devices = status["devices"].as_object();
+    let figures = &status.monitoring.figures;
+    let devices = status.devices.as_ref();
     println("")?;
     print_fields(&[
         (
             "Connected",
-            devices.map(|it| format!("{} of {}", it["connected"], it["total"])).unwrap_or_default(),
+            devices
+                .map(|counts| format!("{} of {}", counts.connected, counts.total))
+                .unwrap_or_default(),
         ),
-        ("From devices", rate("received")),
-        ("To destinations", rate("delivered")),
-        ("To devices", rate("sent")),
-        ("Refused", rate("refused")),
+        ("From devices", format!("{:.1}/s", figures.received)),
+        ("To destinations", format!("{:.1}/s", figures.delivered)),
+        ("To devices", format!("{:.1}/s", figures.sent)),
+        ("Refused", format!("{:.1}/s", figures.refused)),
     ])?;
     println("")?;
-    let rows = list(status, "destinations").iter().map(|it| {
-        let is_known = it["partitions"] != 0;
-        let number = |name: &str| if is_known { it[name].to_string() } else { "-".into() };
-        let group = it["consumerGroup"].as_str().unwrap_or("-").to_owned();
-        vec![text(&it["name"]), text(&it["type"]), group, number("waiting"), number("delaySeconds")]
+    let rows = status.destinations.iter().flatten().cloned().map(|destination| {
+        let (waiting, delay) = match destination.partitions {
+            0 => ("-".into(), "-".into()),
+            _ => (destination.waiting.to_string(), format!("{:?}", destination.delay_seconds)),
+        };
+        let group = destination.consumer_group.unwrap_or_else(|| "-".into());
+        vec![destination.name, destination.kind, group, waiting, delay]
     });
     table::print(&["DESTINATION", "TYPE", "CONSUMER GROUP", "WAITING", "DELAY (S)"], rows)
 }

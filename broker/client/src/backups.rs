@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::SendRequest;
 use hyper::{Method, StatusCode};
+use ironhub_api::replies::backups::NewBackup;
 use tokio::time::timeout;
 
 use super::rest::{Call, RESPONSE_TIMEOUT, header_text, refusal};
@@ -37,16 +38,11 @@ pub struct BackupReader {
 impl RestClient {
     /// Begins a backup with everything that the hub has acknowledged so far.
     pub async fn begin_backup(&self) -> Result<BackupReader, ClientError> {
-        let json = self.call(Call::new(Method::POST, "/backups")).await?.json;
-        let (Some(id), Some(hub)) = (json["id"].as_str(), json["hub"].as_str()) else {
-            return Err(self.bad_reply("the backup has no id"));
-        };
+        let NewBackup { id, hub, disk_bytes, keep_free_bytes } =
+            self.fetch(Call::new(Method::POST, "/backups")).await?;
         // It becomes part of a file name.
         let hub = hub.chars().filter(char::is_ascii_hexdigit).collect();
-        let disk = HubDisk {
-            bytes: json["diskBytes"].as_u64().unwrap_or_default(),
-            keep_free_bytes: json["keepFreeBytes"].as_u64().unwrap_or_default(),
-        };
+        let disk = HubDisk { bytes: disk_bytes, keep_free_bytes };
         Ok(BackupReader {
             hub,
             disk,

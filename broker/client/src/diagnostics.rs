@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use hyper::Method;
+use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
 use serde_json::{Value, json};
 
 use super::percent::encode;
@@ -11,9 +12,9 @@ use super::{ClientError, RestClient};
 
 impl RestClient {
     /// The newest `top` entries of a device and its modules.
-    pub async fn device_log(&self, device: &str, top: u16) -> Result<Value, ClientError> {
+    pub async fn device_log(&self, device: &str, top: u16) -> Result<DeviceLogPage, ClientError> {
         let path = format!("{}/log?top={top}", device_path(device));
-        Ok(self.call(Call::new(Method::GET, path)).await?.json)
+        self.fetch(Call::new(Method::GET, path)).await
     }
 
     /// The newest `top` entries of an address, or else the newest problems of all clients.
@@ -21,10 +22,10 @@ impl RestClient {
         &self,
         address: Option<IpAddr>,
         top: u16,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<DeviceLogPage, ClientError> {
         let address = address.map(|address| format!("&address={}", encode(&address.to_string())));
         let path = format!("/deviceLog?top={top}{}", address.unwrap_or_default());
-        Ok(self.call(Call::new(Method::GET, path)).await?.json)
+        self.fetch(Call::new(Method::GET, path)).await
     }
 
     /// The connections of a device and its modules, or else those of all devices, from all pages.
@@ -54,18 +55,22 @@ impl RestClient {
     }
 
     /// The log level of each node.
-    pub async fn log_level(&self) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, "/logLevel")).await?.json)
+    pub async fn log_level(&self) -> Result<LogLevels, ClientError> {
+        self.fetch(Call::new(Method::GET, "/logLevel")).await
     }
 
     /// Changes the log level of all nodes. With 0 seconds, it stays until they stop.
-    pub async fn set_log_level(&self, filter: &str, seconds: u64) -> Result<Value, ClientError> {
+    pub async fn set_log_level(
+        &self,
+        filter: &str,
+        seconds: u64,
+    ) -> Result<LogLevels, ClientError> {
         let level = json!({"filter": filter, "seconds": seconds});
-        Ok(self.call(Call::new(Method::PUT, "/logLevel").json(&level)).await?.json)
+        self.fetch(Call::new(Method::PUT, "/logLevel").json(&level)).await
     }
 
     /// Returns to the log level with which each node started.
-    pub async fn reset_log_level(&self) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::DELETE, "/logLevel")).await?.json)
+    pub async fn reset_log_level(&self) -> Result<LogLevels, ClientError> {
+        self.fetch(Call::new(Method::DELETE, "/logLevel")).await
     }
 }

@@ -1,6 +1,7 @@
 //! Management of settings, shared access policies, keys and consumer groups.
 
 use hyper::Method;
+use ironhub_api::replies::keys::KeyList;
 use serde_json::{Value, json};
 
 use super::percent::encode;
@@ -52,20 +53,20 @@ impl RestClient {
     }
 
     /// Returns the keys of the hub with their ages.
-    pub async fn keys(&self) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, "/keys")).await?.json)
+    pub async fn keys(&self) -> Result<KeyList, ClientError> {
+        self.fetch(Call::new(Method::GET, "/keys")).await
     }
 
     /// Carries out a step of the renewal of a key, and returns all keys.
-    pub async fn change_key(&self, key: &str, step: &str) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::POST, format!("/keys/{key}/{step}"))).await?.json)
+    pub async fn change_key(&self, key: &str, step: &str) -> Result<KeyList, ClientError> {
+        self.fetch(Call::new(Method::POST, format!("/keys/{key}/{step}"))).await
     }
 
     /// Locks out all nodes except those in `keep`, and replaces the keys that admit nodes. Returns the ids of the former, and all keys.
-    pub async fn lock_out(&self, keep: &[u64]) -> Result<Value, ClientError> {
+    pub async fn lock_out(&self, keep: &[u64]) -> Result<KeyList, ClientError> {
         let keep: Vec<String> = keep.iter().map(u64::to_string).collect();
         let path = format!("/keys/lock-out?keep={}", keep.join(","));
-        Ok(self.call(Call::new(Method::POST, path)).await?.json)
+        self.fetch(Call::new(Method::POST, path)).await
     }
 
     /// Lists devices that have not accepted the new certificate authority of the hub yet. Returns a page and the token of the

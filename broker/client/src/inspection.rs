@@ -1,6 +1,7 @@
 //! The status of the hub, and the messages of devices.
 
 use hyper::Method;
+use ironhub_api::replies::status::HubStatus;
 use serde_json::Value;
 
 use super::percent::encode;
@@ -9,8 +10,8 @@ use super::{ClientError, RestClient};
 
 impl RestClient {
     /// The problems, figures, destinations and nodes of the hub.
-    pub async fn status(&self) -> Result<Value, ClientError> {
-        self.get_json("/status".into(), &[]).await
+    pub async fn status(&self) -> Result<HubStatus, ClientError> {
+        self.fetch(Call::new(Method::GET, "/status")).await
     }
 
     /// The activity of a device. `after` is the member `next` of the previous response.

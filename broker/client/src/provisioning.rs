@@ -85,7 +85,7 @@ impl RestClient {
         collection: Collection,
         id: &str,
     ) -> Result<(), ClientError> {
-        self.fetch(Call::new(Method::DELETE, collection.path(id))).await.map(drop)
+        self.call(Call::new(Method::DELETE, collection.path(id))).await.map(drop)
     }
 
     /// Returns the attestation of an enrollment or group, with its keys.
@@ -117,7 +117,7 @@ impl RestClient {
     ) -> Result<Vec<Value>, ClientError> {
         let body = json!({ "mode": mode, collection.name(): records });
         let call = Call::new(Method::POST, format!("/{}", collection.name())).json(&body);
-        self.to_list(self.fetch(call).await?["errors"].take())
+        self.to_list(self.fetch::<Value>(call).await?["errors"].take())
     }
 
     /// Revokes the certificate with this serial number, or all certificates of a registration. Returns its state.
@@ -133,7 +133,7 @@ impl RestClient {
 
     /// Returns the certificate of the authority that issues device certificates, in PEM.
     pub async fn device_authority(&self) -> Result<String, ClientError> {
-        let json = self.fetch(Call::new(Method::GET, "/provisioning/authority")).await?;
+        let json: Value = self.fetch(Call::new(Method::GET, "/provisioning/authority")).await?;
         let pem = json["certificate"].as_str().map(str::to_owned);
         pem.ok_or_else(|| self.bad_reply("the certificate is missing"))
     }
@@ -151,16 +151,12 @@ impl RestClient {
         weight: u32,
     ) -> Result<(), ClientError> {
         let body = json!({ "connectionString": connection_string, "weight": weight });
-        self.fetch(Call::new(Method::PUT, link_path(host)).json(&body)).await.map(drop)
+        self.call(Call::new(Method::PUT, link_path(host)).json(&body)).await.map(drop)
     }
 
     /// Deletes the link to a hub.
     pub async fn unlink_hub(&self, host: &str) -> Result<(), ClientError> {
-        self.fetch(Call::new(Method::DELETE, link_path(host))).await.map(drop)
-    }
-
-    async fn fetch(&self, call: Call) -> Result<Value, ClientError> {
-        Ok(self.call(call).await?.json)
+        self.call(Call::new(Method::DELETE, link_path(host))).await.map(drop)
     }
 
     fn to_list(&self, json: Value) -> Result<Vec<Value>, ClientError> {

@@ -8,6 +8,7 @@ use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderName, HeaderValue, IF_MATCH};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -114,6 +115,11 @@ impl RestClient {
         timeout(waited, exchange)
             .await
             .map_err(|_| ClientError::timeout(&self.address.connect_to, waited))?
+    }
+
+    /// Sends a request whose reply has the type `T`.
+    pub(super) async fn fetch<T: DeserializeOwned>(&self, call: Call) -> Result<T, ClientError> {
+        serde_json::from_value(self.call(call).await?.json).map_err(|error| self.bad_reply(error))
     }
 
     pub(super) fn request(&self, call: Call) -> Result<Request<Full<Bytes>>, ClientError> {

@@ -1,6 +1,7 @@
 //! Routes, endpoints and enrichments over HTTPS.
 
 use hyper::Method;
+use ironhub_api::replies::status::HealthReport;
 use serde_json::Value;
 
 use super::percent::encode;
@@ -57,9 +58,9 @@ impl RestClient {
     }
 
     /// Returns the delivery status of an endpoint.
-    pub async fn endpoint_health(&self, name: &str) -> Result<Value, ClientError> {
+    pub async fn endpoint_health(&self, name: &str) -> Result<HealthReport, ClientError> {
         let path = format!("{}/health", path(RoutingList::Endpoints, name));
-        Ok(self.call(Call::new(Method::GET, path)).await?.json)
+        self.fetch(Call::new(Method::GET, path)).await
     }
 
     /// Returns the routes that a message matches. If the body contains a `route`, the hub tests only this route.

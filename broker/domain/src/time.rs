@@ -1,5 +1,6 @@
 //! Times. The rules never read a clock: callers pass the current time.
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::format_description::well_known::Iso8601;
@@ -80,6 +81,20 @@ impl UnixMs {
             })
             .ok()?;
         u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok().map(Self)
+    }
+}
+
+/// In JSON, a time is the text of [`UnixMs::iso8601`].
+impl Serialize for UnixMs {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.iso8601())
+    }
+}
+
+impl<'de> Deserialize<'de> for UnixMs {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Self::parse_iso8601(&text).ok_or_else(|| de::Error::custom("not a valid ISO 8601 time"))
     }
 }
 

@@ -13,10 +13,8 @@ mod authority;
 pub mod devices;
 pub mod renewal;
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
-use std::thread;
+use std::{fs, io, thread};
 
 use anyhow::Context;
 use ironhub_client::atomic_file::{write_secret, write_with_mode};

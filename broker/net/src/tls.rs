@@ -1,10 +1,9 @@
 //! The TLS server: ring, TLS 1.2 and 1.3, and certificates that are reloaded when their files change.
 
-use std::fmt;
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, fs};
 
 use anyhow::Context;
 use arc_swap::ArcSwap;

@@ -32,6 +32,11 @@ pub struct HubOptions {
 }
 
 impl HubOptions {
+    /// The host name, if an option sets it.
+    pub fn hostname(&self) -> Option<&str> {
+        self.settings.get("hostname")?.as_str()
+    }
+
     /// `has_peers` is true if other nodes can connect to this one.
     pub(super) fn merge(
         args: HubArgs,

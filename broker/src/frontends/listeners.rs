@@ -21,8 +21,7 @@ use crate::frontends::mqtt::{self, MqttContext};
 use crate::net::accept::{self, AcceptOptions, TlsOptions};
 use crate::net::admission::ProbeLane;
 use crate::net::proxy::TrustedProxies;
-use crate::net::tls::TicketKeys;
-use crate::net::tls::{Certificates, server_config};
+use crate::net::tls::{Certificates, TicketKeys, server_config};
 
 /// The name of the admin listener, which each node serves itself.
 const ADMIN: &str = "admin";

@@ -14,9 +14,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::watch;
 
 use crate::client::sas::{KeyForm, expiry_from_now, token};
-use crate::config::LiveSettings;
-use crate::config::{Config, ServeArgs};
-use crate::frontends::amqp::tests::{client::Client, event_log::Events};
+use crate::config::{Config, LiveSettings, ServeArgs};
+use crate::frontends::amqp::tests::client::Client;
+use crate::frontends::amqp::tests::event_log::Events;
 use crate::frontends::amqp::{self, AmqpContext, AmqpOptions};
 use crate::frontends::http::{self, HttpContext};
 use crate::frontends::mqtt::{self, MqttContext};

@@ -1,8 +1,9 @@
 //! Requests of devices over HTTPS. Each request stands alone, without a session (device-protocols.md 4).
 
 use ironhub_domain::HubError;
-use ironhub_domain::auth::CredentialMark;
-use ironhub_domain::auth::{IdSpace, RegisteredIds, Resource, SasToken, authenticate_policy};
+use ironhub_domain::auth::{
+    CredentialMark, IdSpace, RegisteredIds, Resource, SasToken, authenticate_policy,
+};
 use ironhub_domain::c2d::{Delivery, LockToken, Settlement};
 use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::{DeviceId, IdentityId};

@@ -12,7 +12,8 @@ use tokio::sync::watch;
 
 use super::{Leader, random_values};
 use crate::clock;
-use crate::partition::{reader::hub_error, records};
+use crate::partition::reader::hub_error;
+use crate::partition::records;
 
 /// Maximum attempts to change a policy if it is changed concurrently.
 const POLICY_ATTEMPTS_MAX: usize = 16;

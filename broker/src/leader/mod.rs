@@ -46,7 +46,7 @@ mod trimming;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures_util::future::join_all;
+use futures_util::TryFutureExt;
 use ironhub_api::Request;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::PolicySet;
@@ -57,6 +57,7 @@ use crate::leader::actor::DeviceHandle;
 use crate::leader::context::NodeFacts;
 use crate::leader::query::Queries;
 use crate::leader::system::SystemScope;
+use crate::links::{NodeReplies, ask_all};
 
 pub use answers::Answer;
 pub(crate) use facts::NodeServices;
@@ -130,15 +131,21 @@ impl Leader {
         self.state.directory_at(partition)?.context().partition().change(command).await
     }
 
-    /// Sends a request to each node, and returns the replies of those that answer.
-    pub(crate) async fn call_nodes<R: Request>(&self, request: impl Fn(u64) -> R) -> Vec<R::Reply>
+    /// Sends a request to each node.
+    pub(crate) async fn call_nodes<R: Request>(
+        &self,
+        request: impl Fn(u64) -> R,
+    ) -> NodeReplies<R::Reply>
     where
         Self: Answer<R>,
     {
-        let network = &self.state.links.network;
-        let nodes = [&[network.node()], &network.others()[..]].concat();
-        let replies = join_all(nodes.into_iter().map(|node| self.call(request(node)))).await;
-        replies.into_iter().flatten().collect()
+        let ask = |node| {
+            self.call(request(node)).map_err(|error| match error {
+                HubError::NoLeader { .. } => "it is not connected".to_owned(),
+                other => other.to_string(),
+            })
+        };
+        ask_all(self.state.links.nodes(), ask).await
     }
 
     fn services(&self) -> Result<Arc<Box<dyn NodeServices>>, HubError> {

@@ -18,7 +18,8 @@ use serde_json::Value;
 use super::Leader;
 use super::hub_state::HubState;
 use crate::leader::context::Routes;
-use crate::partition::{reader::hub_error, records};
+use crate::partition::reader::hub_error;
+use crate::partition::records;
 
 /// The id of the only document of this kind.
 const ID: &str = "routing";

@@ -6,9 +6,8 @@ use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use serde_json::Value;
 
-use super::Leader;
 use super::hub_state::HubState;
-use super::stored_settings;
+use super::{Leader, stored_settings};
 use crate::config::LiveSettings;
 
 /// Maximum attempts to change the settings if they are changed concurrently.

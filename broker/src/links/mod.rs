@@ -7,6 +7,7 @@
 //!
 //! Nothing is repeated here. When a link breaks, `leader/calls.rs` and `router/route.rs` decide what to send again.
 
+mod all_nodes;
 mod frames;
 mod leaders;
 mod link;
@@ -27,6 +28,7 @@ pub(crate) use ironhub_peer::Stream;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
+pub(crate) use all_nodes::{NodeReplies, ask_all, merge_missing};
 pub(crate) use frames::{Attach, Lane, Terms, ToCaller, ToLeader};
 pub(crate) use leaders::{Leaders, Target};
 pub(crate) use link::{Attempt, Link, RemoteSession};
@@ -89,6 +91,11 @@ pub(crate) struct Links {
 }
 
 impl Links {
+    /// All nodes of the hub, beginning with this one.
+    pub(crate) fn nodes(&self) -> Vec<u64> {
+        [&[self.network.node()], &self.network.others()[..]].concat()
+    }
+
     /// `groups` includes the system partition.
     pub(crate) fn new(network: Arc<dyn Network>, groups: usize) -> Arc<Self> {
         let leaders = Leaders::new(groups);

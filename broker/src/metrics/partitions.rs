@@ -1,8 +1,8 @@
 //! Metrics of the cluster: the replicas on this node, and the nodes of the hub.
 
+use ironhub_api::replies::cluster::{ClusterStatus, NodeState, NodeStatus};
 use ironhub_cluster::partition::GroupStatus;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
-use serde_json::Value;
 
 /// Replicas on this node.
 const REPLICAS: &str = "ironhub.partitions.replicas";
@@ -23,9 +23,6 @@ const NODES: &str = "ironhub.cluster.nodes";
 /// The largest number of nodes on the same machine.
 const SHARING: &str = "ironhub.cluster.nodes.sharing.host";
 
-/// The states in the status of the cluster.
-const STATES: [&str; 4] = ["up", "joining", "draining", "down"];
-
 pub(super) fn describe() {
     describe_gauge!(REPLICAS, Unit::Count, "replicas on this node");
     describe_gauge!(LEADING, Unit::Count, "replicas on this node that lead their partition");
@@ -45,7 +42,7 @@ pub(crate) fn count_difference() {
 }
 
 /// Updates the metrics from the status of all replicas on this node, and the status of the cluster.
-pub(crate) fn sample(replicas: &[(u32, GroupStatus)], cluster: &Value) {
+pub(crate) fn sample(replicas: &[(u32, GroupStatus)], cluster: &ClusterStatus) {
     let mut count = 0;
     let mut leading = 0;
     let mut leaderless = 0;
@@ -66,17 +63,15 @@ pub(crate) fn sample(replicas: &[(u32, GroupStatus)], cluster: &Value) {
     gauge!(FAILED).set(f64::from(failed));
     gauge!(QUEUED).set(queued as f64);
     gauge!(UNAPPLIED).set(unapplied as f64);
-    let nodes = cluster["nodes"].as_array().map_or(&[][..], Vec::as_slice);
-    for state in STATES {
-        let count = nodes.iter().filter(|node| node["state"] == state).count();
-        gauge!(NODES, "state" => state).set(count as f64);
+    for state in NodeState::ALL {
+        gauge!(NODES, "state" => state.label()).set(cluster.nodes_in(state).len() as f64);
     }
-    gauge!(SHARING).set(nodes_sharing_host(nodes) as f64);
+    gauge!(SHARING).set(nodes_sharing_host(&cluster.nodes) as f64);
 }
 
 /// The largest number of nodes on the same machine, as far as the operator named the machines.
-fn nodes_sharing_host(nodes: &[Value]) -> usize {
-    let hosts = nodes.iter().filter_map(|node| node["host"].as_str()).filter(|it| !it.is_empty());
+fn nodes_sharing_host(nodes: &[NodeStatus]) -> usize {
+    let hosts = nodes.iter().filter_map(|node| node.host.as_ref()).filter(|host| !host.is_empty());
     hosts
         .clone()
         .map(|host| hosts.clone().filter(|other| *other == host).count())
@@ -86,22 +81,21 @@ fn nodes_sharing_host(nodes: &[Value]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
     #[test]
     fn nodes_on_the_same_host_are_counted() {
         for (hosts, expected) in [
-            (json!(["a", "b", "c"]), 1),
-            (json!(["a", "b", "a"]), 2),
-            (json!(["a", "a", "a"]), 3),
-            (json!(["a", "a", null]), 2),
-            (json!(["", "", ""]), 0),
+            ([Some("a"), Some("b"), Some("c")], 1),
+            ([Some("a"), Some("b"), Some("a")], 2),
+            ([Some("a"), Some("a"), Some("a")], 3),
+            ([Some("a"), Some("a"), None], 2),
+            ([Some(""), Some(""), Some("")], 0),
         ] {
-            let node = |host: &Value| json!({ "host": host });
-            let nodes: Vec<Value> = hosts.as_array().unwrap().iter().map(node).collect();
-            assert_eq!(nodes_sharing_host(&nodes), expected, "{hosts}");
+            let nodes = hosts
+                .map(|host| NodeStatus { host: host.map(String::from), ..NodeStatus::default() });
+            assert_eq!(nodes_sharing_host(&nodes), expected, "{hosts:?}");
         }
     }
 }

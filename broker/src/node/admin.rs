@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use ironhub_api::replies::cluster::ClusterStatus;
 
 use super::cluster::Cluster;
 use super::status;
@@ -29,40 +29,38 @@ impl Admin {
         let Some(cluster) = self.cluster.get() else {
             return vec!["the node has not joined its hub yet".into()];
         };
-        let mut partitions = cluster.statuses();
-        let known = cluster.status.load();
+        let mut partitions = cluster.replicas().statuses();
+        let known = cluster.status();
         // Nobody can wait for a partition that has lost its majority.
-        partitions.retain(|(group, _)| !status::is_lost(&known, *group));
+        partitions.retain(|(group, _)| !known.is_lost(*group));
         // Once is enough: a single replica that lags or moves must not take the node out of service.
         if !self.has_caught_up.load(Ordering::Relaxed)
             && partitions.iter().all(|(_, status)| status::has_caught_up(status))
         {
             self.has_caught_up.store(true, Ordering::Relaxed);
         }
-        let is_served = cluster.figures.ready.load(Ordering::Relaxed);
+        let is_served = cluster.hub().figures.ready.load(Ordering::Relaxed);
         let knows_leader = partitions.iter().any(|(_, it)| it.leadership.leader.is_some());
         let patience = if knows_leader { REPAIR_TIME } else { ELECTION_TIME };
         let mut reasons = status::not_ready(
             &partitions,
             self.has_caught_up.load(Ordering::Relaxed),
             self.may_be_ready.load(Ordering::Relaxed) && is_served,
-            cluster.is_stopping.load(Ordering::Relaxed),
-            is_served && cluster.condition.lease.overdue() < patience,
+            cluster.is_stopping(),
+            is_served && cluster.hub().condition.lease.overdue() < patience,
         );
-        reasons.extend(cluster.peers.get().and_then(|peers| peers.find_hub_conflict()));
+        reasons
+            .extend(cluster.neighbors().peers().ok().and_then(|peers| peers.find_hub_conflict()));
         reasons
     }
 
     /// Whether the node knows other nodes of its hub.
     pub(super) fn has_peers(&self) -> bool {
-        self.cluster.get().is_some_and(|cluster| cluster.node_file.lock().has_others())
+        self.cluster.get().is_some_and(|cluster| cluster.members().has_others())
     }
 
     /// The state of the cluster.
-    pub(super) fn status(&self) -> Value {
-        match self.cluster.get() {
-            Some(cluster) => cluster.current_status(),
-            None => json!({ "nodes": [], "partitions": [] }),
-        }
+    pub(super) fn status(&self) -> ClusterStatus {
+        self.cluster.get().map(|cluster| cluster.current_status()).unwrap_or_default()
     }
 }

@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::placement::{Lead, Move, NodeCondition, balance};
 use ironhub_cluster::{GroupId, NodeId};
 
-use super::calls::{self, Report, TransferLeader};
+use super::calls::{GetReport, Report, TransferLeader};
 use super::cluster::Cluster;
 use super::membership::Membership;
 use super::status;
+use crate::links::ask_all;
 use crate::{clock, metrics};
 
 /// Time for which a node must be fit before it gets leaders only to even out the load: when it is new, when it has returned,
@@ -74,7 +74,7 @@ impl Balancer {
                 ?reason,
                 "moving a leader"
             );
-            match cluster.move_leader(from, &TransferLeader { group: group.0, to: to.0 }).await {
+            match cluster.call(from, TransferLeader { group: group.0, to: to.0 }).await {
                 Ok(()) => metrics::leaders::count_move(reason),
                 // The next round tries again.
                 Err(error) => return tracing::debug!(error, "the leader has not moved"),
@@ -122,37 +122,18 @@ fn to_ids(nodes: &[u64]) -> Vec<NodeId> {
     nodes.iter().copied().map(NodeId).collect()
 }
 
-impl Cluster {
-    /// Tells the node `from` to hand a partition over.
-    pub(super) async fn move_leader(
-        &self,
-        from: NodeId,
-        call: &TransferLeader,
-    ) -> Result<(), String> {
-        match self.peers.get().filter(|_| from != self.node) {
-            Some(peers) => calls::call(peers, from, call).await.map_err(|error| error.to_string()),
-            None => {
-                let partition = self.partition(GroupId(call.group));
-                let moved = partition.and_then(|it| it.transfer_leader(NodeId(call.to)));
-                moved.map_err(|error| error.to_string())
-            }
-        }
+/// Lets this node lead in spite of a slow disk while it is the bridge between nodes that cannot reach each other. Takes
+/// the previous result, and returns whether it is such a bridge.
+pub(super) async fn update_bridge(cluster: &Cluster, was_bridge: bool) -> bool {
+    // Only the rare node with a bad disk needs the reports of the others.
+    if !was_bridge && !cluster.replicas().statuses().iter().any(|(_, status)| status.reluctant) {
+        return false;
     }
-
-    /// Lets this node lead in spite of a slow disk while it is the bridge between nodes that cannot reach each other. Takes
-    /// the previous result, and returns whether it is such a bridge.
-    pub(super) async fn update_bridge(&self, was_bridge: bool) -> bool {
-        // Only the rare node with a bad disk needs the reports of the others.
-        if !was_bridge && !self.statuses().iter().any(|(_, status)| status.reluctant) {
-            return false;
-        }
-        let reachable = self.list_steady(true);
-        let reports = join_all(reachable.iter().map(|node| self.report_of(NodeId(*node)))).await;
-        let mut missed = reports.iter().flatten().flat_map(|report| &report.unreachable);
-        let is_bridge = missed.any(|node| reachable.contains(node));
-        let is_set = self.engine.get().is_some_and(|engine| engine.set_bridge(is_bridge).is_ok());
-        if is_set { is_bridge } else { was_bridge }
-    }
+    let reachable = cluster.neighbors().list_steady(true);
+    let reports = ask_all(reachable.clone(), |node| cluster.call(NodeId(node), GetReport {})).await;
+    let mut missed = reports.replies.values().flat_map(|report| &report.unreachable);
+    let is_bridge = missed.any(|node| reachable.contains(node));
+    if cluster.replicas().set_bridge(is_bridge) { is_bridge } else { was_bridge }
 }
 
 #[cfg(test)]

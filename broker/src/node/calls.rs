@@ -1,24 +1,11 @@
-//! Calls between nodes. Nodes of different versions work together: [`wire`] explains which changes are compatible.
+//! The messages of the calls between nodes, which also work while no hub runs. `handler.rs` connects each with its reply.
+//! [`ironhub_api::wire`] explains which changes are compatible with other versions.
 
-use std::time::Duration;
-
-use bytes::Bytes;
-use ironhub_api::wire::{self, Member};
-use ironhub_cluster::{NodeId, ReplicaId};
-use ironhub_peer::{CallError, Peers};
+use ironhub_api::replies::Json;
+use ironhub_api::replies::cluster::ClusterStatus;
+use ironhub_cluster::ReplicaId;
 
 use super::comparison::Pace;
-
-/// Maximum time for a call that only reads memory.
-const CALL_TIME: Duration = Duration::from_secs(1);
-
-/// A question to another node, with the type of its answer.
-pub(super) trait Call: Member {
-    const METHOD: &'static str;
-    /// How long to wait for the answer.
-    const TIME: Duration = CALL_TIME;
-    type Answer: Member;
-}
 
 /// Defines structs together with their encoding.
 macro_rules! messages {
@@ -26,7 +13,7 @@ macro_rules! messages {
         $($(#[$about:meta])* $number:literal $field:ident: $type:ty,)*
     })*) => {$(
         $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        #[derive(Clone, Debug, Default, PartialEq)]
         pub(super) struct $name {
             $($(#[$about])* pub(super) $field: $type,)*
         }
@@ -35,7 +22,7 @@ macro_rules! messages {
     )*
 
         #[cfg(test)]
-        pub(crate) fn describe_calls(schema: &mut wire::Schema) {
+        pub(crate) fn describe_calls(schema: &mut ironhub_api::wire::Schema) {
             $(schema.add_root::<$name>("between nodes");)*
             crate::blob::files::describe_requests(schema);
         }
@@ -125,8 +112,8 @@ messages! {
     GetStatus {}
 
     /// The leader's answer to [`GetStatus`].
-    HubStatus {
-        1 cluster: serde_json::Value,
+    LeaderStatus {
+        1 cluster: Json<ClusterStatus>,
         /// The hub's clock in milliseconds since 1970.
         2 time: u64,
         /// The id of the newest running backup, which may need the files of deleted blobs.
@@ -177,6 +164,12 @@ messages! {
         1 group: u32,
     }
 
+    /// Tells a node to read its copies of the files in these shards, and to repair them.
+    VerifyFiles {
+        1 first: u8,
+        2 last: u8,
+    }
+
     /// Asks a node for the newest entries of its device log: all problems, unless a field selects others.
     ReadDeviceLog {
         1 device: String,
@@ -207,22 +200,6 @@ messages! {
 
 ironhub_api::names!(Pace { 1 Fast, 2 Slow });
 
-impl Call for GetReport {
-    const METHOD: &'static str = "report";
-    type Answer = Report;
-}
-
-impl Call for GetStatus {
-    const METHOD: &'static str = "status";
-    type Answer = HubStatus;
-}
-
-impl Call for Announce {
-    const METHOD: &'static str = "announce";
-    const TIME: Duration = Duration::from_secs(5);
-    type Answer = ();
-}
-
 impl ChangeReplicas {
     pub(super) fn create(&mut self, group: u32, replica: ReplicaId) {
         self.create.push((group, replica.0));
@@ -230,86 +207,5 @@ impl ChangeReplicas {
 
     pub(super) fn destroy(&mut self, group: u32, replica: ReplicaId) {
         self.destroy.push((group, replica.0));
-    }
-}
-
-impl Call for ChangeReplicas {
-    const METHOD: &'static str = "change-replicas";
-    type Answer = ();
-}
-
-impl Call for SetDraining {
-    const METHOD: &'static str = "drain";
-    type Answer = ();
-}
-
-impl Call for TransferLeader {
-    const METHOD: &'static str = "transfer-leader";
-    type Answer = ();
-}
-
-impl Call for GetDigest {
-    const METHOD: &'static str = "digest";
-    /// The background comparison of a large partition takes hours.
-    const TIME: Duration = Duration::from_secs(12 * 3600);
-    /// The digest, or the index that the replica has applied if it was beyond `index`.
-    type Answer = Result<String, u64>;
-}
-
-impl Call for ReportDamage {
-    const METHOD: &'static str = "report-damage";
-    type Answer = ();
-}
-
-impl Call for ReadDeviceLog {
-    const METHOD: &'static str = "device-log";
-    /// The JSON of the REST API, so that nodes can pass on causes that they do not know.
-    type Answer = serde_json::Value;
-}
-
-impl Call for ReadMonitor {
-    const METHOD: &'static str = "monitor";
-    type Answer = serde_json::Value;
-}
-
-impl Call for ReadHistory {
-    const METHOD: &'static str = "history";
-    type Answer = serde_json::Value;
-}
-
-impl Call for ChangeLogLevel {
-    const METHOD: &'static str = "log-level";
-    type Answer = serde_json::Value;
-}
-
-/// Calls another node.
-pub(super) async fn call<C: Call>(
-    peers: &Peers,
-    node: NodeId,
-    call: &C,
-) -> Result<C::Answer, CallError> {
-    let answer = peers.call(node, C::METHOD, wire::encode(call).into(), C::TIME).await?;
-    wire::decode(answer).map_err(|error| CallError::Failed(error.to_string()))
-}
-
-/// Decodes a call.
-pub(super) fn read<C: Call>(body: Bytes) -> Result<C, String> {
-    wire::decode(body).map_err(|error| format!("{}: {error}", C::METHOD))
-}
-
-/// Encodes the answer to a call.
-pub(super) fn answer<C: Call>(answer: &C::Answer) -> Result<Bytes, String> {
-    Ok(wire::encode(answer).into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn answers_of_older_nodes_need_only_their_first_fields() {
-        let status = wire::encode(&(serde_json::json!({}), 5_u64));
-        assert_eq!(wire::decode::<HubStatus>(status.into()).unwrap().time, 5);
-        assert_eq!(wire::decode::<Report>(Bytes::new()).unwrap(), Report::default());
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use ironhub_api::replies::MissingNode;
 use ironhub_cluster::{GroupId, NodeId};
-use serde::{Deserialize, Serialize};
 
-use super::calls::{self, GetDigest, ReportDamage};
+use super::calls::{GetDigest, ReportDamage};
 use super::cluster::Cluster;
+use crate::links::{NodeReplies, ask_all};
 use crate::metrics;
 
 /// Interval between two comparisons, of one partition each. A hub of 32 partitions has compared all of them after 33 hours.
@@ -20,7 +20,7 @@ const ATTEMPTS: u32 = 16;
 const PRESENT_ATTEMPTS: u32 = 4;
 
 /// How fast a node reads its data for a digest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Pace {
     /// Somebody waits for the result.
     #[default]
@@ -33,11 +33,12 @@ pub(super) enum Pace {
 /// finds damaged files.
 pub(super) async fn run(cluster: Arc<Cluster>) {
     // Not always the same partitions on a node that is often restarted.
-    let mut group = rand::random_range(0..=cluster.partitions);
+    let mut group = rand::random_range(0..=cluster.replicas().device_partitions());
     loop {
         tokio::time::sleep(INTERVAL).await;
-        group = (group + 1) % (cluster.partitions + 1);
+        group = (group + 1) % (cluster.replicas().device_partitions() + 1);
         let is_led = cluster
+            .replicas()
             .partition(GroupId(group))
             .is_ok_and(|partition| partition.status().leadership.leading);
         if !is_led {
@@ -62,16 +63,7 @@ pub(super) async fn judge(cluster: &Cluster, group: u32, digests: &BTreeMap<u64,
     let wrong = find_wrong_nodes(digests);
     tracing::error!(group, ?digests, ?wrong, "the replicas of this partition differ");
     for node in wrong.into_iter().map(NodeId) {
-        let call = ReportDamage { group };
-        let reported = match cluster.peers.get() {
-            _ if node == cluster.node => {
-                cluster.report_damage(&call);
-                Ok(())
-            }
-            Some(peers) => calls::call(peers, node, &call).await.map_err(|error| error.to_string()),
-            None => Err("the cluster port is closed".into()),
-        };
-        if let Err(error) = reported {
+        if let Err(error) = cluster.call(node, ReportDamage { group }).await {
             tracing::error!(group, node = node.0, error, "the wrong replica is not replaced");
         }
     }
@@ -95,31 +87,24 @@ pub(super) async fn compare(
     group: u32,
     pace: Pace,
 ) -> (u64, Result<BTreeMap<u64, String>, String>) {
-    let status = match cluster.partition(GroupId(group)) {
+    let status = match cluster.replicas().partition(GroupId(group)) {
         Ok(partition) => partition.status(),
         Err(error) => return (0, Err(error.to_string())),
     };
-    let nodes: Vec<NodeId> = status.members.replicas().map(|replica| replica.node()).collect();
+    let nodes: Vec<u64> = status.members.replicas().map(|replica| replica.node().0).collect();
     let mut index = status.applied;
     for attempt in 0..ATTEMPTS {
-        let digest = async |node: &NodeId| {
-            let call = GetDigest { group, index, pace };
-            let outcome = match (*node == cluster.node, cluster.peers.get()) {
-                (true, _) => cluster.digest(&call).await,
-                (false, Some(peers)) => {
-                    calls::call(peers, *node, &call).await.map_err(|error| error.to_string())
-                }
-                (false, None) => Err("the cluster port is closed".into()),
-            };
-            (node.0, outcome)
-        };
+        let ask = |node| cluster.call(NodeId(node), GetDigest { group, index, pace });
+        let NodeReplies { replies, missing } = ask_all(nodes.clone(), ask).await;
+        if let Some(MissingNode { node, reason }) = missing.first() {
+            return (index, Err(format!("node {node}: {reason}")));
+        }
         let mut digests = BTreeMap::new();
         let mut beyond = 0;
-        for (node, outcome) in join_all(nodes.iter().map(digest)).await {
+        for (node, outcome) in replies {
             match outcome {
-                Ok(Ok(digest)) => drop(digests.insert(node, digest)),
-                Ok(Err(applied)) => beyond = beyond.max(applied),
-                Err(error) => return (index, Err(format!("node {node}: {error}"))),
+                Ok(digest) => drop(digests.insert(node, digest)),
+                Err(applied) => beyond = beyond.max(applied),
             }
         }
         if beyond == 0 {

@@ -5,22 +5,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use ironhub_api::replies::backups::{BackupList, NewBackup};
+use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, ReplicaComparison};
+use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
+use ironhub_api::replies::keys::KeyStatus;
+use ironhub_api::replies::status::{Monitoring, StatusHistory};
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::HubError;
-use serde_json::{Value, json};
+use ironhub_domain::device_log::Selection;
+use ironhub_domain::monitor::Span;
 
-use super::calls::{self, SetDraining};
-use super::calls::{Report, TransferLeader};
-use super::cluster::{Cluster, internal_error, refuse};
+use super::calls::{Report, SetDraining, TransferLeader};
+use super::cluster::Cluster;
 use super::comparison::{self, Pace};
 use super::membership::Membership;
-use super::monitor;
-use super::{diagnostics, status};
+use super::{backup, diagnostics, files, internal_error, lock_out, monitor, refuse, status};
 use crate::clock;
-use crate::frontends::http::{ClusterCommand, ClusterControl, ClusterReply};
+use crate::frontends::http::{ClusterControl, HubKey, KeyStep, LogLevelChange};
 
 /// Time for the response before the system partition moves to another node.
 const RESPONSE_TIME: Duration = Duration::from_millis(100);
@@ -31,73 +35,88 @@ const SUCCESSOR_CHECK: Duration = Duration::from_millis(100);
 /// The nodes of the hub, for the HTTPS frontend.
 pub(super) struct Control(pub(super) Arc<Cluster>);
 
+#[async_trait]
 impl ClusterControl for Control {
     fn hub_id(&self) -> String {
-        hex::encode(self.0.hub.0)
+        hex::encode(self.0.members().hub().0)
     }
 
-    fn status(&self) -> Value {
+    fn status(&self) -> ClusterStatus {
         self.0.current_status()
     }
 
-    fn carry_out(&self, command: ClusterCommand) -> ClusterReply {
-        let cluster = self.0.clone();
-        match command {
-            ClusterCommand::Drain { node, draining, stops } => {
-                Box::pin(async move { drain(&cluster, NodeId(node), draining, stops).await })
-            }
-            ClusterCommand::Transfer { partition, to } => {
-                Box::pin(async move { transfer(&cluster, partition, NodeId(to)).await })
-            }
-            ClusterCommand::Verify { partition } => {
-                Box::pin(async move { verify(&cluster, partition).await })
-            }
-            ClusterCommand::VerifyFiles { part } => {
-                Box::pin(async move { cluster.verify_files(part).await })
-            }
-            ClusterCommand::ReadDeviceLog { selection, max } => {
-                Box::pin(
-                    async move { diagnostics::read_device_log(&cluster, selection, max).await },
-                )
-            }
-            ClusterCommand::ChangeLogLevel(change) => {
-                Box::pin(async move { diagnostics::change_log_level(&cluster, change).await })
-            }
-            ClusterCommand::ReadStatus => {
-                Box::pin(async move { monitor::read_status(&cluster).await })
-            }
-            ClusterCommand::ReadHistory(span) => {
-                Box::pin(async move { monitor::read_history(&cluster, span).await })
-            }
-            ClusterCommand::ListKeys => Box::pin(async move {
-                cluster.keys().await.map_err(|error| HubError::Internal(format!("{error:#}")))
-            }),
-            ClusterCommand::ChangeKey { key, step } => {
-                Box::pin(async move { cluster.change_key(key, step).await.map(|()| json!({})) })
-            }
-            ClusterCommand::LockOut { keep } => {
-                Box::pin(async move { Ok(json!(cluster.lock_out(&keep).await?)) })
-            }
-            ClusterCommand::DescribeBackups => Box::pin(async move { cluster.describe_backups() }),
-            ClusterCommand::BeginBackup => Box::pin(async move { cluster.begin_backup().await }),
-            ClusterCommand::NoteBackup(id) => {
-                Box::pin(async move { cluster.note_backup(id).await })
-            }
-            ClusterCommand::CancelBackup(id) => Box::pin(async move {
-                cluster.backups.end(id);
-                cluster.describe_backups()
-            }),
-            ClusterCommand::ShareFiles => Box::pin(async move {
-                let shared = cluster.share_files(&cluster.partition(GroupId(0))?).await;
-                shared
-                    .map(|()| json!({}))
-                    .map_err(|error| error.downcast::<HubError>().unwrap_or_else(internal_error))
-            }),
-        }
+    async fn drain(&self, node: u64, draining: bool, stops: bool) -> Result<(), HubError> {
+        drain(&self.0, NodeId(node), draining, stops).await
     }
 
-    fn read_backup(&self, id: u64, part: u64) -> BoxFuture<'_, Result<Option<Bytes>, HubError>> {
-        Box::pin(self.0.backups.read(id, part))
+    async fn transfer(&self, partition: u32, to: u64) -> Result<(), HubError> {
+        transfer(&self.0, partition, NodeId(to)).await
+    }
+
+    async fn verify(&self, partition: u32) -> Result<ReplicaComparison, HubError> {
+        verify(&self.0, partition).await
+    }
+
+    async fn verify_files(&self, part: u64) -> Result<FileVerification, HubError> {
+        files::verify(&self.0, part).await
+    }
+
+    async fn read_device_log(
+        &self,
+        selection: Selection,
+        max: usize,
+    ) -> Result<DeviceLogPage, HubError> {
+        diagnostics::read_device_log(&self.0, selection, max).await
+    }
+
+    async fn change_log_level(&self, change: LogLevelChange) -> Result<LogLevels, HubError> {
+        diagnostics::change_log_level(&self.0, change).await
+    }
+
+    async fn read_monitoring(&self) -> Result<Monitoring, HubError> {
+        monitor::read_status(&self.0).await
+    }
+
+    async fn read_history(&self, span: Span) -> Result<StatusHistory, HubError> {
+        monitor::read_history(&self.0, span).await
+    }
+
+    async fn list_keys(&self) -> Result<Vec<KeyStatus>, HubError> {
+        self.0.keys().list(&self.0.outdated_nodes().await?).map_err(internal_error)
+    }
+
+    async fn change_key(&self, key: HubKey, step: KeyStep) -> Result<(), HubError> {
+        self.0.keys().change(key, step, &self.0.outdated_nodes().await?).await
+    }
+
+    async fn lock_out(&self, keep: &[u64]) -> Result<Vec<u64>, HubError> {
+        lock_out::run(&self.0, keep).await
+    }
+
+    async fn share_files(&self) -> Result<(), HubError> {
+        let shared = self.0.keys().share(&self.0.replicas().system()?).await;
+        shared.map_err(|error| error.downcast::<HubError>().unwrap_or_else(internal_error))
+    }
+
+    async fn list_backups(&self) -> Result<BackupList, HubError> {
+        backup::list(&self.0)
+    }
+
+    async fn begin_backup(&self) -> Result<NewBackup, HubError> {
+        backup::begin(&self.0).await
+    }
+
+    async fn read_backup(&self, id: u64, part: u64) -> Result<Option<Bytes>, HubError> {
+        self.0.backups().read(id, part).await
+    }
+
+    async fn note_backup(&self, id: u64) -> Result<(), HubError> {
+        backup::note(&self.0, id).await
+    }
+
+    async fn cancel_backup(&self, id: u64) -> Result<(), HubError> {
+        self.0.backups().end(id);
+        Ok(())
     }
 }
 
@@ -106,42 +125,41 @@ async fn drain(
     node: NodeId,
     draining: bool,
     stops: bool,
-) -> Result<Value, HubError> {
-    if draining && node == cluster.node && !cluster.has_successor() {
+) -> Result<(), HubError> {
+    if draining && node == cluster.node() && !cluster.replicas().has_successor() {
         return refuse(format!("node {} is the only one that can lead", node.0));
     }
     let does_answer = cluster.report_of(node).await.is_some();
     cluster
+        .members()
         .change(|membership| match membership.drain(node, draining, stops) {
             Some(changed) if does_answer => Ok(changed),
             Some(_) => refuse(format!("node {} does not answer", node.0)),
             None => refuse(format!("the hub has no node {}", node.0)),
         })
         .await?;
-    if node == cluster.node {
+    if node == cluster.node() {
         let cluster = cluster.clone();
         tokio::spawn(async move {
             tokio::time::sleep(RESPONSE_TIME).await;
-            if let Err(error) = cluster.drain(draining) {
+            if let Err(error) = cluster.replicas().drain(draining) {
                 tracing::warn!(%error, "the node cannot be drained");
             }
         });
-    } else if let Some(peers) = cluster.peers.get()
-        && calls::call(peers, node, &SetDraining { draining }).await.is_err()
-    {
+    } else if cluster.call(node, SetDraining { draining }).await.is_err() {
         return Err(HubError::OutcomeUnknown);
     }
-    Ok(json!({}))
+    Ok(())
 }
 
 fn check_partition(cluster: &Cluster, partition: u32) -> Result<(), HubError> {
-    if partition > cluster.partitions {
+    if partition > cluster.replicas().device_partitions() {
         return refuse(format!("the hub has no partition {partition}"));
     }
     Ok(())
 }
 
-async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<Value, HubError> {
+async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<(), HubError> {
     check_partition(cluster, partition)?;
     let started = Instant::now();
     let from = loop {
@@ -153,7 +171,7 @@ async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<
         }
     };
     if partition > 0 {
-        let pin = cluster.change(|hub: &mut Membership| {
+        let pin = cluster.members().change(|hub: &mut Membership| {
             hub.pin(partition, to.0, clock::now());
             Ok::<_, HubError>(true)
         });
@@ -166,12 +184,12 @@ async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<
             tokio::time::sleep(RESPONSE_TIME).await;
         }
         if from != to
-            && let Err(error) = cluster.move_leader(from, &call).await
+            && let Err(error) = cluster.call(from, call).await
         {
             tracing::warn!(%error, "the leadership cannot be transferred");
         }
     });
-    Ok(json!({}))
+    Ok(())
 }
 
 /// Returns the leader of the partition.
@@ -180,9 +198,10 @@ async fn prepare_transfer(
     partition: u32,
     to: NodeId,
 ) -> Result<NodeId, HubError> {
-    let (membership, _) = cluster.membership().map_err(internal_error)?.ok_or(HubError::Busy)?;
+    let (membership, _) =
+        cluster.members().load().map_err(internal_error)?.ok_or(HubError::Busy)?;
     let reports = cluster.reports(&membership).await;
-    let status = cluster.partition(GroupId(partition))?.status();
+    let status = cluster.replicas().partition(GroupId(partition))?.status();
     check_successor(&membership, &reports, partition, &status, to)?;
     let lead = status::find_lead(&reports, partition, &status);
     Ok(NodeId(lead.ok_or(HubError::NoLeader { partition })?.0))
@@ -220,17 +239,19 @@ fn check_successor(
     Ok(())
 }
 
-async fn verify(cluster: &Cluster, partition: u32) -> Result<Value, HubError> {
+async fn verify(cluster: &Cluster, partition: u32) -> Result<ReplicaComparison, HubError> {
     check_partition(cluster, partition)?;
     let (index, outcome) = comparison::compare(cluster, partition, Pace::Fast).await;
-    Ok(match outcome {
-        Ok(digests) => {
-            let equal = comparison::judge(cluster, partition, &digests).await;
-            let reason = if equal { "" } else { "the replicas differ" };
-            json!({ "id": partition, "index": index, "equal": equal, "digests": digests, "reason": reason })
-        }
-        Err(reason) => {
-            json!({ "id": partition, "index": index, "equal": false, "reason": reason })
-        }
+    let (digests, reason) = match outcome {
+        Ok(digests) if comparison::judge(cluster, partition, &digests).await => (digests, None),
+        Ok(digests) => (digests, Some("the replicas differ".into())),
+        Err(reason) => (BTreeMap::new(), Some(reason)),
+    };
+    Ok(ReplicaComparison {
+        id: partition,
+        index,
+        equal: reason.is_none(),
+        digests,
+        reason: reason.unwrap_or_default(),
     })
 }

@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::BoxFuture;
-use ironhub_cluster::GroupId;
 
 use super::cluster::Cluster;
 use super::membership::Membership;
-use super::shared_files::SharedFiles;
 use crate::frontends::http::HubKey;
 use crate::hub::NodeDuties;
 use crate::metrics;
@@ -27,22 +25,23 @@ impl NodeDuties for Duties {
     fn take_over(&self) -> BoxFuture<'_, anyhow::Result<bool>> {
         let cluster = &self.cluster;
         Box::pin(async move {
-            match cluster.membership()? {
+            match cluster.members().load()? {
                 None => {
                     let (address, zone) = self.place.clone();
-                    let founded = Membership::of_founder(cluster.node.0, address, zone);
-                    cluster.save(&founded, None).await?;
+                    let founded = Membership::of_founder(cluster.node().0, address, zone);
+                    cluster.members().save(&founded, None).await?;
                 }
                 // This node may have missed a change while it did not lead.
                 Some((membership, _)) if membership.nodes.len() > 1 => {
-                    cluster.write_shared_files()?
+                    cluster.keys().write_shared_files()?
                 }
                 Some(_) => {}
             }
-            cluster.note_key_ages()?;
-            let (membership, _) = cluster.membership()?.context("the list of nodes is missing")?;
+            cluster.keys().note_key_ages()?;
+            let (membership, _) =
+                cluster.members().load()?.context("the list of nodes is missing")?;
             // From here on, the hub can have data, and must not be created again.
-            cluster.remember(&membership)?;
+            cluster.members().remember(&membership)?;
             super::timekeeping::resume(cluster, membership.clock).await?;
             Ok(membership.nodes.len() == 1)
         })
@@ -54,10 +53,10 @@ impl NodeDuties for Duties {
             let _end = scopeguard::guard((), |()| {
                 HubKey::ALL.iter().for_each(|key| metrics::keys::renewal(key.name(), 0));
             });
-            let Ok(system) = self.cluster.partition(GroupId(0)) else { return };
+            let Ok(system) = self.cluster.replicas().system() else { return };
             let system = system.in_term(system.led_term());
             loop {
-                if let Err(error) = self.cluster.share_files(&system).await {
+                if let Err(error) = self.cluster.keys().share(&system).await {
                     let error = format!("{error:#}");
                     tracing::warn!(
                         error,
@@ -71,22 +70,5 @@ impl NodeDuties for Duties {
 
     fn copy_files(&self) -> anyhow::Result<()> {
         self.cluster.copy_shared_files()
-    }
-}
-
-impl Cluster {
-    /// Writes the files of the system partition's leader to the data directory, unless this node makes them.
-    pub(super) fn copy_shared_files(&self) -> anyhow::Result<()> {
-        let has_others = self.node_file.lock().has_others();
-        let is_complete = self.partition(GroupId(0)).is_ok_and(|system| system.is_complete());
-        if has_others && is_complete && self.leader() != Some(self.node) {
-            self.write_shared_files()?;
-        }
-        Ok(())
-    }
-
-    fn write_shared_files(&self) -> anyhow::Result<()> {
-        let _copying = self.copying.lock();
-        SharedFiles::load(&*self.store)?.write(&self.data_dir).map(drop)
     }
 }

@@ -235,7 +235,7 @@ impl NodeFile {
             return Ok(());
         }
         let connections = read_if_exists(&config.data_dir.join("hub.env"))?;
-        let hostname = config.hub.settings["hostname"].as_str();
+        let hostname = config.hub.hostname();
         let is_renamed = hostname.is_some_and(|name| {
             !connections.is_empty()
                 && !connections.contains(&format!("HostName={};", connection_host(name)))

@@ -1,28 +1,28 @@
 //! The keys of the hub: their ages, and their renewal. The node that leads changes the files; the others copy them.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use ironhub_api::replies::keys::{KeyStatus, OldKey};
 use ironhub_api::wire;
+use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::provisioning::DeviceAuthority;
 use ironhub_domain::time::UnixMs;
-use ironhub_peer::Authority;
-use serde_json::{Value, json};
+use ironhub_peer::{Authority, Secrets};
 use sha2::{Digest, Sha256};
+use tokio::sync::{Mutex, watch};
 
-use super::cluster::{Cluster, internal_error, refuse};
-use super::secrets;
-use super::shared_files::{JOIN_TOKEN, KEY_AGES, OLD_JOIN_TOKEN};
+use super::shared_files::{JOIN_TOKEN, KEY_AGES, OLD_JOIN_TOKEN, SharedFiles};
+use super::{internal_error, refuse, secrets};
 use crate::client::atomic_file::write_secret;
 use crate::frontends::http::{HubKey, KeyStep};
-use crate::leader::new_key;
-use crate::leader::stored_settings;
+use crate::leader::{new_key, stored_settings};
 use crate::net::certificates::renewal::{self, Renewal};
-use crate::partition::records;
+use crate::partition::{Partition, records};
 use crate::{clock, metrics};
 
 /// A valid key.
@@ -36,16 +36,76 @@ struct KnownKey {
 /// Times at which the hub got its keys, by fingerprint, in milliseconds since 1970.
 type Ages = BTreeMap<String, u64>;
 
-pub(super) fn fingerprint(secret: &[u8]) -> String {
+fn fingerprint(secret: &[u8]) -> String {
     hex::encode(&Sha256::digest(secret)[..8])
 }
 
-/// Identifies the newest authority of the nodes that a node trusts.
-pub(super) fn authority_id(authorities: &[Authority]) -> String {
-    authorities.first().map(|it| fingerprint(it.key.trim().as_bytes())).unwrap_or_default()
+/// The keys in the data directory of this node, and their copies in the system partition.
+pub(super) struct Keyring {
+    data_dir: PathBuf,
+    store: Arc<dyn StateStore>,
+    /// The secrets that admit nodes.
+    secrets: watch::Sender<Arc<Secrets>>,
+    /// Held while the shared files are read and stored, so that nobody stores an older version of a file.
+    sharing: Mutex<()>,
+    /// Held while the shared files are written to the data directory.
+    copying: parking_lot::Mutex<()>,
 }
 
-impl Cluster {
+impl Keyring {
+    pub(super) fn open(data_dir: PathBuf, store: Arc<dyn StateStore>) -> anyhow::Result<Self> {
+        let secrets = watch::Sender::new(Arc::new(secrets::read(&data_dir)?));
+        Ok(Self {
+            data_dir,
+            store,
+            secrets,
+            sharing: Mutex::default(),
+            copying: Default::default(),
+        })
+    }
+
+    /// The secrets for the cluster port, which follows their changes.
+    pub(super) fn watch_secrets(&self) -> watch::Receiver<Arc<Secrets>> {
+        self.secrets.subscribe()
+    }
+
+    /// Identifies the newest authority of the nodes that this node trusts.
+    pub(super) fn authority_id(&self) -> String {
+        let secrets = self.secrets.borrow();
+        secrets
+            .authorities
+            .first()
+            .map(|newest| fingerprint(newest.key.trim().as_bytes()))
+            .unwrap_or_default()
+    }
+
+    /// Writes the files of the system partition to the data directory.
+    pub(super) fn write_shared_files(&self) -> anyhow::Result<()> {
+        let _copying = self.copying.lock();
+        SharedFiles::load(&*self.store)?.write(&self.data_dir).map(drop)
+    }
+
+    /// Stores changed files of the data directory in the system partition, for the other nodes. Only on the node that leads.
+    pub(super) async fn share(&self, system: &Partition) -> anyhow::Result<()> {
+        let _sharing = self.sharing.lock().await;
+        self.note_key_ages()?;
+        let files = SharedFiles::read(&self.data_dir)?;
+        files.publish(&SharedFiles::load(&*self.store)?, system).await
+    }
+
+    /// Uses changed secrets in the data directory.
+    pub(super) fn load_secrets(&self) -> anyhow::Result<()> {
+        let current = secrets::read(&self.data_dir)?;
+        self.secrets.send_if_modified(|known| {
+            let changed = **known != current;
+            if changed {
+                *known = Arc::new(current);
+            }
+            changed
+        });
+        Ok(())
+    }
+
     fn known_keys(&self) -> anyhow::Result<Vec<KnownKey>> {
         let dir = &self.data_dir;
         let mut keys = Vec::new();
@@ -114,53 +174,40 @@ impl Cluster {
         Ok(())
     }
 
-    /// All keys of the hub with their ages, and the nodes that need an old one.
-    pub(super) async fn keys(&self) -> anyhow::Result<Value> {
+    /// All keys of the hub with their ages. The `outdated` nodes need the old authority of the nodes, if there is one.
+    pub(super) fn list(&self, outdated: &[u64]) -> anyhow::Result<Vec<KeyStatus>> {
         self.note_key_ages()?;
         let ages = self.key_ages()?.unwrap_or_default();
-        let mut keys: Vec<Value> = Vec::new();
-        for key in self.known_keys()? {
-            let since = ages.get(&key.fingerprint).map(|since| UnixMs(*since).iso8601());
-            match keys.last_mut().filter(|last| key.is_old && last["name"] == key.name.as_str()) {
-                Some(last) => last["old"] = json!({ "created": since }),
-                None => keys.push(json!({ "name": key.name, "created": since, "old": null })),
+        let mut keys: Vec<KeyStatus> = Vec::new();
+        for KnownKey { name, fingerprint, is_old } in self.known_keys()? {
+            let created = ages.get(&fingerprint).copied().map(UnixMs);
+            let Some(new) = keys.last_mut().filter(|last| is_old && last.name == name) else {
+                keys.push(KeyStatus { name, created, ..KeyStatus::default() });
+                continue;
+            };
+            let old = new.old.insert(OldKey { created, ..OldKey::default() });
+            if name == HubKey::NodeAuthority.name() {
+                old.nodes = outdated.to_vec();
+            }
+            if name == HubKey::HubAuthority.name() {
+                new.switched =
+                    Some(Renewal::read(&self.data_dir)?.is_some_and(|renewal| renewal.switched));
             }
         }
-        let outdated = self.outdated_nodes().await?;
-        for key in keys.iter_mut().filter(|key| key["old"].is_object()) {
-            if key["name"] == HubKey::NodeAuthority.name() {
-                key["old"]["nodes"] = json!(outdated);
-            }
-            if key["name"] == HubKey::HubAuthority.name() {
-                let renewal = Renewal::read(&self.data_dir)?;
-                key["switched"] = json!(renewal.is_some_and(|renewal| renewal.switched));
-            }
-        }
-        Ok(json!({ "keys": keys }))
-    }
-
-    /// The nodes that do not run, or do not know the newest authority of the nodes.
-    pub(super) async fn outdated_nodes(&self) -> anyhow::Result<Vec<u64>> {
-        let Some((membership, _)) = self.membership()? else { return Ok(Vec::new()) };
-        let reports = self.reports(&membership).await;
-        let current = self.report().authority;
-        let nodes = membership.nodes.into_keys();
-        Ok(nodes
-            .filter(|node| reports.get(node).is_none_or(|it| it.authority != current))
-            .collect())
+        Ok(keys)
     }
 
     /// Carries out a step of a renewal in the data directory.
-    pub(super) async fn change_key(
-        self: Arc<Self>,
+    pub(super) async fn change(
+        self: &Arc<Self>,
         key: HubKey,
         step: KeyStep,
+        outdated: &[u64],
     ) -> Result<(), HubError> {
-        let state = self.keys().await.map_err(internal_error)?;
+        let keys = self.list(outdated).map_err(internal_error)?;
         let name = key.name();
-        let mut keys = state["keys"].as_array().into_iter().flatten();
-        let state = keys.find(|it| it["name"] == name).cloned().unwrap_or_default();
-        let has_old = state["old"].is_object();
+        let state = keys.into_iter().find(|state| state.name == name).unwrap_or_default();
+        let has_old = state.old.is_some();
         if (step == KeyStep::Renew) == has_old {
             return refuse(if has_old {
                 format!("the old {name} is still valid; end it with `ironhub key end {name}` first")
@@ -175,13 +222,12 @@ impl Cluster {
                 "{name} has no such step: the new and the old one work together"
             ));
         }
-        if key == HubKey::HubAuthority && step == KeyStep::End && state["switched"] == false {
+        if key == HubKey::HubAuthority && step == KeyStep::End && state.switched == Some(false) {
             let why = "the server certificate still comes from the old hub-ca; run `ironhub key switch hub-ca` first";
             return refuse(why.into());
         }
-        let outdated = state["old"]["nodes"].as_array().filter(|nodes| !nodes.is_empty());
-        if let (KeyStep::End, Some(nodes)) = (step, outdated) {
-            let nodes: Vec<String> = nodes.iter().map(Value::to_string).collect();
+        if key == HubKey::NodeAuthority && step == KeyStep::End && !outdated.is_empty() {
+            let nodes: Vec<String> = outdated.iter().map(u64::to_string).collect();
             return refuse(format!(
                 "node {} does not run or does not know the new node-ca yet. Start it, or use --force; the node must then \
                  join again with an empty data directory",
@@ -198,8 +244,8 @@ impl Cluster {
         steps: Vec<KeyStep>,
     ) -> Result<(), HubError> {
         let _sharing = self.sharing.lock().await;
-        let cluster = self.clone();
-        let write = move || steps.into_iter().try_for_each(|step| cluster.write_key(key, step));
+        let keys = self.clone();
+        let write = move || steps.into_iter().try_for_each(|step| keys.write_key(key, step));
         let changed = tokio::task::spawn_blocking(write).await;
         changed.map_err(|error| HubError::Internal(error.to_string()))?.map_err(internal_error)
     }

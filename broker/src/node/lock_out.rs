@@ -3,67 +3,65 @@
 //! New keys travel to all members, and the old join token makes members. So no node is admitted from the first step to the last,
 //! and no key changes before the lost nodes are disconnected.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_cluster::{GroupId, NodeId};
+use ironhub_cluster::NodeId;
 use ironhub_domain::HubError;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{Cluster, internal_error, refuse};
+use super::cluster::Cluster;
 use super::membership::Membership;
+use super::{internal_error, refuse};
 use crate::frontends::http::{HubKey, KeyStep};
 
 /// Time for which a step waits for the other nodes.
 const STEP_TIME: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 
-impl Cluster {
-    /// Returns the nodes that are locked out. Only on the node that leads. After an error, it can be repeated.
-    pub(super) async fn lock_out(self: &Arc<Self>, keep: &[u64]) -> Result<Vec<u64>, HubError> {
-        let _locking_out = self.locking_out.lock().await;
-        for node in keep {
-            if self.report_of(NodeId(*node)).await.is_none() {
-                return refuse(format!("node {node} does not answer; start it, or do not keep it"));
-            }
+/// Returns the nodes that are locked out. Only on the node that leads. After an error, it can be repeated.
+pub(super) async fn run(cluster: &Cluster, keep: &[u64]) -> Result<Vec<u64>, HubError> {
+    let _closure = cluster.members().close().await;
+    for node in keep {
+        if cluster.report_of(NodeId(*node)).await.is_none() {
+            return refuse(format!("node {node} does not answer; start it, or do not keep it"));
         }
-        let mut lost = Vec::new();
-        let fencing = self.change::<HubError>(|membership| {
-            lost = list_lost(membership, keep, self.node)?;
-            lost.iter().for_each(|node| membership.fence(*node));
-            Ok(!lost.is_empty())
-        });
-        fencing.await?;
-        let deadline = Instant::now() + STEP_TIME;
-        for node in &lost {
-            while self.report_of(NodeId(*node)).await.is_some() {
-                wait(deadline, format!("node {node} is still connected")).await?;
-            }
-        }
-        // A node that has the new authority then also has the new token.
-        self.take_steps(HubKey::JoinToken, &[KeyStep::Renew, KeyStep::End]).await?;
-        self.take_steps(HubKey::NodeAuthority, &[KeyStep::Renew]).await?;
-        let deadline = Instant::now() + STEP_TIME;
-        loop {
-            let outdated = self.outdated_nodes().await.map_err(internal_error)?;
-            let Some(node) = outdated.into_iter().find(|node| keep.contains(node)) else { break };
-            wait(deadline, format!("node {node} does not have the new node-ca")).await?;
-        }
-        self.take_steps(HubKey::NodeAuthority, &[KeyStep::End]).await?;
-        tracing::warn!(nodes = ?lost, "locked out nodes, and replaced the join token and node-ca");
-        Ok(lost)
     }
+    let mut lost = Vec::new();
+    let fencing = cluster.members().change::<HubError>(|membership| {
+        lost = list_lost(membership, keep, cluster.node())?;
+        lost.iter().for_each(|node| membership.fence(*node));
+        Ok(!lost.is_empty())
+    });
+    fencing.await?;
+    let deadline = Instant::now() + STEP_TIME;
+    for node in &lost {
+        while cluster.report_of(NodeId(*node)).await.is_some() {
+            wait(deadline, format!("node {node} is still connected")).await?;
+        }
+    }
+    // A node that has the new authority then also has the new token.
+    take_steps(cluster, HubKey::JoinToken, &[KeyStep::Renew, KeyStep::End]).await?;
+    take_steps(cluster, HubKey::NodeAuthority, &[KeyStep::Renew]).await?;
+    let deadline = Instant::now() + STEP_TIME;
+    loop {
+        let outdated = cluster.outdated_nodes().await?;
+        let Some(node) = outdated.into_iter().find(|node| keep.contains(node)) else { break };
+        wait(deadline, format!("node {node} does not have the new node-ca")).await?;
+    }
+    take_steps(cluster, HubKey::NodeAuthority, &[KeyStep::End]).await?;
+    tracing::warn!(nodes = ?lost, "locked out nodes, and replaced the join token and node-ca");
+    Ok(lost)
+}
 
-    /// Stores only the result of all steps for the other nodes.
-    async fn take_steps(
-        self: &Arc<Self>,
-        key: HubKey,
-        steps: &'static [KeyStep],
-    ) -> Result<(), HubError> {
-        self.write_steps(key, steps.to_vec()).await?;
-        self.share_files(&self.partition(GroupId(0))?).await.map_err(internal_error)?;
-        self.load_secrets().map_err(internal_error)
-    }
+/// Stores only the result of all steps for the other nodes.
+async fn take_steps(
+    cluster: &Cluster,
+    key: HubKey,
+    steps: &'static [KeyStep],
+) -> Result<(), HubError> {
+    cluster.keys().write_steps(key, steps.to_vec()).await?;
+    cluster.keys().share(&cluster.replicas().system()?).await.map_err(internal_error)?;
+    cluster.keys().load_secrets().map_err(internal_error)
 }
 
 async fn wait(deadline: Instant, problem: String) -> Result<(), HubError> {

@@ -3,9 +3,9 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use ironhub_api::replies::diagnostics::NodeLogLevel;
 use ironhub_domain::time::UnixMs;
 use parking_lot::{Condvar, Mutex};
-use serde_json::{Value, json};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, reload};
 
@@ -106,9 +106,9 @@ impl LogLevel {
         self.apply_default(&mut self.state.lock());
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub(super) fn describe(&self, node: u64) -> NodeLogLevel {
         let State { filter, until, .. } = &*self.state.lock();
-        json!({ "filter": filter, "default": self.default, "until": until.map(UnixMs::iso8601) })
+        NodeLogLevel { node, filter: filter.clone(), default: self.default.clone(), until: *until }
     }
 
     fn reset_after(&self, duration: Duration, version: u64) {

@@ -17,17 +17,18 @@ mod handler;
 mod identity;
 mod keys;
 mod leader_log;
-mod links;
 mod lock_out;
 mod log_level;
 mod log_repeats;
 pub mod logging;
+mod members;
 mod membership;
 mod monitor;
 mod network;
 mod placement;
 mod reclaim;
 mod recover;
+mod replicas;
 mod runner;
 mod secrets;
 mod shared_files;
@@ -41,13 +42,13 @@ mod timekeeping;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix_rt::System;
 use anyhow::Context;
 use ironhub_cluster::partition::NodeError;
 use ironhub_cluster::storage::StorageError;
+use ironhub_domain::HubError;
 use ironhub_domain::auth::accept_names;
 
 use crate::config::{Config, ServeArgs};
@@ -131,7 +132,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     };
     let start::Started { node, cluster, port, mut runner } = started;
     let files = runner.environment.files.clone();
-    let awaits_contact = is_reachable && cluster.node_file.lock().has_one_voter();
+    let awaits_contact = is_reachable && cluster.members().has_one_voter();
     let serving = async {
         if awaits_contact {
             tokio::time::sleep(CONTACT_TIME).await;
@@ -140,7 +141,9 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     };
     let outdated = async {
         match &port {
-            Some(port) => tasks::detect_old_copy(&cluster, port.newer_member()).await,
+            Some(port) => {
+                tasks::detect_old_copy(&cluster, &config.data_dir, port.newer_member()).await
+            }
             None => std::future::pending().await,
         }
     };
@@ -157,8 +160,8 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         ended = serving => return ended,
         error = outdated => Some(error.to_string()),
     };
-    let is_intact = cluster.data_dir.join(identity::NODE_FILE).exists();
-    cluster.is_stopping.store(true, Ordering::Relaxed);
+    let is_intact = config.data_dir.join(identity::NODE_FILE).exists();
+    cluster.begin_stop();
     std::thread::spawn(|| {
         std::thread::sleep(STOP_MAX);
         tracing::error!("the node did not stop in time; ending the process");
@@ -200,4 +203,13 @@ fn restart() -> anyhow::Result<()> {
     tracing::error!("the state of this node is damaged; starting again to rebuild it");
     let program = std::env::current_exe().context("looking for this program")?;
     Err(Command::new(program).args(std::env::args_os().skip(1)).exec()).context("starting again")
+}
+
+fn internal_error(error: anyhow::Error) -> HubError {
+    HubError::Internal(format!("{error:#}"))
+}
+
+/// The error for a command of the operator that cannot be carried out.
+fn refuse<T>(reason: String) -> Result<T, HubError> {
+    Err(HubError::InvalidArgument(reason))
 }

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use ironhub_cluster::NodeId;
+use ironhub_peer::Peers;
 use parking_lot::Mutex;
 
-use super::cluster::Cluster;
-use super::membership::Membership;
 use crate::links::{Network, Stream};
 
 /// A connection counts as up or down after this time. When a node fails, all others have noticed it by then, so it is not
@@ -19,22 +18,42 @@ use crate::links::{Network, Stream};
 const STEADY_TIME: Duration = Duration::from_millis(1500);
 
 /// The other nodes, and which of them this one reaches.
-#[derive(Default)]
 pub(super) struct Neighbors {
+    node: NodeId,
+    /// Set when the cluster port is open.
+    peers: OnceLock<Peers>,
     others: ArcSwap<Vec<u64>>,
     /// Whether each node is connected, and since when.
     connections: Mutex<BTreeMap<u64, (bool, Instant)>>,
 }
 
-impl Cluster {
-    pub(super) fn set_neighbors(&self, membership: &Membership) {
-        let others = membership.nodes.keys().copied().filter(|node| *node != self.node.0);
-        self.neighbors.others.store(Arc::new(others.collect()));
+impl Neighbors {
+    pub(super) fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            peers: OnceLock::new(),
+            others: ArcSwap::default(),
+            connections: Mutex::default(),
+        }
+    }
+
+    /// Uses the connections of the cluster port from now on.
+    pub(super) fn connect(&self, peers: Peers) {
+        self.peers.get_or_init(|| peers);
+    }
+
+    pub(super) fn peers(&self) -> Result<&Peers, &'static str> {
+        self.peers.get().ok_or("the cluster port is closed")
+    }
+
+    pub(super) fn set_members(&self, nodes: impl Iterator<Item = u64>) {
+        let others = nodes.filter(|node| *node != self.node.0);
+        self.others.store(Arc::new(others.collect()));
     }
 
     /// The other nodes that have been connected for a while, or not. Call it in each round.
     pub(super) fn list_steady(&self, is_connected: bool) -> Vec<u64> {
-        let mut connections = self.neighbors.connections.lock();
+        let mut connections = self.connections.lock();
         let mut others = Vec::clone(&self.others());
         others.retain(|node| {
             let now = (self.is_connected(*node), Instant::now());
@@ -48,13 +67,13 @@ impl Cluster {
     }
 }
 
-impl Network for Cluster {
+impl Network for Neighbors {
     fn node(&self) -> u64 {
         self.node.0
     }
 
     fn others(&self) -> Arc<Vec<u64>> {
-        self.neighbors.others.load_full()
+        self.others.load_full()
     }
 
     fn is_connected(&self, node: u64) -> bool {
@@ -63,9 +82,7 @@ impl Network for Cluster {
 
     fn open(&self, node: u64, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
         Box::pin(async move {
-            let peers =
-                self.peers.get().ok_or_else(|| io::Error::other("the cluster port is closed"))?;
-            peers.open_stream(NodeId(node), label).await
+            self.peers().map_err(io::Error::other)?.open_stream(NodeId(node), label).await
         })
     }
 }

@@ -7,7 +7,7 @@ use ironhub_cluster::placement::{self, Action, NodeReplica, ReplicaState};
 use ironhub_cluster::{GroupId, NodeId, ReplicaId};
 use ironhub_domain::HubError;
 
-use super::calls::{self, ChangeReplicas, Report};
+use super::calls::{ChangeReplicas, Report};
 use super::cluster::Cluster;
 use super::membership::Membership;
 use crate::partition::Partition;
@@ -54,10 +54,13 @@ pub(super) async fn reconcile(
                 }
                 Action::ChangeMembers(changes) => {
                     tracing::info!(group, ?changes, "changing the replicas of a partition");
-                    actix_rt::spawn(change(cluster.partition(GroupId(*group))?, changes));
+                    actix_rt::spawn(change(
+                        cluster.replicas().partition(GroupId(*group))?,
+                        changes,
+                    ));
                 }
                 Action::TransferLeader(to) => {
-                    cluster.partition(GroupId(*group))?.transfer_leader(to)?;
+                    cluster.replicas().partition(GroupId(*group))?.transfer_leader(to)?;
                 }
             }
         }
@@ -66,6 +69,7 @@ pub(super) async fn reconcile(
         // One number is enough: it only has to be new for each partition and node.
         let mut serial = 0;
         cluster
+            .members()
             .change::<HubError>(|membership| {
                 serial = membership.serial();
                 Ok(true)
@@ -76,14 +80,7 @@ pub(super) async fn reconcile(
         }
     }
     for (node, order) in orders {
-        let outcome = if node == cluster.node {
-            cluster.change_replicas(&order)
-        } else if let Some(peers) = cluster.peers.get() {
-            calls::call(peers, node, &order).await.map_err(|error| error.to_string())
-        } else {
-            continue;
-        };
-        if let Err(error) = outcome {
+        if let Err(error) = cluster.call(node, order).await {
             tracing::info!(node = node.0, %error, "replicas not changed yet");
         }
     }

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
+use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig, ReplicaError};
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::partition::Stream;
-use serde_json::{Value, json};
 
 use super::identity::NodeFile;
 use super::membership::{Membership, store_membership, stored_membership};
@@ -23,7 +23,7 @@ use crate::partition::{Partition, PartitionMachine, Watermarks};
 ///
 /// Without `partitions`, this node becomes the only one of the hub: the others can return only with empty data directories. With
 /// `partitions`, the hub keeps its nodes, and they get new copies of these partitions.
-pub async fn recover(dir: &Path, partitions: &[u32], carry_out: bool) -> anyhow::Result<Value> {
+pub async fn recover(dir: &Path, partitions: &[u32], carry_out: bool) -> anyhow::Result<Recovery> {
     check_user(dir)?;
     data_dir::open(dir)?;
     let _lock = storage::lock(dir)?;
@@ -44,7 +44,7 @@ pub async fn recover(dir: &Path, partitions: &[u32], carry_out: bool) -> anyhow:
     let mut found = copies.open(false, is_whole_hub).await?;
     if carry_out {
         // Nothing has changed yet, so the other nodes can still be repaired.
-        if let Some(failure) = found[0]["failure"].as_str().filter(|_| is_whole_hub) {
+        if let Some(failure) = found[0].failure.as_ref().filter(|_| is_whole_hub) {
             anyhow::bail!("the copy of the system partition cannot be used: {failure}");
         }
         if is_whole_hub {
@@ -52,12 +52,12 @@ pub async fn recover(dir: &Path, partitions: &[u32], carry_out: bool) -> anyhow:
         }
         found = copies.open(true, is_whole_hub).await?;
     }
-    Ok(json!({
-        "node": id,
-        "lost_nodes": if is_whole_hub { others } else { Vec::new() },
-        "recovered": carry_out,
-        "partitions": found,
-    }))
+    Ok(Recovery {
+        node: id,
+        lost_nodes: if is_whole_hub { others } else { Vec::new() },
+        recovered: carry_out,
+        partitions: found,
+    })
 }
 
 /// The copies of some partitions on this node.
@@ -75,7 +75,11 @@ impl Copies {
 
     /// Opens the copies without a connection to other nodes. With `carry_out`, they become the only ones, and with `is_whole_hub` this
     /// node the only one of the hub.
-    async fn open(&self, carry_out: bool, is_whole_hub: bool) -> anyhow::Result<Vec<Value>> {
+    async fn open(
+        &self,
+        carry_out: bool,
+        is_whole_hub: bool,
+    ) -> anyhow::Result<Vec<PartitionCopy>> {
         let id = NodeId(self.node_file.node_id);
         let count = self.node_file.partitions;
         let positions: Vec<_> = self.groups.iter().map(|group| self.position(*group)).collect();
@@ -100,14 +104,14 @@ impl Copies {
             }
             let events = watermarks.subscribe(GroupId(*group), Stream::BUILT_IN);
             let last_event = events.map(|log| log.borrow().last_enqueued).filter(|time| time.0 > 0);
-            copies.push(json!({
-                "id": group,
-                "event_partition": group.checked_sub(1).map(|partition| partition.to_string()),
-                "index": index,
-                "term": term,
-                "last_event": last_event.map(|time| time.iso8601()),
-                "failure": failure,
-            }));
+            copies.push(PartitionCopy {
+                id: *group,
+                event_partition: group.checked_sub(1).map(|partition| partition.to_string()),
+                index,
+                term,
+                last_event,
+                failure,
+            });
         }
         if carry_out && self.groups.contains(&0) {
             let (mut membership, etag) = self.membership()?;

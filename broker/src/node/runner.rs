@@ -49,7 +49,7 @@ impl Runner {
                 () = self.environment.listeners.expire_waiting(CLIENT_WAIT_TIME) => {}
             }
             let term = system.leadership().borrow().term;
-            cluster.condition.lease.end();
+            cluster.hub().condition.lease.end();
             let isolated = wait_for_isolation(&cluster, &self.environment);
             let hub = self.running.insert(Hub::start(self.environment.clone())?);
             tokio::select! {
@@ -93,7 +93,7 @@ impl Runner {
     pub(super) async fn finish(mut self, patience: Duration) {
         // Clients whose connections are closed must not come back to this node.
         self.environment.listeners.close();
-        if self.cluster.leader() == Some(self.cluster.node) {
+        if self.cluster.replicas().leads_system() {
             // Without a majority, the last seconds of the running time are lost, as in a crash.
             let _ = timeout(SAVE_TIME, timekeeping::save(&self.cluster)).await;
         }
@@ -106,10 +106,11 @@ impl Runner {
     async fn hand_over(&self) -> bool {
         let cluster = &self.cluster;
         // Also if this node does not lead: it could be elected while it closes its connections.
-        if !cluster.has_successor() || cluster.drain(true).is_err() {
+        if !cluster.replicas().has_successor() || cluster.replicas().drain(true).is_err() {
             return false;
         }
-        let another_leads = || cluster.leader().is_some_and(|leader| leader != cluster.node);
+        let another_leads =
+            || cluster.replicas().leader().is_some_and(|leader| leader != cluster.node());
         let handed_over = async {
             while !another_leads()
                 || self.environment.partitions.iter().any(|it| it.led_term().is_some())
@@ -130,7 +131,7 @@ async fn wait_for_isolation(cluster: &Cluster, environment: &Environment) {
     let isolation = environment.config.cluster.isolation;
     loop {
         let leads = leadership.borrow_and_update().leading;
-        if !leads && cluster.condition.lease.overdue() + LEASE_TIME >= isolation {
+        if !leads && cluster.hub().condition.lease.overdue() + LEASE_TIME >= isolation {
             tracing::warn!("no contact with a majority of the nodes; closing all connections");
             return;
         }

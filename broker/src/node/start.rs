@@ -2,20 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use anyhow::Context;
-use arc_swap::ArcSwap;
+use ironhub_cluster::GroupId;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::limits::FLUSH_BYTES;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
-use ironhub_cluster::storage::StateStore;
-use ironhub_cluster::{GroupId, NodeId};
 use ironhub_peer::{ClusterPort, Identity, Member, Members, PortConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
-use parking_lot::Mutex;
-use serde_json::json;
 use tokio::sync::watch;
 
 use super::admin::Admin;
@@ -23,20 +17,16 @@ use super::cluster::Cluster;
 use super::control::Control;
 use super::duties::Duties;
 use super::identity::{self, NodeFile};
-use super::links::Links;
 use super::membership::Membership;
 use super::runner::Runner;
 use super::shared_files::SharedFiles;
-use super::{backup, comparison, files, leader_log, secrets, status, storage, tasks};
+use super::{comparison, leader_log, secrets, status, storage, tasks};
 use crate::config::{ClusterConfig, Config, ListenAddr};
 use crate::frontends::Listeners;
-use crate::hub::Environment;
-use crate::hub::guard;
-use crate::leader::context::NodeCondition;
+use crate::hub::{Environment, guard};
 use crate::metrics;
-use crate::net::{ClientMemory, accept};
-use crate::partition::{GuardedStore, Partition};
-use crate::partition::{PartitionMachine, Watermarks};
+use crate::net::accept;
+use crate::partition::{GuardedStore, Partition, PartitionMachine};
 
 /// A node after its start.
 pub(super) struct Started {
@@ -76,17 +66,16 @@ pub(super) async fn start(
     if socket.is_some() {
         secrets::create_join_token(&config, node_file.incarnation == 0)?;
     }
-    let cluster = create_cluster(&config, &node_file, store)?;
+    let cluster =
+        Arc::new(Cluster::open(config.clone(), node_file.clone(), store, prometheus.clone())?);
     let address = match &socket {
         Some(socket) => identity::address(&config.cluster, socket)?,
         None => String::new(),
     };
     let (members_sender, members) =
         watch::channel(Arc::new(known_members(&cluster, &node_file, &address)?));
-    let ids = members.borrow().nodes.keys().map(|node| node.0).collect();
-    let files = files::open(&cluster, &config, ids).context("opening the files of blobs")?;
-    let port = socket
-        .map(|socket| start_port(socket, &config.cluster, &cluster, &node_file, members.clone()));
+    let port =
+        socket.map(|socket| start_port(socket, &config.cluster, &cluster, &node_file, members));
     let port = port.transpose()?;
     let node = start_replicas(&config, &cluster, &node_file, log, port.as_ref())?;
     let place = (address, config.cluster.zone.clone());
@@ -95,58 +84,22 @@ pub(super) async fn start(
     }
     if let Some(port) = &port {
         port.attach(&node);
-        let _ = cluster.peers.set(port.peers());
+        cluster.neighbors().connect(port.peers());
     }
     let _ = admin.cluster.set(cluster.clone());
 
-    start_guard(&config, &cluster, node.clone(), prometheus.clone());
-    actix_rt::spawn(super::monitor::run(cluster.clone(), prometheus));
+    start_guard(&config, &cluster, node.clone(), prometheus);
+    actix_rt::spawn(super::monitor::run(cluster.clone()));
     actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender));
     actix_rt::spawn(tasks::announce(cluster.clone(), place.clone(), admin.may_be_ready.clone()));
     actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
     actix_rt::spawn(super::timekeeping::run(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
-    actix_rt::spawn(files.run());
-    actix_rt::spawn(leader_log::run(cluster.partitions()));
+    actix_rt::spawn(cluster.files().clone().run());
+    actix_rt::spawn(leader_log::run(cluster.replicas().partitions()));
     actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
     let runner = create_runner(config, listeners, &cluster, place)?;
     Ok(Started { node, cluster, port, runner })
-}
-
-fn create_cluster(
-    config: &Config,
-    node_file: &NodeFile,
-    store: Arc<dyn StateStore>,
-) -> anyhow::Result<Arc<Cluster>> {
-    let memory = Arc::new(ClientMemory::new(config.memory_max));
-    Ok(Arc::new(Cluster {
-        node: NodeId(node_file.node_id),
-        hub: node_file.hub()?,
-        partitions: node_file.partitions,
-        node_file: Mutex::new(node_file.clone()),
-        data_dir: config.data_dir.clone(),
-        host: config.cluster.host.clone(),
-        store,
-        watermarks: Watermarks::new(node_file.partitions),
-        link_entry: Arc::default(),
-        neighbors: Default::default(),
-        lease_clock: Arc::default(),
-        tickets: Arc::default(),
-        figures: Arc::default(),
-        condition: NodeCondition { memory, ..NodeCondition::default() },
-        is_stopping: AtomicBool::new(false),
-        status: ArcSwap::from_pointee(json!({ "nodes": [], "partitions": [] })),
-        engine: OnceLock::new(),
-        peers: OnceLock::new(),
-        backups: backup::Sessions::new(),
-        slowdown_bytes: guard::disk_levels(config).slowdown,
-        files: OnceLock::new(),
-        changing: Default::default(),
-        sharing: Default::default(),
-        locking_out: Default::default(),
-        copying: Default::default(),
-        secrets: watch::Sender::new(Arc::new(secrets::read(&config.data_dir)?)),
-    }))
 }
 
 fn start_port(
@@ -158,11 +111,11 @@ fn start_port(
 ) -> anyhow::Result<ClusterPort> {
     let port = PortConfig {
         identity: Identity {
-            hub: cluster.hub,
-            node: cluster.node,
+            hub: cluster.members().hub(),
+            node: cluster.node(),
             incarnation: node_file.incarnation.into(),
         },
-        secrets: cluster.secrets.subscribe(),
+        secrets: cluster.keys().watch_secrets(),
         members,
         address: identity::address(config, &socket)?,
         join: config.join.clone(),
@@ -178,37 +131,27 @@ fn start_replicas(
     log: Arc<dyn LogStore>,
     port: Option<&ClusterPort>,
 ) -> anyhow::Result<Arc<Node<PartitionMachine>>> {
-    let Cluster { node: id, partitions, store, watermarks, .. } = cluster;
-    let founders = node_file.is_creating().then(|| vec![*id]);
-    let mut node_config = NodeConfig::new(*id, founders);
+    let founders = node_file.is_creating().then(|| vec![cluster.node()]);
+    let mut node_config = NodeConfig::new(cluster.node(), founders);
     node_config.sync_interval = config.sync_interval;
-    node_config.engine.hub = cluster.hub;
+    node_config.engine.hub = cluster.members().hub();
     node_config.engine.incarnation = node_file.incarnation.into();
     let log_bytes = storage::log_bytes(config)?;
     node_config.engine.log_bytes_kept = log_bytes;
     node_config.engine.flush_bytes = FLUSH_BYTES.min(log_bytes / 4);
-    let machines = (0..=*partitions)
-        .map(|group| (GroupId(group), PartitionMachine::new(GroupId(group), watermarks.clone())))
-        .collect();
-    let links = match port {
-        Some(port) => Links::Peers(port.transport()),
-        None => Links::None(NoPeers),
-    };
-    let node = Arc::new(
-        Node::start(node_config, log, store.clone(), machines, links)
-            .map_err(|error| anyhow::anyhow!("the partitions cannot start: {error}"))?,
-    );
-    let _ = cluster.engine.set(node.clone());
-    Ok(node)
+    match port {
+        Some(port) => cluster.replicas().start(node_config, log, port.transport()),
+        None => cluster.replicas().start(node_config, log, NoPeers),
+    }
 }
 
 /// Without partition 0, no leader reports the state of the cluster, so the only node does it.
 fn report_lost_data(cluster: &Cluster, (address, zone): &(String, String)) {
-    let statuses = cluster.statuses();
+    let statuses = cluster.replicas().statuses();
     if status::report_lost_data(&statuses) {
-        let nodes = Membership::of_founder(cluster.node.0, address.clone(), zone.clone());
-        let reports = BTreeMap::from([(cluster.node.0, cluster.report())]);
-        cluster.status.store(Arc::new(status::cluster(false, &nodes, &reports, &statuses)));
+        let nodes = Membership::of_founder(cluster.node().0, address.clone(), zone.clone());
+        let reports = BTreeMap::from([(cluster.node().0, cluster.report())]);
+        cluster.set_status(status::cluster(false, &nodes, &reports, &statuses));
     }
 }
 
@@ -224,10 +167,10 @@ fn start_guard(
         config.data_dir.clone(),
         guard::disk_levels(config),
         config.memory_max,
-        cluster.condition.clone(),
+        cluster.hub().condition.clone(),
         node,
         move || {
-            metrics::partitions::sample(&cluster.statuses(), &cluster.status.load());
+            metrics::partitions::sample(&cluster.replicas().statuses(), &cluster.status());
             prometheus.run_upkeep();
         },
     ));
@@ -239,25 +182,25 @@ fn create_runner(
     cluster: &Arc<Cluster>,
     place: (String, String),
 ) -> anyhow::Result<Runner> {
-    let partitions = cluster.partitions();
+    let partitions = cluster.replicas().partitions();
     let is_complete =
         move |group: GroupId| partitions.get(group.0 as usize).is_some_and(Partition::is_complete);
     let environment = Environment {
         addresses: listeners.addresses()?,
         config,
-        partitions: cluster.partitions(),
-        store: GuardedStore::new(cluster.store.clone(), is_complete),
-        watermarks: cluster.watermarks.clone(),
-        condition: cluster.condition.clone(),
-        files: cluster.files()?.clone(),
+        partitions: cluster.replicas().partitions(),
+        store: GuardedStore::new(cluster.replicas().store().clone(), is_complete),
+        watermarks: cluster.replicas().watermarks().clone(),
+        condition: cluster.hub().condition.clone(),
+        files: cluster.files().clone(),
         listeners,
         control: Arc::new(Control(cluster.clone())),
-        figures: cluster.figures.clone(),
+        figures: cluster.hub().figures.clone(),
         duties: Arc::new(Duties { cluster: cluster.clone(), place }),
-        network: cluster.clone(),
-        link_entry: cluster.link_entry.clone(),
-        lease_clock: cluster.lease_clock.clone(),
-        tickets: cluster.tickets.clone(),
+        network: cluster.neighbors().clone(),
+        link_entry: cluster.hub().link_entry.clone(),
+        lease_clock: cluster.hub().lease_clock.clone(),
+        tickets: cluster.hub().tickets.clone(),
     };
     Ok(Runner { cluster: cluster.clone(), environment, running: None })
 }
@@ -268,11 +211,8 @@ fn known_members(
     node_file: &NodeFile,
     address: &str,
 ) -> anyhow::Result<Members> {
-    let mut members = match cluster.membership()? {
-        Some((membership, _)) => cluster.remember(&membership)?,
-        None => node_file.members(),
-    };
-    members.nodes.entry(cluster.node).or_insert_with(|| Member {
+    let mut members = cluster.members().known_members()?;
+    members.nodes.entry(cluster.node()).or_insert_with(|| Member {
         address: address.to_owned(),
         incarnation: node_file.incarnation.into(),
     });

@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ironhub_api::replies::cluster::{
+    ClusterStatus, NodeState, NodeStatus, PartitionStatus, Readiness,
+};
 use ironhub_cluster::partition::{GroupStatus, Membership as Replicas};
 use ironhub_cluster::{NodeId, ReplicaId};
-use serde_json::{Value, json};
 
-use super::calls::LeadReport;
-use super::calls::Report;
+use super::calls::{LeadReport, Report};
 use super::membership::{Membership, NODES_MAX, NodeEntry};
 
 /// The state of the hub as its leader knows it: all nodes with their reports, and all partitions.
@@ -17,42 +18,48 @@ pub(super) fn cluster(
     membership: &Membership,
     reports: &BTreeMap<u64, Report>,
     partitions: &[(u32, GroupStatus)],
-) -> Value {
+) -> ClusterStatus {
     let nodes = membership.nodes.iter().map(|(id, entry)| {
         let report = reports.get(id);
-        let is_copying = membership.nodes.len() > 1
-            && report
-                .is_some_and(|it| it.is_fetching_files );
-        json!({
-            "id": id,
-            "address": host(&entry.address),
-            "zone": entry.zone,
-            "host": report.map(|report| &report.host),
-            "state": match state(*id, entry, report, membership, partitions) {
-                "up" if is_copying => "joining",
+        let is_copying =
+            membership.nodes.len() > 1 && report.is_some_and(|it| it.is_fetching_files);
+        NodeStatus {
+            id: *id,
+            address: host(&entry.address).into(),
+            zone: entry.zone.clone(),
+            host: report.map(|report| report.host.clone()),
+            state: match state(*id, entry, report, membership, partitions) {
+                NodeState::Up if is_copying => NodeState::Joining,
                 state => state,
             },
-            "draining": entry.draining,
+            draining: entry.draining,
             // 0 is before all turns.
-            "stop_turn": match report {
+            stop_turn: match report {
                 Some(report) if report.stopping => Some(0),
                 _ => Some(entry.stop_turn).filter(|turn| *turn > 0),
             },
-            "version": report.map(|report| &report.version),
-            "connections": report.map_or(0, |report| report.connections),
-            "leaders": partitions.iter().filter(|(_, it)| it.leadership.leader == Some(NodeId(*id))).count(),
-            "unreachable": report.map_or(&[][..], |report| &report.unreachable),
-            "loses_large_packets": report.map_or(&[][..], |report| &report.loses_large_packets),
-            "missing_files": report.map_or(0, |report| report.missing_files),
-            "lost_files": report.map_or(0, |report| report.lost_files),
-        })
+            version: report.map(|report| report.version.clone()),
+            connections: report.map_or(0, |report| report.connections),
+            leaders: partitions
+                .iter()
+                .filter(|(_, it)| it.leadership.leader == Some(NodeId(*id)))
+                .count(),
+            unreachable: report.iter().flat_map(|report| &report.unreachable).copied().collect(),
+            loses_large_packets: report
+                .iter()
+                .flat_map(|report| &report.loses_large_packets)
+                .copied()
+                .collect(),
+            missing_files: report.map_or(0, |report| report.missing_files),
+            lost_files: report.map_or(0, |report| report.lost_files),
+        }
     });
-    json!({
-        "hub": if is_ready { "ready" } else { "starting" },
-        "lowest_version": membership.lowest_version,
-        "nodes": nodes.collect::<Vec<_>>(),
-        "partitions": partitions.iter().map(|it| partition(it, reports)).collect::<Vec<_>>(),
-    })
+    ClusterStatus {
+        hub: if is_ready { Readiness::Ready } else { Readiness::Starting },
+        lowest_version: membership.lowest_version,
+        nodes: nodes.collect::<Vec<_>>(),
+        partitions: partitions.iter().map(|it| partition(it, reports)).collect(),
+    }
 }
 
 fn state(
@@ -61,8 +68,8 @@ fn state(
     report: Option<&Report>,
     membership: &Membership,
     partitions: &[(u32, GroupStatus)],
-) -> &'static str {
-    let Some(report) = report else { return "down" };
+) -> NodeState {
+    let Some(report) = report else { return NodeState::Down };
     let has_all_places = partitions.iter().all(|(_, status)| {
         // The leader does not know the replicas of a partition if its own one has stopped.
         status.members.voters.is_empty()
@@ -71,11 +78,11 @@ fn state(
                 && has_replica(id, report, &status.members.learners)
     });
     if entry.draining || report.stopping {
-        "draining"
+        NodeState::Draining
     } else if has_all_places {
-        "up"
+        NodeState::Up
     } else {
-        "joining"
+        NodeState::Joining
     }
 }
 
@@ -118,7 +125,10 @@ pub(super) fn find_lead<'r>(
     leads.max_by_key(|(_, lead)| lead.term)
 }
 
-fn partition((group, status): &(u32, GroupStatus), reports: &BTreeMap<u64, Report>) -> Value {
+fn partition(
+    (group, status): &(u32, GroupStatus),
+    reports: &BTreeMap<u64, Report>,
+) -> PartitionStatus {
     let Replicas { voters, learners, outgoing } = &*status.members;
     let own = report_lead(*group, status);
     let lead = find_lead(reports, *group, status);
@@ -127,18 +137,18 @@ fn partition((group, status): &(u32, GroupStatus), reports: &BTreeMap<u64, Repor
     let failed = reports.iter().filter(|(_, report)| {
         report.replicas.iter().any(|replica| replica.group == *group && replica.failed)
     });
-    json!({
-        "id": group,
-        "event_partition": group.checked_sub(1).map(|partition| partition.to_string()),
-        "leader": leader,
-        "replicas": node_ids(voters),
-        "learners": node_ids(learners),
-        "behind": lead.map_or(&[][..], |lead| &lead.behind),
-        "changing": !outgoing.is_empty() || lead.is_some_and(|lead| is_changing(lead, reports)),
-        "failed": failed.map(|(node, _)| node).collect::<Vec<_>>(),
-        "term": lead.map_or(status.leadership.term, |lead| lead.term),
-        "applied_index": status.applied,
-    })
+    PartitionStatus {
+        id: *group,
+        event_partition: group.checked_sub(1).map(|partition| partition.to_string()),
+        leader,
+        replicas: node_ids(voters),
+        learners: node_ids(learners),
+        behind: lead.iter().flat_map(|lead| &lead.behind).copied().collect(),
+        changing: !outgoing.is_empty() || lead.is_some_and(|lead| is_changing(lead, reports)),
+        failed: failed.map(|(node, _)| *node).collect(),
+        term: lead.map_or(status.leadership.term, |lead| lead.term),
+        applied_index: status.applied,
+    }
 }
 
 /// Whether a running node has yet to confirm the last change of the replicas. A new leader has no confirmation from a node that
@@ -148,37 +158,24 @@ fn is_changing(lead: &LeadReport, reports: &BTreeMap<u64, Report>) -> bool {
 }
 
 /// Enters the present leaders. A new leader of the system partition has to start its work first.
-pub(super) fn update_leaders(cluster: &mut Value, partitions: &[(u32, GroupStatus)]) {
-    let Some(known) = cluster["partitions"].as_array_mut() else { return };
-    let mut must_start = false;
-    for (entry, (group, status)) in known.iter_mut().zip(partitions) {
-        let leader = json!(status.leadership.leader.map(|node| node.0));
+pub(super) fn update_leaders(cluster: &mut ClusterStatus, partitions: &[(u32, GroupStatus)]) {
+    for (known, (group, status)) in cluster.partitions.iter_mut().zip(partitions) {
+        let leader = status.leadership.leader.map(|node| node.0);
         // A replica without a vote notices the end of a leader only when there is a new one.
-        let is_newer = leader.is_null() && status.replica.is_some() && status.failure.is_none()
-            || entry["term"].as_u64() < Some(status.leadership.term);
-        if entry["id"] == *group && entry["leader"] != leader && is_newer {
-            must_start |= *group == 0;
-            entry["leader"] = leader;
-            entry["term"] = json!(status.leadership.term);
+        let is_newer = leader.is_none() && status.replica.is_some() && status.failure.is_none()
+            || known.term < status.leadership.term;
+        if known.id == *group && known.leader != leader && is_newer {
+            known.leader = leader;
+            known.term = status.leadership.term;
+            if *group == 0 {
+                cluster.hub = Readiness::Starting;
+            }
         }
     }
-    let leaders: Vec<Value> = known.iter().map(|entry| entry["leader"].clone()).collect();
-    for node in cluster["nodes"].as_array_mut().into_iter().flatten() {
-        node["leaders"] = json!(leaders.iter().filter(|leader| **leader == node["id"]).count());
+    for node in &mut cluster.nodes {
+        node.leaders =
+            cluster.partitions.iter().filter(|partition| partition.leader == Some(node.id)).count();
     }
-    if must_start {
-        cluster["hub"] = json!("starting");
-    }
-}
-
-/// Whether the status of the cluster says that a hub accepts clients.
-pub(super) fn has_hub(status: &Value) -> bool {
-    status["hub"] == "ready"
-}
-
-/// Whether the hub works without a partition, because it has no leader. `status` is the state of the cluster as its leader told it.
-pub(super) fn is_lost(status: &Value, group: u32) -> bool {
-    has_hub(status) && group > 0 && status["partitions"][group as usize]["leader"].is_null()
 }
 
 /// Reports in the log that the only copy of a partition is damaged. Returns whether there is such a partition.
@@ -307,7 +304,7 @@ mod tests {
         status.unsettled = vec![ReplicaId::first(NodeId(3))];
         for (running, is_changing) in [(&[1, 2][..], false), (&[1, 2, 3], true)] {
             let reports = running.iter().map(|node| (*node, Report::default())).collect();
-            assert_eq!(partition(&(1, status.clone()), &reports)["changing"], is_changing);
+            assert_eq!(partition(&(1, status.clone()), &reports).changing, is_changing);
         }
     }
 

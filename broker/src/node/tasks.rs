@@ -1,11 +1,12 @@
 //! Tasks that keep the nodes of a hub together. Each one runs as long as the node.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use ironhub_api::replies::cluster::ClusterStatus;
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_domain::HubError;
@@ -14,8 +15,8 @@ use ironhub_domain::time::UnixMs;
 use ironhub_peer::{Members, NodeName};
 use tokio::sync::watch;
 
-use super::balancer::Balancer;
-use super::calls::{self, Announce, GetStatus, Report};
+use super::balancer::{Balancer, update_bridge};
+use super::calls::{Announce, GetStatus, Report};
 use super::cluster::Cluster;
 use super::membership::Membership;
 use super::{placement, status};
@@ -33,7 +34,7 @@ const ANNOUNCE_FAILURES_MAX: u32 = 20;
 
 /// Follows changes of the system partition from all nodes: the list of members, and files that all nodes need.
 pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender<Arc<Members>>) {
-    let mut applied = cluster.watermarks.subscribe_system();
+    let mut applied = cluster.replicas().watermarks().subscribe_system();
     loop {
         applied.borrow_and_update();
         if let Err(error) = load_members(&cluster, &members) {
@@ -49,10 +50,10 @@ pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender
 }
 
 fn load_members(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> anyhow::Result<()> {
-    let Some((membership, _)) = cluster.membership()? else { return Ok(()) };
+    let Some((membership, _)) = cluster.members().load()? else { return Ok(()) };
     metrics::backups::set_latest(membership.latest_backup);
-    cluster.set_file_nodes(&membership);
-    let current = cluster.remember(&membership)?;
+    cluster.files().set_nodes(membership.nodes.keys().copied().collect());
+    let current = cluster.members().remember(&membership)?;
     members.send_if_modified(|known| {
         let changed = **known != current;
         if changed {
@@ -61,13 +62,14 @@ fn load_members(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> any
         changed
     });
     cluster.copy_shared_files()?;
-    cluster.load_secrets()
+    cluster.keys().load_secrets()
 }
 
 /// Waits until a node connects that has joined the hub since the time of this data directory. Returns the error with which this node
 /// must end. `newer` comes from the cluster port.
 pub(super) async fn detect_old_copy(
     cluster: &Cluster,
+    data_dir: &Path,
     newer: watch::Receiver<Option<NodeName>>,
 ) -> anyhow::Error {
     loop {
@@ -76,7 +78,7 @@ pub(super) async fn detect_old_copy(
             return anyhow::anyhow!(
                 "{} is an old copy: node {} has joined the hub since. Start this node with an empty directory and --join. To continue \
                  with the old copy instead, stop the other nodes and empty their directories first",
-                cluster.data_dir.display(),
+                data_dir.display(),
                 name.node.0
             );
         }
@@ -87,11 +89,11 @@ pub(super) async fn detect_old_copy(
 /// Whether this node would have admitted the other one, and has not.
 fn is_unknown(cluster: &Cluster, name: &NodeName) -> bool {
     // The only voter admits all nodes itself. It leads when it has applied its log, and with it the list of members.
-    let is_only_voter = cluster
-        .statuses()
-        .first()
-        .is_some_and(|(_, system)| system.leadership.leading && system.members.voters.len() == 1);
-    let stored = cluster.membership().ok().flatten();
+    let is_only_voter =
+        cluster.replicas().statuses().first().is_some_and(|(_, system)| {
+            system.leadership.leading && system.members.voters.len() == 1
+        });
+    let stored = cluster.members().load().ok().flatten();
     is_only_voter
         && stored.is_some_and(|(stored, _)| {
             // The node may have connected before this one knew that it admitted it.
@@ -109,19 +111,9 @@ pub(super) async fn announce(
     let announcement = Announce { address, zone };
     let mut failures = 0_u32;
     loop {
-        let leader = cluster.leader();
+        let leader = cluster.replicas().leader();
         let announced = match leader {
-            Some(leader) if leader == cluster.node => {
-                let Announce { address, zone } = &announcement;
-                let change = cluster.change(|hub: &mut Membership| {
-                    Ok::<_, HubError>(hub.announce(cluster.node, address, zone))
-                });
-                change.await.is_ok()
-            }
-            Some(leader) => match cluster.peers.get() {
-                Some(peers) => calls::call(peers, leader, &announcement).await.is_ok(),
-                None => false,
-            },
+            Some(leader) => cluster.call(leader, announcement.clone()).await.is_ok(),
             None => false,
         };
         failures = failures.saturating_add(leader.is_some().into());
@@ -140,13 +132,14 @@ pub(super) async fn announce(
 pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions) {
     while !options.compared.is_completed() {
         tokio::time::sleep(ROUND).await;
-        let is_led_elsewhere = cluster.leader().is_some_and(|leader| leader != cluster.node);
-        let statuses = cluster.statuses();
+        let is_led_elsewhere =
+            cluster.replicas().leader().is_some_and(|leader| leader != cluster.node());
+        let statuses = cluster.replicas().statuses();
         if is_led_elsewhere
             && statuses
                 .first()
                 .is_some_and(|(_, it)| it.failure.is_none() && status::has_caught_up(it))
-            && let Err(error) = stored_settings::compare(&*cluster.store, &options)
+            && let Err(error) = stored_settings::compare(&**cluster.replicas().store(), &options)
         {
             return tracing::error!(
                 error = format!("{error:#}"),
@@ -161,20 +154,20 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
     let mut balancer = Balancer::default();
     let mut is_bridge = false;
     loop {
-        is_bridge = cluster.update_bridge(is_bridge).await;
-        let leader = cluster.leader();
-        if leader != Some(cluster.node) {
+        is_bridge = update_bridge(&cluster, is_bridge).await;
+        let leader = cluster.replicas().leader();
+        if leader != Some(cluster.node()) {
             balancer = Balancer::default();
         }
         let current = match leader {
-            Some(leader) if leader == cluster.node => maintain(&cluster, &mut balancer).await,
+            Some(leader) if leader == cluster.node() => maintain(&cluster, &mut balancer).await,
             Some(leader) => follow(&cluster, leader).await,
             None => None,
         };
-        let is_waiting = current.is_none() || !cluster.link_entry.is_open();
+        let is_waiting = current.is_none() || !cluster.hub().link_entry.is_open();
         let current = if current.is_some() { current } else { local_status(&cluster).await };
         if let Some(current) = current {
-            cluster.status.store(Arc::new(current));
+            cluster.set_status(current);
         }
         tokio::time::sleep(if is_waiting { ROUND / 5 } else { ROUND }).await;
     }
@@ -183,20 +176,24 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
 /// Asks all nodes for their condition, and passes it on to the parts of this node.
 async fn collect_reports(cluster: &Cluster, membership: &Membership) -> BTreeMap<u64, Report> {
     let reports = cluster.reports(membership).await;
-    cluster.set_file_reports(&reports);
-    cluster.lease_clock.advance(reports.values().filter_map(|it| it.lease_clock).max().map(UnixMs));
+    let others = reports.iter().filter(|(node, _)| **node != cluster.node().0);
+    cluster.files().set_rooms(others.map(|(node, report)| (*node, report.file_room)).collect());
+    cluster
+        .hub()
+        .lease_clock
+        .advance(reports.values().filter_map(|it| it.lease_clock).max().map(UnixMs));
     reports
 }
 
-async fn maintain(cluster: &Cluster, balancer: &mut Balancer) -> Option<serde_json::Value> {
+async fn maintain(cluster: &Cluster, balancer: &mut Balancer) -> Option<ClusterStatus> {
     // Before the list of members is read: a hub that is ready has applied all changes of former leaders.
-    let is_ready = cluster.figures.ready.load(Ordering::Relaxed);
-    let (membership, _) = cluster.membership().ok()??;
+    let is_ready = cluster.hub().figures.ready.load(Ordering::Relaxed);
+    let (membership, _) = cluster.members().load().ok()??;
     let reports = collect_reports(cluster, &membership).await;
-    cluster.tickets.renew(Instant::now());
-    cluster.keep_files_for_backup(cluster.backups.ids().pop());
+    cluster.hub().tickets.renew(Instant::now());
+    cluster.keep_files_for_backup(cluster.backups().ids().pop());
     follow_clocks(&membership, &reports);
-    let partitions = cluster.statuses();
+    let partitions = cluster.replicas().statuses();
     // A new leader may not have applied the newest list of members yet.
     if partitions.first().is_some_and(|(_, system)| system.leadership.leading) {
         follow_versions(cluster, &membership, &reports).await;
@@ -216,7 +213,7 @@ async fn follow_versions(
     if lowest == membership.lowest_version {
         return;
     }
-    let change = cluster.change(|membership| {
+    let change = cluster.members().change(|membership| {
         membership.lowest_version = lowest;
         Ok::<_, HubError>(true)
     });
@@ -251,25 +248,24 @@ async fn reconcile(
 
 /// Returns the state of the cluster as the leader of the system partition knows it, and looks after the partitions that this
 /// node leads.
-async fn follow(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
+async fn follow(cluster: &Cluster, leader: NodeId) -> Option<ClusterStatus> {
     let current = fetch_status(cluster, leader).await;
     if let Some(current) = &current {
         // At once, because the reports take a second while a node is paused.
-        cluster.status.store(Arc::new(current.clone()));
+        cluster.set_status(current.clone());
     }
-    let Ok(Some((membership, _))) = cluster.membership() else { return current };
+    let Ok(Some((membership, _))) = cluster.members().load() else { return current };
     let reports = collect_reports(cluster, &membership).await;
     // With an outdated list of members, this node would remove the replicas of new nodes.
-    let members = current.as_ref()?["nodes"].as_array().into_iter().flatten();
-    if members.filter_map(|node| node["id"].as_u64()).eq(membership.nodes.keys().copied()) {
-        reconcile(cluster, &membership, &reports, &cluster.statuses()).await;
+    if current.as_ref()?.nodes.iter().map(|node| node.id).eq(membership.nodes.keys().copied()) {
+        reconcile(cluster, &membership, &reports, &cluster.replicas().statuses()).await;
     }
     current
 }
 
-async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::Value> {
+async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<ClusterStatus> {
     let requested = clock::running_ms();
-    let status = calls::call(cluster.peers.get()?, leader, &GetStatus {}).await.ok()?;
+    let status = cluster.call(leader, GetStatus {}).await.ok()?;
     cluster.keep_files_for_backup(status.backup);
     // This node may lead next.
     clock::follow(&[NodeClock { time: UnixMs(status.time), is_synchronized: false }]);
@@ -278,13 +274,13 @@ async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<serde_json::V
         clock::adopt(history, requested);
     }
     let keys = status.ticket_keys.iter().filter_map(|key| hex::decode(key).ok()?.try_into().ok());
-    cluster.tickets.adopt(keys.collect());
-    status.cluster.is_object().then_some(status.cluster)
+    cluster.hub().tickets.adopt(keys.collect());
+    Some(status.cluster.0)
 }
 
 /// The state of the cluster while the system leader does not tell it.
-async fn local_status(cluster: &Cluster) -> Option<serde_json::Value> {
-    let (membership, _) = cluster.membership().ok()??;
+async fn local_status(cluster: &Cluster) -> Option<ClusterStatus> {
+    let (membership, _) = cluster.members().load().ok()??;
     let reports = cluster.reports(&membership).await;
-    Some(status::cluster(false, &membership, &reports, &cluster.statuses()))
+    Some(status::cluster(false, &membership, &reports, &cluster.replicas().statuses()))
 }

@@ -20,7 +20,7 @@ pub(super) async fn resume(cluster: &Cluster, mut stored: ClockHistory) -> Resul
         return Ok(());
     }
     // The number of the run is stored before any node uses it, so that no two runs have the same one.
-    let reserve = cluster.change(|hub| {
+    let reserve = cluster.members().change(|hub| {
         stored.clone_from(&hub.clock);
         hub.clock.start(clock::machine_clock());
         Ok(true)
@@ -38,7 +38,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     let mut saved = ClockHistory::default();
     loop {
         clock::sleep_aligned(CHECK_EVERY).await;
-        let leads = cluster.leader() == Some(cluster.node);
+        let leads = cluster.replicas().leads_system();
         let Some(history) = clock::history().filter(|_| leads) else { continue };
         let unsaved = history.now().running.0.abs_diff(saved.now().running.0);
         if (unsaved >= UNSAVED_MS_MAX || !history.has_same_spans(&saved)) && save(&cluster).await {
@@ -49,7 +49,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 
 /// Stores the current history. Returns false if that is not possible now.
 pub(super) async fn save(cluster: &Cluster) -> bool {
-    let change = cluster.change::<HubError>(|hub| {
+    let change = cluster.members().change::<HubError>(|hub| {
         let current = clock::history().filter(|_| clock::is_current(&hub.clock));
         Ok(current.map(|history| hub.clock = history).is_some())
     });

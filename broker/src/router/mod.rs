@@ -43,6 +43,7 @@ use crate::config::LiveSettings;
 use crate::device_log::Report;
 pub use crate::leader::HubState;
 use crate::leader::{Answer, Leader};
+use crate::links::NodeReplies;
 use crate::net::gradual_close::GradualClose;
 pub(crate) use provisioning::Admission;
 pub use session::DeviceSession;
@@ -90,8 +91,11 @@ impl Router {
         self.leader.call(request).await
     }
 
-    /// Sends a request to each node, and returns the replies of those that answer.
-    pub(crate) async fn call_nodes<R: Request>(&self, request: impl Fn(u64) -> R) -> Vec<R::Reply>
+    /// Sends a request to each node.
+    pub(crate) async fn call_nodes<R: Request>(
+        &self,
+        request: impl Fn(u64) -> R,
+    ) -> NodeReplies<R::Reply>
     where
         Leader: Answer<R>,
     {

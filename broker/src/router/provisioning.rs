@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use ironhub_api::replies::MissingNode;
 use ironhub_api::requests::provisioning::{
     Applicant, CompareEnrollment, GetAssignment, ListAttempts, RegisterDevice, RegistrationAttempt,
     RenewCertificate, select_attempts,
 };
+use ironhub_domain::HubError;
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::device::GroupTag;
 use ironhub_domain::device_log::Client;
@@ -25,6 +26,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Router;
 use super::request::Credentials;
+use crate::links::{NodeReplies, ask_all};
 use crate::net::{Identity, Login, Source};
 use crate::{clock, metrics};
 
@@ -243,20 +245,17 @@ impl Router {
         &self,
         id: Option<RegistrationId>,
         max: usize,
-    ) -> (Vec<(u64, RegistrationAttempt)>, Vec<u64>) {
-        let network = &self.leader.state().links.network;
-        let nodes = [&[network.node()], &network.others()[..]].concat();
-        let calls = nodes.iter().map(|node| {
-            timeout(LOG_TIME_MAX, self.call(ListAttempts { node: *node, id: id.clone(), max }))
-        });
-        let replies = join_all(calls.collect::<Vec<_>>()).await;
+    ) -> (Vec<(u64, RegistrationAttempt)>, Vec<MissingNode>) {
+        let ask = |node| {
+            let reply =
+                timeout(LOG_TIME_MAX, self.call(ListAttempts { node, id: id.clone(), max }));
+            async { reply.await.unwrap_or(Err(HubError::Busy)) }
+        };
+        let NodeReplies { replies, missing } =
+            ask_all(self.leader.state().links.nodes(), ask).await;
         let mut entries = Vec::new();
-        let mut missing = Vec::new();
-        for (node, reply) in nodes.into_iter().zip(replies) {
-            match reply {
-                Ok(Ok(attempts)) => entries.extend(attempts.into_iter().map(|it| (node, it))),
-                _ => missing.push(node),
-            }
+        for (node, attempts) in replies {
+            entries.extend(attempts.into_iter().map(|attempt| (node, attempt)));
         }
         select_attempts(&mut entries, max, |(_, attempt)| attempt);
         (entries, missing)

@@ -13,10 +13,10 @@ use rcgen::{
 };
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::ring::sign::any_ecdsa_type;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use rustls::{DistinguishedName, SignatureScheme, pki_types::PrivatePkcs8KeyDer};
+use rustls::{DistinguishedName, SignatureScheme};
 
 use crate::secrets::{Authority, subject};
 

@@ -5,7 +5,8 @@ use std::fmt;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use rustls::DistinguishedName;
-use rustls::pki_types::{CertificateDer, TrustAnchor, pem::PemObject};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, TrustAnchor};
 use time::OffsetDateTime;
 use time::macros::datetime;
 

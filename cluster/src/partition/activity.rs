@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft::RawNode;
-use raft::Storage;
+use raft::{RawNode, Storage};
 
 use super::limits::HEARTBEAT_TICKS;
 

@@ -20,12 +20,11 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until};
 
 use super::{ProcessMonitor, SAMPLE_INTERVAL, bar, check_files, time_bar};
-use crate::duration;
 use crate::process::Usage;
-use crate::registry;
 use crate::report::{ConnectReport, Errors, Latencies};
 use crate::scenario::d2c::rate;
 use crate::target::TargetArgs;
+use crate::{duration, registry};
 
 mod client;
 

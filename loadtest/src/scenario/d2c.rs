@@ -13,12 +13,11 @@ use self::controller::Counters;
 use self::pool::{Worker, WorkerPool};
 use self::worker::{Phase, WorkerConfig};
 use super::{ProcessMonitor, check_files};
-use crate::duration;
 use crate::gateway_api::GatewayLogin;
 use crate::mqtt::Qos;
-use crate::registry;
 use crate::report::D2cReport;
 use crate::target::TargetArgs;
+use crate::{duration, registry};
 
 mod adapter;
 mod controller;

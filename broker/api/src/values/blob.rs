@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ironhub_domain::blob::lease::LeaseError;
-use ironhub_domain::blob::lease::{Action, Lease};
+use ironhub_domain::blob::lease::{Action, Lease, LeaseError};
 use ironhub_domain::blob::{
-    Blob, BlobAction, BlobChange, BlobCommand, BlockOrigin, Claim, Conditions, Container,
-    ContainerId, ContentSource, FileId, FileRecord, HeaderChange, NewContent, Segment, StagedBlock,
-    Staging, Stamp, Usage,
+    Blob, BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, BlockOrigin, Claim,
+    Conditions, Container, ContainerId, ContentSource, FileId, FileRecord, HeaderChange,
+    NewContent, Segment, StagedBlock, Staging, Stamp, Usage,
 };
-use ironhub_domain::blob::{BlobOutcome, BlobRefusal};
 use ironhub_domain::time::UnixMs;
 
 use crate::wire::{Fields, Fixed32, Format, Inline, Malformed, Member, Required, Schema, Zigzag};

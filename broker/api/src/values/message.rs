@@ -5,10 +5,9 @@ use ironhub_domain::c2d::{
     Queue, Settlement,
 };
 use ironhub_domain::event::{
-    AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, MessageSource, Origin,
-    SystemProperties,
+    AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, Event, MessageSource, Origin,
+    StartPosition, SystemProperties,
 };
-use ironhub_domain::event::{Event, StartPosition};
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::upload::{UploadResult, UploadTicket};

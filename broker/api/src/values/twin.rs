@@ -3,9 +3,9 @@
 use ironhub_domain::configuration::{Assignment, AssignmentStatus, Assignments};
 use ironhub_domain::limits::TwinLimits;
 use ironhub_domain::twin::{
-    DesiredNotice, Metadata, Object, Section, SectionChange, Stamp, Twin, TwinUpdate,
+    DesiredNotice, Metadata, Object, PatchNumber, RecentPatches, Section, SectionChange, Stamp,
+    Twin, TwinUpdate,
 };
-use ironhub_domain::twin::{PatchNumber, RecentPatches};
 
 use super::identity::parse_path;
 use crate::wire::{

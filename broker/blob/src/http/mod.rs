@@ -42,9 +42,8 @@ use hyper::{Request, Response};
 use ironhub_domain::blob::{Blob, Stamp};
 use ironhub_domain::device::GroupTag;
 use ironhub_domain::time::UnixMs;
-use ironhub_net::Identity;
 use ironhub_net::metrics::http::count_response;
-use ironhub_net::{Abort, Login};
+use ironhub_net::{Abort, Identity, Login};
 use tokio::time::Instant;
 
 use super::bearer::Bearer;

@@ -8,12 +8,11 @@ use ironhub_domain::blob::{Blob, Content};
 
 use super::upload::{CONTENT_MD5, set_header};
 use super::{BlobCall, headers};
-use crate::blocking;
 use crate::checksum::{Checksums, ExpectedChecksums, Sums};
-use crate::conditions;
 use crate::error::BlobError;
 use crate::reading::Download;
 use crate::service::BlobService;
+use crate::{blocking, conditions};
 
 /// Largest range, in bytes, for which a client may request a checksum (Azure: Get Blob).
 const RANGE_CHECKSUM_BYTES_MAX: u64 = 4 << 20;

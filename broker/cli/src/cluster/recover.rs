@@ -4,16 +4,15 @@ use std::path::PathBuf;
 use std::pin::Pin;
 
 use clap::Args;
-use serde_json::Value;
+use ironhub_api::replies::cluster::Recovery;
 
-use super::{count, list};
-use crate::output::{print_json, println, text};
+use crate::output::{format_time, join_ids, print_json, println};
 use crate::{CommandError, table};
 
 /// Does the work. The binary provides this function, because it needs the server.
 pub type RecoverNode = for<'a> fn(&'a RecoverArgs) -> Pin<Box<dyn Future<Output = Outcome> + 'a>>;
 /// The copies, or an error text.
-pub type Outcome = Result<Value, String>;
+pub type Outcome = Result<Recovery, String>;
 
 pub(super) const EXAMPLES: &str = "\
 The disks of two of three nodes are lost for good. Stop the remaining node, show what its copy
@@ -53,38 +52,41 @@ pub(super) async fn run(args: &RecoverArgs, recover: RecoverNode) -> Result<(), 
     } else {
         show(&outcome)?;
     }
-    let unusable = list(&outcome["partitions"]).filter(|one| !one["failure"].is_null());
-    let unusable = unusable.map(|one| {
-        let id = &one["id"];
-        let failure = text(&one["failure"]);
-        format!("the hub works without partition {id}, because its copy cannot be used: {failure}")
+    let unusable = outcome.partitions.iter().filter_map(|copy| {
+        let (id, failure) = (copy.id, copy.failure.as_ref()?);
+        Some(format!(
+            "the hub works without partition {id}, because its copy cannot be used: {failure}"
+        ))
     });
     super::refuse(unusable.collect())
 }
 
-fn show(outcome: &Value) -> Result<(), CommandError> {
-    let rows = list(&outcome["partitions"]).map(|one| {
-        vec![count(&one["id"]), count(&one["index"]), count(&one["term"]), text(&one["last_event"])]
+fn show(outcome: &Recovery) -> Result<(), CommandError> {
+    let rows = outcome.partitions.iter().map(|copy| {
+        vec![
+            copy.id.to_string(),
+            copy.index.to_string(),
+            copy.term.to_string(),
+            format_time(copy.last_event),
+        ]
     });
     table::print(&["PARTITION", "INDEX", "TERM", "LAST EVENT"], rows)?;
     println("")?;
     println(&explanation(outcome))
 }
 
-fn explanation(outcome: &Value) -> String {
-    let node = &outcome["node"];
-    let lost: Vec<String> = list(&outcome["lost_nodes"]).map(Value::to_string).collect();
-    let is_done = outcome["recovered"] == true;
+fn explanation(outcome: &Recovery) -> String {
+    let Recovery { node, lost_nodes, .. } = outcome;
     let missing = "Later writes that the hub acknowledged may be missing: messages, devices, twins and settings.";
-    let others = match (lost.is_empty(), is_done) {
-        (true, _) => "The other nodes get new copies of these partitions.".to_owned(),
-        (false, _) => format!(
+    let others = match lost_nodes[..] {
+        [] => "The other nodes get new copies of these partitions.".to_owned(),
+        _ => format!(
             "Node {} can return only with an empty data directory. Delete the old data, and never start it again: \
              together, the old nodes would be a second hub.",
-            lost.join(" and node ")
+            join_ids(lost_nodes, " and node ")
         ),
     };
-    let next = if is_done {
+    let next = if outcome.recovered {
         format!("Node {node} continues with this copy. Start it now.")
     } else {
         format!(
@@ -97,18 +99,17 @@ fn explanation(outcome: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
     #[test]
     fn outcome_says_what_may_be_missing_and_what_to_do() {
         for (lost, recovered, expected) in [
-            (json!([2, 3]), false, ["may be missing", "Node 2 and node 3 can", "--yes, node 1"]),
-            (json!([2, 3]), true, ["may be missing", "empty data directory", "Start it now"]),
-            (json!([]), true, ["may be missing", "get new copies", "Start it now"]),
+            (vec![2, 3], false, ["may be missing", "Node 2 and node 3 can", "--yes, node 1"]),
+            (vec![2, 3], true, ["may be missing", "empty data directory", "Start it now"]),
+            (vec![], true, ["may be missing", "get new copies", "Start it now"]),
         ] {
-            let outcome = json!({ "node": 1, "lost_nodes": lost, "recovered": recovered });
+            let outcome = Recovery { node: 1, lost_nodes: lost, recovered, partitions: Vec::new() };
             let text = explanation(&outcome);
             assert!(expected.iter().all(|part| text.contains(part)), "{text}");
         }

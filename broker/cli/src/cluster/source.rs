@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use ironhub_api::replies::cluster::ClusterStatus;
 use ironhub_client::cluster::admin_status;
-use serde_json::Value;
 
-use super::list;
 use crate::CommandError;
 use crate::connection::ConnectionArgs;
 
@@ -40,7 +39,7 @@ impl SourceArgs {
 }
 
 /// Asks the admin listener, if its address is known, and otherwise the hub.
-pub(super) async fn status(source: &SourceArgs) -> Result<Value, CommandError> {
+pub(super) async fn status(source: &SourceArgs) -> Result<ClusterStatus, CommandError> {
     match source.connection.admin(source.admin.as_deref())? {
         Some(address) => Ok(admin_status(&address).await?),
         None => Ok(source.connection.rest()?.cluster().await?),
@@ -48,30 +47,31 @@ pub(super) async fn status(source: &SourceArgs) -> Result<Value, CommandError> {
 }
 
 /// One common node is enough, because a node can have an old list. A node that is joining has none.
-fn is_other_hub(of_node: &Value, of_hub: &Value) -> bool {
+fn is_other_hub(of_node: &ClusterStatus, of_hub: &ClusterStatus) -> bool {
     let known = addresses(of_node);
     !known.is_empty() && known.is_disjoint(&addresses(of_hub))
 }
 
-fn addresses(status: &Value) -> BTreeSet<&str> {
-    list(&status["nodes"]).filter_map(|node| node["address"].as_str()).collect()
+fn addresses(status: &ClusterStatus) -> BTreeSet<&str> {
+    status.nodes.iter().map(|node| node.address.as_str()).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use ironhub_api::replies::cluster::NodeStatus;
 
     use super::*;
 
     #[test]
     fn a_node_is_of_another_hub_if_it_knows_only_other_nodes() {
-        let hub = json!({"nodes": [{"address": "a1"}, {"address": "a2"}]});
-        for (nodes, expected) in [
-            (json!([{"address": "b1"}]), true),
-            (json!([{"address": "a1"}, {"address": "a3"}]), false),
-            (json!([]), false),
-        ] {
-            assert_eq!(is_other_hub(&json!({ "nodes": nodes }), &hub), expected, "{nodes}");
+        let hub = |addresses: &[&str]| {
+            let nodes = addresses
+                .iter()
+                .map(|&address| NodeStatus { address: address.into(), ..NodeStatus::default() });
+            ClusterStatus { nodes: nodes.collect(), ..ClusterStatus::default() }
+        };
+        for (nodes, expected) in [(&["b1"][..], true), (&["a1", "a3"], false), (&[], false)] {
+            assert_eq!(is_other_hub(&hub(nodes), &hub(&["a1", "a2"])), expected, "{nodes:?}");
         }
     }
 }

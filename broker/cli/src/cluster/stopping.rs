@@ -2,10 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use ironhub_client::cluster::find_obstacle;
-use serde_json::Value;
+use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
 
-use super::{SourceArgs, leaders, list, status};
+use super::{SourceArgs, status};
 use crate::CommandError;
 use crate::connection::HubConnection;
 
@@ -31,12 +30,14 @@ pub(super) async fn wait(
     loop {
         // Also if the node need not wait, so that the others know that it stops.
         is_drained = is_drained || drain(source, node).await;
-        let status = status(source).await.unwrap_or_default();
-        if is_needed(&status, node) {
+        let status = status(source).await.ok();
+        if status.as_ref().is_some_and(|status| is_needed(status, node)) {
             last_needed = Instant::now();
         }
         let needs_drain = start.elapsed() < DRAIN_TIME;
-        let Some(reason) = reason_to_wait(&status, node, needs_drain) else { return Ok(()) };
+        let Some(reason) = reason_to_wait(status.as_ref(), node, needs_drain) else {
+            return Ok(());
+        };
         if start.elapsed() >= patience || last_needed.elapsed() >= RECOVERY_TIME {
             return Err(CommandError::Refused(reason));
         }
@@ -59,57 +60,54 @@ async fn drain(source: &SourceArgs, node: u64) -> bool {
     matches!(drained, Ok(Ok(())))
 }
 
-/// Whether a node stops or waits for its turn. Leaders of earlier versions only know that it is drained.
-fn is_leaving(node: &Value) -> bool {
-    node.get("stop_turn").map_or(node["draining"] == true, |turn| !turn.is_null())
-}
-
 /// Whether the hub works, and another node stays.
-fn is_needed(status: &Value, node: u64) -> bool {
-    let mut others = list(&status["nodes"]).filter(|it| it["id"] != node);
-    status["hub"] == "ready" && others.any(|it| it["state"] != "down" && !is_leaving(it))
+fn is_needed(status: &ClusterStatus, node: u64) -> bool {
+    status.is_ready()
+        && status
+            .others(node)
+            .any(|other| other.state != NodeState::Down && other.stop_turn.is_none())
 }
 
 /// Why a node cannot stop yet. With `needs_drain`, it also waits for its turn and for new leaders.
-fn reason_to_wait(status: &Value, node: u64, needs_drain: bool) -> Option<String> {
-    let (own, others): (Vec<&Value>, Vec<&Value>) =
-        list(&status["nodes"]).partition(|it| it["id"] == node);
+fn reason_to_wait(status: Option<&ClusterStatus>, node: u64, needs_drain: bool) -> Option<String> {
     // If the whole hub stops, waiting does not help.
-    if !status.is_null() && others.iter().all(|it| is_leaving(it)) {
+    if status.is_some_and(|status| status.others(node).all(|other| other.stop_turn.is_some())) {
         return None;
     }
-    if status["hub"] != "ready" {
+    let Some(status) = status.filter(|status| status.is_ready()) else {
         return Some("the hub is not ready".into());
-    }
-    if needs_drain && own.iter().any(|it| it["draining"] != true) {
+    };
+    if needs_drain && status.node(node).is_some_and(|own| !own.draining) {
         return Some(format!("node {node} is not drained"));
     }
-    if needs_drain && leaders(status).any(|leader| leader == Some(node)) {
+    if needs_drain && status.is_leader(node) {
         return Some(format!("node {node} leads partitions"));
     }
-    find_obstacle(status, node)
+    status.find_obstacle(node)
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use NodeState::{Down, Draining, Up};
+    use ironhub_api::replies::cluster::Readiness;
 
     use super::*;
 
     /// A hub whose nodes have these states, and their turns to stop.
-    fn hub(nodes: &[(&str, Option<u64>)], replicas: &[u64], behind: &[u64]) -> Value {
-        let node = |(place, (state, turn)): (usize, &(&str, Option<u64>))| {
-            let draining = turn.is_some() || *state == "draining";
-            json!({ "id": place + 1, "state": state, "draining": draining, "stop_turn": turn })
-        };
-        let nodes: Vec<Value> = nodes.iter().enumerate().map(node).collect();
-        let partition = json!({ "id": 4, "leader": 1, "replicas": replicas, "behind": behind });
-        json!({ "hub": "ready", "nodes": nodes, "partitions": [partition] })
+    fn hub(nodes: &[(NodeState, Option<u32>)], replicas: &[u64], behind: &[u64]) -> ClusterStatus {
+        let mut status =
+            crate::cluster::tests::status(&vec![Up; nodes.len()], replicas, &[], behind);
+        for (node, &(state, turn)) in status.nodes.iter_mut().zip(nodes) {
+            node.state = state;
+            node.stop_turn = turn;
+            node.draining = turn.is_some() || state == Draining;
+        }
+        status
     }
 
-    const UP: (&str, Option<u64>) = ("up", None);
-    const DOWN: (&str, Option<u64>) = ("down", None);
-    const DRAINED: (&str, Option<u64>) = ("draining", None);
+    const UP: (NodeState, Option<u32>) = (Up, None);
+    const DOWN: (NodeState, Option<u32>) = (Down, None);
+    const DRAINED: (NodeState, Option<u32>) = (Draining, None);
 
     #[test]
     fn a_node_can_stop_if_a_majority_with_all_data_remains() {
@@ -126,41 +124,38 @@ mod tests {
             (hub(&[UP], &[1], &[]), 1, true),
             (hub(&[UP], &[1], &[]), 9, false),
         ] {
-            assert_eq!(find_obstacle(&status, node).is_none(), can, "{node} of {status}");
+            assert_eq!(status.find_obstacle(node).is_none(), can, "{node} of {status:?}");
         }
     }
 
     #[test]
     fn the_node_between_the_ends_of_a_cut_link_cannot_stop() {
         let mut status = hub(&[UP, UP, UP], &[1, 2, 3], &[]);
-        status["nodes"][0]["unreachable"] = json!([2]);
-        status["nodes"][1]["unreachable"] = json!([1]);
-        assert_eq!(
-            [1, 2, 3].map(|node| find_obstacle(&status, node).is_none()),
-            [true, true, false]
-        );
+        status.nodes[0].unreachable = [2].into();
+        status.nodes[1].unreachable = [1].into();
+        assert_eq!([1, 2, 3].map(|node| status.find_obstacle(node).is_none()), [true, true, false]);
     }
 
     #[test]
     fn nodes_take_turns() {
-        let turn = |turn| ("draining", Some(turn));
+        let turn = |turn| (Draining, Some(turn));
         for (nodes, can) in [
             // The first one continues, although the other one wants to stop, too. If the third one asks, all stop.
             ([UP, turn(7), turn(8)], [true, true, false]),
             // It has received its signal, or is down, or has returned.
             ([UP, turn(0), turn(8)], [true, true, false]),
-            ([UP, ("down", Some(7)), turn(8)], [true, true, false]),
+            ([UP, (Down, Some(7)), turn(8)], [true, true, false]),
             ([UP, UP, turn(8)], [false, false, true]),
             // The operator only moved the leaders.
             ([UP, DRAINED, turn(8)], [false, false, true]),
             // The whole hub stops.
             ([turn(6), turn(7), turn(8)], [true, true, true]),
-            ([("down", Some(6)), turn(7), turn(8)], [true, true, true]),
+            ([(Down, Some(6)), turn(7), turn(8)], [true, true, true]),
         ] {
             let mut status = hub(&nodes, &[1, 2, 3], &[]);
-            status["partitions"][0]["leader"] = Value::Null;
+            status.partitions[0].leader = None;
             for (node, can) in (1..).zip(can) {
-                let reason = reason_to_wait(&status, node, true);
+                let reason = reason_to_wait(Some(&status), node, true);
                 assert_eq!(reason.is_none(), can, "{node} of {nodes:?}: {reason:?}");
             }
         }
@@ -168,23 +163,23 @@ mod tests {
 
     #[test]
     fn a_node_waits_for_new_leaders_only_for_a_while() {
-        let status = hub(&[("draining", Some(7)), UP, UP], &[1, 2, 3], &[]);
-        assert!(reason_to_wait(&status, 1, true).unwrap().contains("leads"));
-        assert_eq!(reason_to_wait(&status, 1, false), None);
+        let status = hub(&[(Draining, Some(7)), UP, UP], &[1, 2, 3], &[]);
+        assert!(reason_to_wait(Some(&status), 1, true).unwrap().contains("leads"));
+        assert_eq!(reason_to_wait(Some(&status), 1, false), None);
     }
 
     #[test]
     fn nothing_needs_a_node_if_the_hub_does_not_work_or_no_other_node_stays() {
-        let own = ("draining", Some(7));
+        let own = (Draining, Some(7));
         assert!(is_needed(&hub(&[UP, own, DOWN], &[1, 2, 3], &[]), 2));
-        assert!(!is_needed(&hub(&[DOWN, own, ("draining", Some(8))], &[1, 2, 3], &[]), 2));
+        assert!(!is_needed(&hub(&[DOWN, own, (Draining, Some(8))], &[1, 2, 3], &[]), 2));
         let mut broken = hub(&[UP, own, UP], &[1, 2, 3], &[]);
-        broken["hub"] = json!("starting");
+        broken.hub = Readiness::Starting;
         assert!(!is_needed(&broken, 2));
-        assert!(!is_needed(&Value::Null, 2));
+        assert!(!is_needed(&ClusterStatus::default(), 2));
         // A node that has not joined a hub, and the only node of a hub.
-        assert_eq!(reason_to_wait(&json!({ "nodes": [], "partitions": [] }), 1, true), None);
-        assert_eq!(reason_to_wait(&hub(&[UP], &[1], &[]), 1, true), None);
-        assert!(reason_to_wait(&Value::Null, 1, true).is_some());
+        assert_eq!(reason_to_wait(Some(&ClusterStatus::default()), 1, true), None);
+        assert_eq!(reason_to_wait(Some(&hub(&[UP], &[1], &[])), 1, true), None);
+        assert!(reason_to_wait(None, 1, true).is_some());
     }
 }

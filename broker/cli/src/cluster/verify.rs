@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use ironhub_api::replies::cluster::{ReplicaComparison, VerifiedFiles};
 use ironhub_client::{ClientError, RestClient};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ReportArgs, list};
+use super::ReportArgs;
 use crate::CommandError;
 use crate::output::print_json;
 
@@ -21,28 +22,23 @@ pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> 
     let rest = args.source.connection.rest()?;
     let partitions = compare_partitions(&rest).await?;
     let files = verify_files(&rest).await?;
-    let differ = partitions.iter().filter(|partition| partition["equal"] != true);
-    let mut problems: Vec<String> =
-        differ.map(|it| format!("partition {}: {}", it["id"], it["reason"])).collect();
-    for node in &files {
-        if !node["reason"].is_null() {
-            problems.push(format!(
-                "the files of node {} were not verified: {}",
-                node["id"], node["reason"]
-            ));
-        } else if node["failed"] != 0 {
-            problems.push(format!(
-                "node {} has no intact copy of {} files; see its log",
-                node["id"], node["failed"]
-            ));
+    let differ = partitions.iter().filter(|partition| !partition.equal);
+    let mut problems: Vec<String> = differ
+        .map(|partition| format!("partition {}: {:?}", partition.id, partition.reason))
+        .collect();
+    for VerifiedFiles { id, failed, reason, .. } in &files {
+        if let Some(reason) = reason {
+            problems.push(format!("the files of node {id} were not verified: {reason:?}"));
+        } else if *failed > 0 {
+            problems.push(format!("node {id} has no intact copy of {failed} files; see its log"));
         }
     }
     if args.json {
         print_json(&json!({ "partitions": partitions, "files": files }))?;
     } else if problems.is_empty() {
         eprintln!("all replicas of {} partitions are equal", partitions.len());
-        let [checked, repaired] = ["checked", "repaired"]
-            .map(|count| files.iter().filter_map(|it| it[count].as_u64()).sum::<u64>());
+        let checked: u64 = files.iter().map(|node| node.checked).sum();
+        let repaired: u64 = files.iter().map(|node| node.repaired).sum();
         if checked > 0 {
             eprintln!("all {checked} copies of files are intact; {repaired} had to be replaced");
         }
@@ -51,13 +47,13 @@ pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> 
 }
 
 /// Returns the result of each partition.
-async fn compare_partitions(rest: &RestClient) -> Result<Vec<Value>, ClientError> {
+async fn compare_partitions(rest: &RestClient) -> Result<Vec<ReplicaComparison>, ClientError> {
     let status = rest.cluster().await?;
     let bar = create_bar("comparing {bar:40} {pos}/{len} partitions, {elapsed}");
-    bar.set_length(list(&status["partitions"]).count() as u64);
+    bar.set_length(status.partitions.len() as u64);
     let mut results = Vec::new();
-    for partition in list(&status["partitions"]) {
-        results.push(retry(|| rest.verify_partition(&partition["id"])).await?);
+    for partition in status.partitions {
+        results.push(retry(|| rest.verify_partition(partition.id)).await?);
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -65,23 +61,19 @@ async fn compare_partitions(rest: &RestClient) -> Result<Vec<Value>, ClientError
 }
 
 /// Returns the sums of each node.
-async fn verify_files(rest: &RestClient) -> Result<Vec<Value>, ClientError> {
+async fn verify_files(rest: &RestClient) -> Result<Vec<VerifiedFiles>, ClientError> {
     let bar = create_bar("reading files {bar:40} {percent} %, {elapsed}");
     let mut nodes = BTreeMap::new();
     for part in 0.. {
         let result = retry(|| rest.verify_files(part)).await?;
-        for node in list(&result["nodes"]) {
-            let sums =
-                nodes.entry(node["id"].as_u64()).or_insert_with(|| json!({ "id": node["id"] }));
-            for count in ["checked", "repaired", "failed"] {
-                sums[count] =
-                    json!(sums[count].as_u64().unwrap_or(0) + node[count].as_u64().unwrap_or(0));
-            }
-            if let Some(reason) = node.get("reason") {
-                sums["reason"] = reason.clone();
-            }
+        for VerifiedFiles { id, checked, repaired, failed, reason } in result.nodes {
+            let sums = nodes.entry(id).or_insert(VerifiedFiles { id, ..VerifiedFiles::default() });
+            sums.checked += checked;
+            sums.repaired += repaired;
+            sums.failed += failed;
+            sums.reason = reason.or(sums.reason.take());
         }
-        let parts = result["parts"].as_u64().unwrap_or(0);
+        let parts = result.parts;
         bar.set_length(parts);
         bar.inc(1);
         if part + 1 >= parts {
@@ -99,9 +91,9 @@ fn create_bar(template: &str) -> ProgressBar {
     )
 }
 
-async fn retry<F: Future<Output = Result<Value, ClientError>>>(
+async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
     request: impl Fn() -> F,
-) -> Result<Value, ClientError> {
+) -> Result<T, ClientError> {
     let end = Instant::now() + RETRY_TIME;
     loop {
         match request().await {

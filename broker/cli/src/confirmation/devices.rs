@@ -5,8 +5,7 @@ use ironhub_client::{ClientError, RestClient, Target};
 use serde_json::Value;
 
 use super::{Effect, PAGES_MAX, count, count_rows, join};
-use crate::device_log::list;
-use crate::output::text;
+use crate::output::{list, text};
 
 pub(crate) async fn delete(rest: &RestClient, target: Target<'_>) -> Effect {
     let identity = rest.identity(target).await?;

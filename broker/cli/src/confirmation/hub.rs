@@ -10,8 +10,7 @@ use serde_json::{Map, Value};
 
 use super::devices::count_registered;
 use super::{Effect, PAGES_MAX, count, count_rows, join};
-use crate::device_log::list;
-use crate::output::text;
+use crate::output::{list, text};
 
 const DROPPED: &str = "Messages that match no other route are then acknowledged and dropped.";
 
@@ -44,10 +43,10 @@ async fn describe_devices(rest: &RestClient, rights: &str) -> Effect {
 
 pub(crate) async fn delete_consumer_group(rest: &RestClient, name: &str) -> Effect {
     let status = rest.status().await?;
-    let own = list(&status, "destinations")
-        .iter()
-        .filter(|it| text(&it["consumerGroup"]).eq_ignore_ascii_case(name));
-    let receivers: u64 = own.filter_map(|it| it["readers"].as_u64()).sum();
+    let own = status.destinations.iter().flatten().filter(|destination| {
+        destination.consumer_group.as_ref().is_some_and(|group| group.eq_ignore_ascii_case(name))
+    });
+    let receivers: u64 = own.map(|destination| u64::from(destination.readers)).sum();
     Ok((receivers > 0).then(|| {
         format!("This disconnects {}. No message is deleted.", count(receivers, "receiver"))
     }))
@@ -72,7 +71,7 @@ async fn describe_messages(rest: &RestClient, endpoint: &str) -> Result<String, 
         return Ok("all its events".into());
     }
     let health = rest.endpoint_health(endpoint).await?;
-    Ok(count(health["backlog"].as_u64().unwrap_or_default(), "waiting message"))
+    Ok(count(health.backlog, "waiting message"))
 }
 
 /// `headers` are the names of those that the new endpoint has.
@@ -90,7 +89,7 @@ pub(crate) async fn replace_webhook(
         .map(|header| format!("header {header}"))
         .collect();
     lost.extend((!keeps_secret).then(|| "secret".to_owned()));
-    let waiting = rest.endpoint_health(name).await?["backlog"].as_u64().unwrap_or_default();
+    let waiting = rest.endpoint_health(name).await?.backlog;
     let credentials = (!lost.is_empty()).then(|| {
         format!(
             "The endpoint {name} loses its {}. A server that checks this refuses {} and all new ones. See --secret and --header.",

@@ -19,7 +19,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use ironhub_client::cluster::{admin_status, find_obstacle};
+use ironhub_client::cluster::admin_status;
 use ironhub_client::console::Forwarder;
 use ironhub_console::{HOME, Server, find_cookie, is_console, is_same_origin};
 use serde_json::{Value, json};
@@ -195,25 +195,19 @@ impl Gateway {
         let requests = addresses.iter().map(|address| {
             Box::pin(async move { admin_status(address).await.map(|status| (address, status)) })
         });
-        let Ok(((address, mut status), _)) = select_ok(requests).await else {
+        let Ok(((address, status), _)) = select_ok(requests).await else {
             return json!({ "cluster": null, "admin": addresses[0] });
         };
-        let known = status.clone();
         let port = address.rsplit(':').next().unwrap_or_default();
         let mut admins = vec![address.clone()];
-        for node in status["nodes"].as_array_mut().into_iter().flatten() {
-            node["obstacle"] =
-                json!(find_obstacle(&known, node["id"].as_u64().unwrap_or_default()));
-            // On one machine, the same port of a loopback address could be another hub.
-            let host = node["address"]
-                .as_str()
-                .filter(|host| !["", "127.0.0.1", "localhost"].contains(host));
-            admins.extend(host.map(|it| {
-                if it.contains(':') { format!("[{it}]:{port}") } else { format!("{it}:{port}") }
-            }));
-        }
+        // On one machine, the same port of a loopback address could be another hub.
+        let remote = status
+            .nodes
+            .iter()
+            .filter(|node| !["", "127.0.0.1", "localhost"].contains(&&*node.address));
+        admins.extend(remote.map(|node| node.listener(port)));
         self.state().admins = admins;
-        json!({ "cluster": status, "admin": address })
+        json!({ "cluster": status.with_details(|_| None), "admin": address })
     }
 
     /// Contains the port, because all consoles on this machine share their cookies.

@@ -189,9 +189,8 @@ fn binary(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ironhub_wire::amqp::MessageId;
-    use ironhub_wire::amqp::Symbol;
     use ironhub_wire::amqp::message::MessageBuilder;
+    use ironhub_wire::amqp::{MessageId, Symbol};
 
     use super::*;
 

@@ -13,8 +13,6 @@ mod text;
 
 use core::net::IpAddr;
 
-use serde_json::{Value, json};
-
 use crate::ids::{DeviceId, IdentityId};
 use crate::time::UnixMs;
 use pool::Pool;
@@ -118,7 +116,8 @@ impl Report {
         self.identity.as_ref().map(|identity| &identity.device)
     }
 
-    fn address(&self) -> Option<IpAddr> {
+    /// The client's address without its port.
+    pub fn address(&self) -> Option<IpAddr> {
         self.client.map(|client| client.address.ip().to_canonical())
     }
 
@@ -143,29 +142,6 @@ pub struct Entry {
     sequence: u64,
     /// When the hub last wrote a warning about this entry.
     warned: Option<UnixMs>,
-}
-
-impl Entry {
-    /// The entry as the REST API returns it, without its node.
-    pub fn to_json(&self) -> Value {
-        let Report { event, cause, identity, client, .. } = &self.report;
-        let module = identity.as_ref().and_then(|it| it.module.as_ref());
-        json!({
-            "time": self.last.iso8601(),
-            "firstTime": self.first.iso8601(),
-            "count": self.count,
-            "event": event.label(),
-            "cause": cause.label(),
-            "problem": cause.is_problem(),
-            "message": self.report.message(),
-            "fix": cause.fix(),
-            "deviceId": identity.as_ref().map(|it| it.device.as_str()),
-            "moduleId": module.map(|it| it.as_str()),
-            "address": self.report.address().map(|it| it.to_string()),
-            "port": client.map(|it| it.address.port()),
-            "protocol": client.map(|it| it.protocol.label()),
-        })
-    }
 }
 
 /// Selects entries.

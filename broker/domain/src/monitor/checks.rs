@@ -11,7 +11,6 @@ type Findings = Vec<(String, String)>;
 #[derive(Clone, Copy)]
 pub(super) struct Check {
     pub(super) name: &'static str,
-    pub(super) is_critical: bool,
     /// Time for which the condition must hold.
     pub(super) delay_seconds: u64,
     /// Time for which the problem stays after its condition has ended, so that people see single events.
@@ -25,14 +24,10 @@ const fn warning(
     advice: &'static str,
     find: fn(&Window<'_>) -> Findings,
 ) -> Check {
-    Check { name, is_critical: false, delay_seconds: 0, keep_seconds: 0, advice, find }
+    Check { name, delay_seconds: 0, keep_seconds: 0, advice, find }
 }
 
 impl Check {
-    const fn critical(self) -> Self {
-        Self { is_critical: true, ..self }
-    }
-
     const fn after(self, delay_seconds: u64) -> Self {
         Self { delay_seconds, ..self }
     }
@@ -50,8 +45,7 @@ pub(super) const CHECKS: &[Check] = &[
             let states = it.now.sums_by("ironhub_cluster_nodes", "state");
             when(states.get("down") > Some(&0.0), "A node is down".into())
         },
-    )
-    .critical(),
+    ),
     warning("NodesShareHost", "Move a node to another machine.", |it| {
         above(it, "ironhub_cluster_nodes_sharing_host", 1.0, "{} nodes run on the same host")
     }),
@@ -60,7 +54,6 @@ pub(super) const CHECKS: &[Check] = &[
         "Start the nodes that are down, and check the network between them.",
         |it| above(it, "ironhub_partitions_leaderless", 0.0, "Partitions without a leader: {}"),
     )
-    .critical()
     .after(3),
     warning("ReplicaBehind", "Do not stop another node until it has caught up.", |it| {
         above(it, "ironhub_raft_lag_entries", 10_000.0, "A node is {} log entries behind")
@@ -70,12 +63,10 @@ pub(super) const CHECKS: &[Check] = &[
         "ReplicaFailed",
         "Read the log of the node. Without other nodes, restore a backup.",
         |it| above(it, "ironhub_partitions_failed", 0.0, "Replicas that failed or are damaged: {}"),
-    )
-    .critical(),
+    ),
     warning("ReplicasDiffer", "Run `ironhub cluster verify`, and check the disks.", |it| {
         when(it.increase("ironhub_partitions_differing_total") > 0.0, "Replicas differed".into())
     })
-    .critical()
     .keep(86_400),
     warning("DiskAlmostFull", "Enlarge the disk, or lower `events.retention_hours`.", |it| {
         let free = it.now.sum("ironhub_disk_free_bytes") / it.now.sum("ironhub_disk_size_bytes");
@@ -86,8 +77,7 @@ pub(super) const CHECKS: &[Check] = &[
         each(kinds, |kind, is_refused| {
             (is_refused > 0.0).then(|| format!("The disk is too full for {kind} writes"))
         })
-    })
-    .critical(),
+    }),
     warning("DiskSlow", "Use a faster disk, or one that nothing else uses.", |it| {
         let seconds = it.write_seconds().unwrap_or_default();
         when(seconds > 0.1, format!("A synced write takes {:.0} ms", seconds * 1000.0))
@@ -144,7 +134,6 @@ pub(super) const CHECKS: &[Check] = &[
     warning("FilesLost", "Start the nodes that are down, or restore a backup.", |it| {
         above(it, "ironhub_files_lost", 0.0, "Files without an intact copy: {}")
     })
-    .critical()
     .after(30),
     warning("FilesMissing", "Do not stop another node until it has fetched them.", |it| {
         above(it, "ironhub_files_missing", 0.0, "Files that a node has yet to fetch: {}")
@@ -187,7 +176,6 @@ pub(super) const CHECKS: &[Check] = &[
             Some(format!("Messages for the endpoint `{endpoint}` were dropped"))
         })
     })
-    .critical()
     .keep(600),
     warning("ProvisioningFailing", "`ironhub enrollment log` shows the cause and its fix.", |it| {
         // Strangers can cause the other results.

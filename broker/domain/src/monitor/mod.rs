@@ -9,7 +9,7 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::time::UnixMs;
 use checks::{CHECKS, Check};
@@ -23,6 +23,83 @@ const SAMPLES_MAX: usize = 7;
 /// Shortest time for the rates of figures. With less, single messages would cause spikes.
 const RATE_MS_MIN: u64 = STEP_MS / 2;
 
+/// The rules for Prometheus. They are the only place that says how severe a problem is.
+const ALERT_RULES: &str = include_str!("../../../../deploy/helm/ironhub/alerts/ironhub.yaml");
+
+/// How urgent a problem is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Severity {
+    /// Somebody must act now.
+    Critical,
+    /// It can wait for the next working day.
+    #[default]
+    Warning,
+}
+
+impl Severity {
+    /// The severity of the alert `Ironhub{name}`, if there is one.
+    fn of_alert(name: &str) -> Option<Self> {
+        let mut rules = ALERT_RULES.split("- alert: Ironhub");
+        let rule = rules.find(|rule| rule.lines().next() == Some(name))?;
+        [Self::Critical, Self::Warning]
+            .into_iter()
+            .find(|severity| rule.contains(&format!("severity: {}", severity.label())))
+    }
+
+    /// The name in JSON and in the labels of alerts.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+/// A problem of the hub, as `GET /status` lists it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Problem {
+    /// The name of its alert, without `Ironhub`.
+    pub name: String,
+    /// The affected endpoint, key or limit; may be empty.
+    pub subject: String,
+    pub severity: Severity,
+    /// One sentence about the problem.
+    pub summary: String,
+    /// The next step for the operator.
+    pub advice: String,
+    pub since: UnixMs,
+    /// The nodes that report it. Empty for a problem of the whole hub.
+    pub nodes: Vec<u64>,
+}
+
+impl Problem {
+    /// A problem with the severity of its alert. One without an alert is a warning.
+    pub fn new(name: &str, subject: &str, summary: &str, advice: &str, since: UnixMs) -> Self {
+        Self {
+            name: name.into(),
+            subject: subject.into(),
+            severity: Severity::of_alert(name).unwrap_or_default(),
+            summary: summary.into(),
+            advice: advice.into(),
+            since,
+            nodes: Vec::new(),
+        }
+    }
+}
+
+/// The disk and memory of a node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Resources {
+    pub disk_free_bytes: u64,
+    pub disk_bytes: u64,
+    pub memory_bytes: u64,
+    /// The mean time of a synced write in the last minute, if there was one.
+    pub write_seconds: Option<f64>,
+    pub start_time: UnixMs,
+}
+
 /// The recent metrics of one node, and its problems.
 #[derive(Default)]
 pub struct Monitor {
@@ -30,10 +107,10 @@ pub struct Monitor {
     earlier: VecDeque<Samples>,
     latest: Samples,
     /// By the index of the check and the subject.
-    problems: BTreeMap<(usize, String), Problem>,
+    problems: BTreeMap<(usize, String), Finding>,
 }
 
-struct Problem {
+struct Finding {
     summary: String,
     since: UnixMs,
     last_seen: UnixMs,
@@ -53,7 +130,7 @@ impl Monitor {
             for (subject, summary) in (check.find)(&window) {
                 let key = (index, subject);
                 let since = self.problems.get(&key).map_or(now, |known| known.since);
-                self.problems.insert(key, Problem { summary, since, last_seen: now });
+                self.problems.insert(key, Finding { summary, since, last_seen: now });
             }
         }
         self.problems.retain(|(index, _), problem| {
@@ -63,21 +140,14 @@ impl Monitor {
     }
 
     /// The problems that have lasted long enough.
-    pub fn problems(&self) -> Vec<Value> {
+    pub fn problems(&self) -> Vec<Problem> {
         let due = self.problems.iter().filter(|((index, _), problem)| {
             problem.last_seen.0.saturating_sub(problem.since.0)
                 >= CHECKS[*index].delay_seconds * 1000
         });
         due.map(|((index, subject), problem)| {
-            let Check { name, is_critical, advice, .. } = CHECKS[*index];
-            json!({
-                "name": name,
-                "subject": subject,
-                "severity": if is_critical { "critical" } else { "warning" },
-                "summary": problem.summary,
-                "advice": advice,
-                "since": problem.since.iso8601(),
-            })
+            let Check { name, advice, .. } = CHECKS[*index];
+            Problem::new(name, subject, &problem.summary, advice, problem.since)
         })
         .collect()
     }
@@ -97,16 +167,16 @@ impl Monitor {
     }
 
     /// The use of disk and memory, and the mean time of a synced write in the last minute.
-    pub fn resources(&self) -> Value {
+    pub fn resources(&self) -> Resources {
         let now = &self.latest;
         let window = Window { before: self.earlier.front().unwrap_or(now), now };
-        json!({
-            "diskFreeBytes": now.sum("ironhub_disk_free_bytes"),
-            "diskBytes": now.sum("ironhub_disk_size_bytes"),
-            "memoryBytes": now.sum("process_resident_memory_bytes"),
-            "writeSeconds": window.write_seconds(),
-            "startTime": UnixMs(now.sum("process_start_time_seconds") as u64 * 1000).iso8601(),
-        })
+        Resources {
+            disk_free_bytes: now.sum("ironhub_disk_free_bytes") as u64,
+            disk_bytes: now.sum("ironhub_disk_size_bytes") as u64,
+            memory_bytes: now.sum("process_resident_memory_bytes") as u64,
+            write_seconds: window.write_seconds(),
+            start_time: UnixMs(now.sum("process_start_time_seconds") as u64 * 1000),
+        }
     }
 
     fn recent_window(&self) -> Window<'_> {

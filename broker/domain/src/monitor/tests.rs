@@ -51,8 +51,8 @@ fn observe(monitor: &mut Monitor, metrics: &str, seconds: std::ops::Range<u64>) 
     }
 }
 
-fn names(monitor: &Monitor) -> Vec<Value> {
-    monitor.problems().iter().map(|problem| problem["name"].clone()).collect()
+fn names(monitor: &Monitor) -> Vec<String> {
+    monitor.problems().iter().map(|problem| problem.name.clone()).collect()
 }
 
 #[test]
@@ -72,8 +72,13 @@ fn each_cause_gives_exactly_its_problem() {
 
 #[test]
 fn each_alert_for_prometheus_has_a_check() {
-    let rules = include_str!("../../../../deploy/helm/ironhub/alerts/ironhub.yaml");
-    let alerts = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: Ironhub"));
+    let alerts =
+        ALERT_RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: Ironhub"));
+    for alert in alerts.clone() {
+        assert!(Severity::of_alert(alert).is_some(), "{alert} has no severity");
+    }
+    assert_eq!(Severity::of_alert("NoLeader"), Some(Severity::Critical));
+    assert_eq!(Severity::of_alert("DiskSlow"), Some(Severity::Warning));
     let checks = CHECKS.iter().map(|check| check.name);
     let known = checks.chain(OTHER_ALERTS.iter().map(|(name, _)| *name));
     assert_eq!(alerts.collect::<BTreeSet<_>>(), known.collect());
@@ -86,7 +91,7 @@ fn a_problem_keeps_its_start_and_ends_with_its_cause() {
     observe(&mut monitor, "ironhub_partitions_leaderless 2", 30..31);
     assert!(monitor.problems().is_empty(), "an election is no problem");
     observe(&mut monitor, "ironhub_partitions_leaderless 2", 40..200);
-    assert_eq!(monitor.problems()[0]["since"], UnixMs((START + 30) * 1000).iso8601());
+    assert_eq!(monitor.problems()[0].since, UnixMs((START + 30) * 1000));
     observe(&mut monitor, "ironhub_partitions_leaderless 0", 200..201);
     assert!(monitor.problems().is_empty());
 }

@@ -6,8 +6,7 @@ use crate::ids::IdentityId;
 use crate::limits::TwinLimits;
 use crate::registry::{IfMatch, PutDevice, PutModule, TwinImport};
 use crate::time::{HubTime, UnixMs};
-use crate::twin::PatchNumber;
-use crate::twin::{Object, TwinUpdate};
+use crate::twin::{Object, PatchNumber, TwinUpdate};
 
 /// Creates or updates an identity and its twin.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,9 +1,8 @@
 //! The names that the hub defines. They are case-insensitive, and results contain their canonical form. Names in tags
 //! and properties are case-sensitive.
 
-use super::Source;
 use super::expression::{Path, Step};
-use super::twin_row;
+use super::{Source, twin_row};
 
 /// The type of a condition, which determines the meaning of names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,9 @@ use ironhub_domain::limits::{BATCH_MESSAGES_MAX, SAS_TOKEN_BYTES_MAX};
 use ironhub_domain::method::MethodAnswer;
 use ironhub_domain::time::UnixMs;
 use ironhub_gateway_proto::size as wire_size;
-use ironhub_gateway_proto::v1::{self, request::Operation, settle_message::Outcome};
+use ironhub_gateway_proto::v1::request::Operation;
+use ironhub_gateway_proto::v1::settle_message::Outcome;
+use ironhub_gateway_proto::v1::{self};
 
 use super::errors::Refusal;
 use crate::client::sas::{self, KeyForm};

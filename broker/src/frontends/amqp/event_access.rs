@@ -5,11 +5,10 @@ use futures_util::future::{LocalBoxFuture, ready};
 use ironhub_wire::amqp::{Attach, Error, LinkId, condition};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::address;
 use super::connection::ClientConnection;
-use super::eventhub;
 use super::links::Link;
 use super::requests::{Request, Response};
+use super::{address, eventhub};
 
 /// Maximum number of event receivers of a connection.
 const RECEIVERS_MAX: usize = 256;

@@ -12,13 +12,12 @@ use tokio::time::Instant;
 
 use super::address::{self, Address};
 use super::connection::ClientConnection;
-use super::event_sdk;
 use super::eventhub::Receiver;
-use super::metrics;
 use super::replies::Reply;
 use super::reports::report_close;
 use super::requests::{Request, Response};
 use super::token_validator::PutToken;
+use super::{event_sdk, metrics};
 use crate::clock;
 
 /// Link credit for requests.

@@ -12,14 +12,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::AmqpContext;
 use super::cbs::{self, ClaimedBearer};
 use super::connection::ClientConnection;
 use super::grants::Bearer;
 use super::links::Link;
-use super::metrics;
 use super::requests::Response;
 use super::token_validator::{self, PutToken, TokenSource, ValidToken};
+use super::{AmqpContext, metrics};
 use crate::clock;
 use crate::net::Identity;
 use crate::router::request::Credentials;

@@ -10,11 +10,10 @@ use http::request::Parts;
 use ironhub_domain::console::Person;
 use tracing::{Level, debug, info};
 
-use super::HttpContext;
-use super::authorize;
 use super::console::roles::Visit;
 use super::errors::Reply;
 use super::operation::{Matched, Subject};
+use super::{HttpContext, authorize};
 use crate::{changes, clock};
 
 /// The longest valid id: a device and a module.

@@ -16,17 +16,13 @@ use ironhub_domain::HubError;
 use ironhub_domain::error::ErrorClass;
 use tracing::{debug, error};
 
-use super::HttpContext;
 use super::access::{Access, Sender, admit};
-use super::audit;
-use super::authorize;
 use super::body::{self, BodyError};
 use super::console::{self, roles};
-use super::device;
 use super::errors::{HttpError, Reply};
 use super::operation::{Call, Matched, RequestBody};
-use super::provisioning;
 use super::route::route;
+use super::{HttpContext, audit, authorize, device, provisioning};
 use crate::client::rest::HUB_ID_HEADER;
 use crate::clock;
 use crate::metrics::device::{login_accepted, login_refused};

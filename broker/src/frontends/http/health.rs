@@ -13,6 +13,7 @@ use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode, Version};
 use hyper_util::rt::TokioIo;
+use ironhub_api::replies::cluster::ClusterStatus;
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -45,14 +46,14 @@ static LAST_READ: Mutex<Option<(Instant, bool)>> = Mutex::const_new(None);
 /// Returns the reasons for which the node is not ready. Empty if it is ready.
 pub type ReadyCheck = Box<dyn Fn() -> Vec<String> + Send + Sync>;
 /// Returns the state of the cluster, as this node knows it (design.md 8: nodes and partitions).
-pub type ClusterStatus = Box<dyn Fn() -> Value + Send + Sync>;
+pub type StatusSource = Box<dyn Fn() -> ClusterStatus + Send + Sync>;
 
 /// Data that all connections of the admin listener share.
 pub struct AdminContext {
     /// Called for each `GET /health/ready`; must not block.
     pub not_ready: ReadyCheck,
     /// Called for each `GET /cluster`; must not block.
-    pub cluster: ClusterStatus,
+    pub cluster: StatusSource,
     /// Renders `GET /metrics`.
     pub metrics: PrometheusHandle,
     /// The certificate authority that clients must trust, for `GET /ca.pem`.
@@ -148,7 +149,7 @@ pub fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
             ready((context.not_ready)(), &(context.cluster)())
         }
         (&Method::GET | &Method::HEAD, "/cluster") => {
-            json_reply(StatusCode::OK, &(context.cluster)())
+            json_reply(StatusCode::OK, &json!((context.cluster)()))
         }
         (&Method::GET | &Method::HEAD, "/metrics") => {
             let mut reply = Reply::new(Full::new(context.metrics.render().into()));
@@ -167,11 +168,10 @@ pub fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
 }
 
 /// A ready node also names the partitions whose devices it refuses.
-fn ready(reasons: Vec<String>, cluster: &Value) -> Reply {
+fn ready(reasons: Vec<String>, cluster: &ClusterStatus) -> Reply {
     if reasons.is_empty() {
-        let partitions = cluster["partitions"].as_array().into_iter().flatten();
-        let leaderless: Vec<_> =
-            partitions.filter(|one| one["leader"].is_null()).map(|one| &one["id"]).collect();
+        let leaderless = cluster.partitions.iter().filter(|partition| partition.leader.is_none());
+        let leaderless: Vec<_> = leaderless.map(|partition| partition.id).collect();
         let body = if leaderless.is_empty() {
             json!({"status": "ready"})
         } else {
@@ -220,7 +220,7 @@ mod tests {
         metrics::with_local_recorder(&recorder, || metrics::counter!("seen").increment(3));
         let context = AdminContext {
             not_ready: Box::new(move || reasons.clone()),
-            cluster: Box::new(|| json!({"nodes": []})),
+            cluster: Box::new(ClusterStatus::default),
             metrics: recorder.handle(),
             ca_file: "missing/ca.pem".into(),
             draining: watch::channel(false).1,
@@ -253,7 +253,7 @@ mod tests {
         check("GET /health/ready", &[], 200, r#""ready""#).await;
         check("GET /health/ready/", &["no leader"], 503, r#"["no leader"]"#).await;
         check("GET /metrics", &[], 200, "seen 3").await;
-        check("GET /cluster", &[], 200, r#"{"nodes":[]}"#).await;
+        check("GET /cluster", &[], 200, r#""nodes":[]"#).await;
         check("GET /ca.pem", &[], 503, "no certificate authority yet").await;
         check("POST /metrics", &[], 405, "GET").await;
         check("GET /", &[], 404, "/health/live").await;

@@ -24,11 +24,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, watch};
 use tracing::debug;
 
-use crate::blob;
-use crate::clock;
 use crate::device_log::{self, Cause, Protocol};
 use crate::net::header_case::{HEAD_BYTES_MAX, HeaderCase, HeaderCaseStream};
 use crate::net::{Abort, Login, Peer};
+use crate::{blob, clock};
 
 use super::body::BodyTurn;
 use super::client_watch::WatchedStream;

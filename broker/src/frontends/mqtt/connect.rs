@@ -17,7 +17,6 @@ use ironhub_wire::mqtt::username::{self, Username, UsernameError};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
-use super::MqttContext;
 use super::d2c_message::{self, Identity};
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
@@ -27,7 +26,7 @@ use super::read_buffer::ReadBuffer;
 use super::renewal::Renewer;
 use super::session::Session;
 use super::write_buffer::WriteBuffer;
-use super::{metrics, reports};
+use super::{MqttContext, metrics, reports};
 use crate::clock;
 use crate::device_log::Cause as LogCause;
 use crate::frontends::session::Inbox;

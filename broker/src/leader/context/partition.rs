@@ -13,8 +13,7 @@ use tokio::sync::oneshot;
 
 use super::facts::NodeFacts;
 use super::in_flight::Budget;
-use super::recent_activity::FetchActivity;
-use super::recent_activity::RecentActivity;
+use super::recent_activity::{FetchActivity, RecentActivity};
 use super::resumes::Resumes;
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, commands, records};

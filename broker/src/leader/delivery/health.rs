@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ironhub_api::replies::status::{HealthReport, HealthStatus};
 use ironhub_api::requests::inspection::{DeliveryOutcome, Receipt};
 use ironhub_api::requests::nodes::EndpointHealth;
 use ironhub_domain::event::MessageKey;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
 
 use super::CHECK_INTERVAL;
@@ -169,34 +169,33 @@ impl Health {
         EndpointHealth { since: self.since, ..record.unwrap_or_default() }
     }
 
-    /// The health of an endpoint from the counters of all nodes, with the member names of Azure Resource Manager and some
-    /// additional ones. `healthStatus` is `healthy`, `unhealthy` (the last attempt of a partition failed) or `unknown` (there was
-    /// no attempt yet, or the endpoint is an event log).
-    pub fn report(endpoint: &str, nodes: &[EndpointHealth]) -> Value {
+    /// The health of an endpoint from the counters of these nodes.
+    pub fn report(endpoint: &str, nodes: &[EndpointHealth]) -> HealthReport {
         let succeeded = nodes.iter().filter_map(|node| node.succeeded).max();
         let failed = nodes.iter().filter_map(|node| node.failed.as_ref()).max();
         let last_attempt = succeeded.max(failed.map(|(at, _)| *at));
         let status = match last_attempt {
-            None => "unknown",
-            Some(_) if nodes.iter().all(|node| node.failing.is_empty()) => "healthy",
-            Some(_) => "unhealthy",
+            None => HealthStatus::Unknown,
+            Some(_) if nodes.iter().all(|node| node.failing.is_empty()) => HealthStatus::Healthy,
+            Some(_) => HealthStatus::Unhealthy,
         };
         let failing = nodes.iter().filter(|node| !node.failing.is_empty());
-        json!({
-            "endpointId": endpoint,
-            "unhealthySince": failing.filter_map(|node| node.failing_since).min().map(UnixMs::iso8601),
-            "healthStatus": status,
-            "lastKnownError": failed.map(|(_, why)| why),
-            "lastKnownErrorTime": failed.map(|(at, _)| at.iso8601()),
-            "lastSuccessfulSendAttemptTime": succeeded.map(UnixMs::iso8601),
-            "lastSendAttemptTime": last_attempt.map(UnixMs::iso8601),
-            "backlog": nodes.iter().flat_map(|node| node.backlog.values()).sum::<u64>(),
-            "delivered": nodes.iter().map(|node| node.delivered).sum::<u64>(),
-            "failedAttempts": nodes.iter().map(|node| node.retried).sum::<u64>(),
-            "deadLettered": nodes.iter().map(|node| node.dead_lettered).sum::<u64>(),
-            "dropped": nodes.iter().map(|node| node.dropped).sum::<u64>(),
-            "countingSince": nodes.iter().map(|node| node.since).max().map(UnixMs::iso8601),
-        })
+        HealthReport {
+            endpoint_id: endpoint.into(),
+            unhealthy_since: failing.filter_map(|node| node.failing_since).min(),
+            health_status: status,
+            last_known_error: failed.map(|(_, why)| why.clone()),
+            last_known_error_time: failed.map(|(at, _)| *at),
+            last_successful_send_attempt_time: succeeded,
+            last_send_attempt_time: last_attempt,
+            backlog: nodes.iter().flat_map(|node| node.backlog.values()).sum(),
+            delivered: nodes.iter().map(|node| node.delivered).sum(),
+            failed_attempts: nodes.iter().map(|node| node.retried).sum(),
+            dead_lettered: nodes.iter().map(|node| node.dead_lettered).sum(),
+            dropped: nodes.iter().map(|node| node.dropped).sum(),
+            counting_since: nodes.iter().map(|node| node.since).max(),
+            missing_nodes: Vec::new(),
+        }
     }
 }
 
@@ -207,26 +206,26 @@ mod tests {
     #[test]
     fn an_endpoint_is_unhealthy_while_the_last_attempt_of_a_partition_failed() {
         let health = Health::default();
-        let check = |status: &str| {
-            assert_eq!(Health::report("Hook", &[health.get("Hook")])["healthStatus"], status);
+        let check = |status| {
+            assert_eq!(Health::report("Hook", &[health.get("Hook")]).health_status, status);
         };
-        check("unknown");
+        check(HealthStatus::Unknown);
         health.count_failure("hook", 0, "503", UnixMs(1));
-        check("unhealthy");
+        check(HealthStatus::Unhealthy);
         health.count_delivered("HOOK", 1, 3, UnixMs(2));
-        check("unhealthy");
+        check(HealthStatus::Unhealthy);
         health.count_delivered("hook", 0, 2, UnixMs(3));
-        check("healthy");
+        check(HealthStatus::Healthy);
         health.waiting("hook", 0, Some(7));
         health.waiting("hook", 1, Some(1));
         health.waiting("hook", 0, Some(4));
         let report = Health::report("hook", &[health.get("hook")]);
-        assert_eq!(report["delivered"], 5);
-        assert_eq!(report["failedAttempts"], 1);
-        assert_eq!(report["backlog"], 5);
-        assert_eq!(report["lastKnownError"], "503");
-        assert_eq!(report["lastSendAttemptTime"], UnixMs(3).iso8601());
+        assert_eq!(report.delivered, 5);
+        assert_eq!(report.failed_attempts, 1);
+        assert_eq!(report.backlog, 5);
+        assert_eq!(report.last_known_error, Some("503".into()));
+        assert_eq!(report.last_send_attempt_time, Some(UnixMs(3)));
         health.keep(|name| name != "hook");
-        check("unknown");
+        check(HealthStatus::Unknown);
     }
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
-use hyper::{Request, Response, Uri, body::Incoming};
+use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use ironhub_domain::routing::Webhook;
 use tokio::time::timeout;

@@ -7,11 +7,9 @@
 use std::collections::HashSet;
 use std::time::Instant;
 
-use futures_util::StreamExt;
-use futures_util::future::join_all;
-use futures_util::future::try_join_all;
-use futures_util::stream;
+use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, stream};
 use ironhub_api::requests::steps::ReviewChildren;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};

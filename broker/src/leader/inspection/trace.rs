@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use ironhub_api::replies::status::HealthReport;
 use ironhub_api::requests::inspection::{
     DeliveryOutcome, GetPositions, GetReceipts, Position, Receipt,
 };
@@ -24,6 +25,7 @@ use super::search::find_copy;
 use crate::leader::Leader;
 use crate::leader::context::{Routes, Telemetry};
 use crate::leader::delivery::{self, Health};
+use crate::links::{NodeReplies, merge_missing};
 
 impl Leader {
     pub(in crate::leader) async fn trace_message(
@@ -38,12 +40,15 @@ impl Leader {
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
         // First the positions: a message that is delivered in between then counts as waiting, and has a receipt.
         let positions = self.call_nodes(|node| GetPositions { node, partition: Some(partition) });
-        let positions = positions.await.concat();
+        let NodeReplies { replies, missing } = positions.await;
+        let positions: Vec<_> = replies.into_values().flatten().collect();
         let routes = self.facts().routes.load_full();
         let find = move |reader| find_copy(&reader, &device, key, routes.table().routing());
         let copies: Vec<Option<Event>> =
             read_disk(move || readers.into_iter().map(find).collect()).await?;
-        let receipts = self.call_nodes(|node| GetReceipts { node, key }).await.concat();
+        let receipts = self.call_nodes(|node| GetReceipts { node, key }).await;
+        let missing = merge_missing(missing, receipts.missing);
+        let receipts: Vec<_> = receipts.replies.into_values().flatten().collect();
 
         let mut trace = match (&recorded, copies.iter().flatten().next()) {
             (Some(it), _) => self.describe(&it.origin, &it.message, it.time, &it.routes),
@@ -71,7 +76,8 @@ impl Leader {
         }
         let waiting = destinations.iter_mut().filter(|it| it["state"] == "waiting");
         join_all(waiting.map(|it| async {
-            it["health"] = self.endpoint_health(it["name"].as_str().unwrap_or_default()).await;
+            it["health"] =
+                json!(self.endpoint_health(it["name"].as_str().unwrap_or_default()).await);
         }))
         .await;
         let stored = recorded.as_ref().map(|it| it.stored.as_ref());
@@ -81,13 +87,18 @@ impl Leader {
         trace["storeSeconds"] = json!(stored.and_then(Result::ok).map(|it| it.as_secs_f64()));
         trace["error"] = json!(stored.and_then(Result::err));
         trace["destinations"] = destinations.into();
+        trace["missingNodes"] = json!(missing);
         Ok(trace)
     }
 
     /// The health of an endpoint on all nodes; see [`Health::report`].
-    pub(crate) async fn endpoint_health(&self, name: &str) -> Value {
+    pub(crate) async fn endpoint_health(&self, name: &str) -> HealthReport {
         let request = |node| GetEndpointHealth { node, endpoint: name.to_owned() };
-        Health::report(name, &self.call_nodes(request).await)
+        let NodeReplies { replies, missing } = self.call_nodes(request).await;
+        HealthReport {
+            missing_nodes: missing,
+            ..Health::report(name, &Vec::from_iter(replies.into_values()))
+        }
     }
 
     fn find_recorded(&self, device: &DeviceId, key: MessageKey) -> Option<Arc<Telemetry>> {

@@ -9,17 +9,16 @@ use std::sync::atomic::Ordering;
 use ironhub_api::requests::steps::ChangeJobRows;
 use ironhub_api::requests::tasks::ReleaseDevice;
 use ironhub_cluster::GroupId;
-use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::{
     DeviceJob, Job, JobEvent, JobId, JobRequest, JobStatistics, JobStatus, JobType, TwinJob, admit,
 };
-use ironhub_domain::json;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::partition::{Command, DeviceJobUpdate, JobCommand, JobRowsAction, Outcome};
 use ironhub_domain::query::{Source, Target};
 use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::{HubError, json};
 
 use super::documents::read;
 use super::{Leader, run_blocking};

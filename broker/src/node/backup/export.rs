@@ -37,23 +37,24 @@ pub(super) struct Export {
 }
 
 impl Export {
-    pub(super) async fn new(cluster: Arc<Cluster>, created: UnixMs) -> anyhow::Result<Self> {
-        let (membership, _) = cluster.membership()?.context("the list of nodes is missing")?;
+    pub(super) fn new(cluster: Arc<Cluster>, created: UnixMs) -> anyhow::Result<Self> {
+        let (membership, _) = cluster.members().load()?.context("the list of nodes is missing")?;
         cluster.keep_files_for_backup(Some(created.0));
-        let view = cluster.store.view()?;
+        let view = cluster.replicas().store().view()?;
         Ok(Self { cluster, view, membership, created })
     }
 
     pub(super) fn write(self, output: &mut Output) -> anyhow::Result<()> {
         let Self { cluster, view, membership, created } = self;
-        let (settings, _) = stored_settings::load(&*cluster.store)?.context("no settings")?;
-        let totals = backup::measure(&*view, cluster.partitions)?;
+        let (settings, _) =
+            stored_settings::load(&**cluster.replicas().store())?.context("no settings")?;
+        let totals = backup::measure(&*view, cluster.replicas().device_partitions())?;
         output.send(&BackupEntry::Header(Header {
             version: env!("CARGO_PKG_VERSION").into(),
             commands_version: COMMANDS_VERSION.into(),
             hostname: settings.hostname,
             created: created.0,
-            partitions: cluster.partitions,
+            partitions: cluster.replicas().device_partitions(),
             devices: totals.devices,
             events: totals.events,
             bytes: totals.event_bytes + totals.large_blob_bytes + totals.devices * DEVICE_BYTES,
@@ -62,7 +63,7 @@ impl Export {
         }))?;
         write_files(&cluster, &*view, output)?;
         for area in [Area::Records, Area::Events] {
-            write_rows(&*view, area, cluster.partitions, output)?;
+            write_rows(&*view, area, cluster.replicas().device_partitions(), output)?;
         }
         output.send(&BackupEntry::End)
     }
@@ -109,7 +110,7 @@ fn rows_entry(area: Area, rows: Vec<(Bytes, Bytes)>) -> BackupEntry {
 /// Writes the files that have a record in the view. A file that cannot be read is listed as missing.
 fn write_files(cluster: &Cluster, view: &dyn StateView, output: &mut Output) -> anyhow::Result<()> {
     let mut batch = FileBatch { cluster, output, parts: Vec::new(), bytes: 0 };
-    for group in (1..=cluster.partitions).map(GroupId) {
+    for group in (1..=cluster.replicas().device_partitions()).map(GroupId) {
         for shard in 0..=u8::MAX {
             for (id, file) in backup::read_files(view, group, shard)? {
                 batch.add(id, file)?;
@@ -129,7 +130,7 @@ struct FileBatch<'a> {
 
 impl FileBatch<'_> {
     fn add(&mut self, id: FileId, file: FileRecord) -> anyhow::Result<()> {
-        let mut export = FileExport::new(self.cluster.files()?, id, file.bytes);
+        let mut export = FileExport::new(self.cluster.files(), id, file.bytes);
         loop {
             let mut next = self.output.runtime.block_on(export.next());
             if matches!(next, Err(BlobError::Unavailable(_))) {

@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::format::{BackupEntry, Encoder};
-use crate::node::cluster::refuse;
+use crate::node::refuse;
 
 /// Each backup keeps deleted rows on the disk until it ends.
 const SESSIONS_MAX: usize = 4;

@@ -4,11 +4,10 @@
 
 use bytes::{Bytes, BytesMut};
 use ironhub_wire::mqtt::decode::decode;
-use ironhub_wire::mqtt::encode;
 use ironhub_wire::mqtt::framer::{Frame, FrameError, Parsed, next_frame, packet_size};
 use ironhub_wire::mqtt::hub_topic::{parse_filter, parse_telemetry_topic};
 use ironhub_wire::mqtt::packet::{Packet, Publish};
-use ironhub_wire::mqtt::{property_bag, username};
+use ironhub_wire::mqtt::{encode, property_bag, username};
 
 const LIMIT: usize = 4096;
 

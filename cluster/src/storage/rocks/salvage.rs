@@ -6,10 +6,9 @@
 //! only copy of that group.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use super::{RocksOptions, RocksStore, engine_error};
 use crate::machine::GroupId;

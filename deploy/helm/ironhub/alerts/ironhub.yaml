@@ -13,7 +13,7 @@ groups:
       - alert: IronhubNodeDown
         expr: max by (job) (ironhub_cluster_nodes{state="down"}) > 0
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: A node of the hub {{ $labels.job }} is down
           description: The hub works, but the loss of another node would stop it.
@@ -63,7 +63,7 @@ groups:
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/replica-failed.md
       - alert: IronhubReplicasDiffer
         expr: increase(ironhub_partitions_differing_total[1d]) > 0
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: The hub {{ $labels.job }} found replicas with different data
           description: A replica that differs from the two others is replaced.
@@ -122,7 +122,7 @@ groups:
             ) and on (job, instance) (ironhub_partitions_leading > 0 or ironhub_connections_open > 0)
           )
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: The {{ $labels.key }} certificate of {{ $labels.job }} expires in {{ $value | humanizeDuration }}
           description: Devices cannot connect after that.
@@ -208,14 +208,14 @@ groups:
           sum by (job, endpoint) (rate(ironhub_routing_retried_total[10m])) > 0
             unless sum by (job, endpoint) (rate(ironhub_routing_delivered_total[10m])) > 0
         for: 10m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: The endpoint {{ $labels.endpoint }} of {{ $labels.job }} accepts no messages
           description: Messages for the endpoint wait in the hub until their retention ends.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/endpoint-failing.md
       - alert: IronhubMessagesDropped
         expr: sum by (job, endpoint) (increase(ironhub_routing_dropped_total[10m])) > 0
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: Messages for the endpoint {{ $labels.endpoint }} of {{ $labels.job }} were dropped
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/messages-dropped.md

@@ -15,12 +15,11 @@ use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, interval, interval_at, sleep_until};
 
 use super::{ConnectArgs, GO, Message, RELEASE, source_address};
-use crate::mqtt;
 use crate::report::{Errors, Latencies};
-use crate::sas;
 use crate::scenario::{CONCURRENT_CONNECTS_MAX, check_files};
 use crate::session::{self, Transport, io_kind};
 use crate::target::{Fleet, Target};
+use crate::{mqtt, sas};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 

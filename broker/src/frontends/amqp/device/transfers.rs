@@ -8,15 +8,13 @@ use ironhub_domain::time::UnixMs;
 use ironhub_wire::amqp::{Connection, DeliveryState, Error, LinkId, Message, SendError, condition};
 use tokio::time::Instant;
 
-use super::OUTPUT_BYTES_MAX;
 use super::c2d::settlement;
-use super::d2c_message;
 use super::link::Purpose;
-use super::methods;
 use super::operation::{Done, Operation, Progress, RequestContext, Settle};
 use super::session::{Device, Response};
 use super::telemetry::{IncomingDelivery, outcome};
 use super::twin::{self, TwinRequest};
+use super::{OUTPUT_BYTES_MAX, d2c_message, methods};
 use crate::clock;
 use crate::device_log::Event;
 use crate::frontends::amqp::errors;

@@ -10,9 +10,8 @@ use ironhub_wire::amqp::{Array, Map, Text, Value, condition};
 use super::receive::parse_partition;
 use super::render::{last_offset, last_sequence, long};
 use super::{missing, no_partition};
-use crate::frontends::amqp::address;
-use crate::frontends::amqp::errors;
 use crate::frontends::amqp::requests::{Request, Response};
+use crate::frontends::amqp::{address, errors};
 use crate::leader::event_source::EventSource;
 
 const EVENT_HUB: &str = "com.microsoft:eventhub";

@@ -17,11 +17,10 @@ use ironhub_domain::console::{Role, SESSION_COOKIE, SESSION_MS, Session};
 use ironhub_domain::time::UnixMs;
 use serde_json::json;
 
-use super::HttpContext;
-use super::audit;
 use super::authorize::authorize;
 use super::errors::{HttpError, Reply, RouteError};
 use super::service::request::{json_reply, no_content};
+use super::{HttpContext, audit};
 use crate::clock;
 use crate::net::Identity;
 

@@ -13,11 +13,10 @@ use tracing::info;
 use super::open_session;
 use crate::client::sas::{KeyForm, token};
 use crate::clock;
-use crate::frontends::http::HttpContext;
-use crate::frontends::http::audit;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::Operation;
 use crate::frontends::http::service::request::parameter;
+use crate::frontends::http::{HttpContext, audit};
 
 /// Time for which the token of a request is valid. It never leaves the hub.
 const TOKEN_SECONDS: u64 = 60;

@@ -4,11 +4,10 @@ use http::request::Parts;
 use hyper::header::HOST;
 use hyper::http::uri::Authority;
 use ironhub_api::requests::device::{CloseUpload, GetUpload, OpenUpload};
-use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
-use ironhub_domain::json;
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::upload::{self, UploadResult, UploadTicket};
+use ironhub_domain::{HubError, json};
 use serde::Deserialize;
 use serde_json::json;
 

@@ -6,11 +6,10 @@ use base64::engine::general_purpose::GeneralPurposeConfig;
 use hyper::HeaderMap;
 use hyper::header::CONTENT_TYPE;
 use ironhub_api::requests::device::SendD2c;
-use ironhub_domain::HubError;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::fault_injection::FaultRequest;
-use ironhub_domain::json;
 use ironhub_domain::limits::{BATCH_MESSAGES_MAX, D2C_MESSAGE_BYTES_MAX};
+use ironhub_domain::{HubError, json};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

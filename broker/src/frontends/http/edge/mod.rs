@@ -8,10 +8,9 @@ mod modules;
 mod scope;
 
 use ironhub_api::requests::edge::GetGateway;
-use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::DeviceId;
-use ironhub_domain::json;
+use ironhub_domain::{HubError, json};
 use serde::de::DeserializeOwned;
 
 use super::HttpContext;

@@ -105,6 +105,7 @@ async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
         attempts = Box::pin(found).take(max).collect().await;
     }
     let entries: Vec<Value> = attempts.iter().map(|(node, it)| attempt_json(*node, it)).collect();
+    let missing: Vec<u64> = missing.iter().map(|missing| missing.node).collect();
     Ok(json_reply(&json!({ "entries": entries, "missingNodes": missing })))
 }
 

@@ -4,8 +4,8 @@
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 
-use super::cluster::{ClusterCommand, cluster, number};
-use super::request::{json_reply, no_content};
+use super::cluster::{cluster, number};
+use super::request::{no_content, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Any, Call, Nothing, OBJECT, OWNER, Operation, Path, Subject,
@@ -14,11 +14,9 @@ use crate::frontends::http::operation::{
 const ACCESS: Access = Access::Policy(OWNER, Path("backups"));
 
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["backups"], "get_backups", ACCESS, |it| {
-        Box::pin(carry_out(it, ClusterCommand::DescribeBackups))
-    })
-    .at_leader()
-    .doc("Get the time of the latest stored backup, and the ids of running ones", OBJECT),
+    Operation::new("GET", &["backups"], "get_backups", ACCESS, |it| Box::pin(list(it)))
+        .at_leader()
+        .doc("Get the time of the latest stored backup, and the ids of running ones", OBJECT),
     Operation::new("POST", &["backups"], "begin_backup", ACCESS, |it| Box::pin(begin(it)))
         .at_leader()
         .doc("Begin a backup, and get its id", OBJECT)
@@ -29,33 +27,34 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             "Get the next part of a backup, or 204 after the last one",
             &[(200, Any), (204, Nothing)],
         ),
-    Operation::new("POST", &["backups/{}/stored"], "note_backup", ACCESS, |it| {
-        Box::pin(change(it, ClusterCommand::NoteBackup))
-    })
-    .at_leader()
-    .doc("Report that a backup is complete and stored", OBJECT)
-    .changes(Subject::Hub),
-    Operation::new("DELETE", &["backups/{}"], "cancel_backup", ACCESS, |it| {
-        Box::pin(change(it, ClusterCommand::CancelBackup))
-    })
-    .at_leader()
-    .doc("Cancel a running backup", OBJECT)
-    .changes(Subject::Hub),
+    Operation::new("POST", &["backups/{}/stored"], "note_backup", ACCESS, |it| Box::pin(note(it)))
+        .at_leader()
+        .doc("Report that a backup is complete and stored", OBJECT)
+        .changes(Subject::Hub),
+    Operation::new("DELETE", &["backups/{}"], "cancel_backup", ACCESS, |it| Box::pin(cancel(it)))
+        .at_leader()
+        .doc("Cancel a running backup", OBJECT)
+        .changes(Subject::Hub),
 ];
 
-async fn carry_out(call: Call<'_>, command: ClusterCommand) -> Result<Reply, HttpError> {
-    Ok(json_reply(&cluster(&call)?.carry_out(command).await?))
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    typed_reply(&cluster(&call)?.list_backups().await?)
 }
 
 async fn begin(call: Call<'_>) -> Result<Reply, HttpError> {
     // The backup reads the replicas of this node.
     call.context.router.leader().catch_up_all().await?;
-    carry_out(call, ClusterCommand::BeginBackup).await
+    typed_reply(&cluster(&call)?.begin_backup().await?)
 }
 
-async fn change(call: Call<'_>, command: fn(u64) -> ClusterCommand) -> Result<Reply, HttpError> {
-    let id = number("backup", call.id())?;
-    carry_out(call, command(id)).await
+async fn note(call: Call<'_>) -> Result<Reply, HttpError> {
+    cluster(&call)?.note_backup(number("backup", call.id())?).await?;
+    list(call).await
+}
+
+async fn cancel(call: Call<'_>) -> Result<Reply, HttpError> {
+    cluster(&call)?.cancel_backup(number("backup", call.id())?).await?;
+    list(call).await
 }
 
 async fn read(call: Call<'_>) -> Result<Reply, HttpError> {

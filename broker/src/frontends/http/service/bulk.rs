@@ -9,13 +9,12 @@ use ironhub_domain::limits::{BULK_JSON_BYTES_MAX, REGENERATE_JSON_BYTES_MAX};
 use ironhub_domain::registry::{ItemFault, RegenerateRequest, bulk};
 
 use super::request::{json_reply, read_json};
-use crate::frontends::http::HttpContext;
 use crate::frontends::http::audit::Batch;
-use crate::frontends::http::body;
 use crate::frontends::http::errors::{ERROR_CODE, HttpError, Reply};
 use crate::frontends::http::operation::{
     Json, OBJECT, Operation, Path, Policy, RequestBody, Subject, WRITE,
 };
+use crate::frontends::http::{HttpContext, body};
 
 /// The operations on many identities.
 pub(crate) const OPERATIONS: &[Operation] = &[

@@ -12,10 +12,9 @@ use http::request::Parts;
 use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::hub::{DeleteAuthority, PutAuthority};
-use ironhub_domain::HubError;
 use ironhub_domain::auth::Authority;
-use ironhub_domain::json;
 use ironhub_domain::registry::IfMatch;
+use ironhub_domain::{HubError, json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

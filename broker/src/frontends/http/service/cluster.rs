@@ -1,90 +1,72 @@
 //! `/cluster`: the nodes of the hub [choice: Azure IoT Hub has nothing like it]. Requires a policy with all permissions.
 //! `docs/operations/cluster.md` describes the JSON and the operations.
 
-use std::future::Future;
-use std::pin::Pin;
-
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use ironhub_api::replies::backups::{BackupList, NewBackup};
+use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, ReplicaComparison};
+use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
+use ironhub_api::replies::keys::KeyStatus;
+use ironhub_api::replies::status::{Monitoring, StatusHistory};
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
 use ironhub_domain::monitor::Span;
-use serde_json::Value;
+use serde_json::json;
 
 use super::diagnostics::LogLevelChange;
 use super::keys::{HubKey, KeyStep};
-use super::request::json_reply;
+use super::request::{json_reply, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Access, Call, OBJECT, OWNER, Operation, Path, Subject};
 
 /// Query of a drain before the node stops.
 const STOP: &str = "stop=true";
 
-/// An operation of the administrator on the nodes of the hub.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ClusterCommand {
-    /// Hand the leaderships of a node over and keep them away, or end that.
-    Drain {
-        node: u64,
-        /// `false` ends the draining.
-        draining: bool,
-        /// The node is about to stop, and waits for its turn.
-        stops: bool,
-    },
-    /// Make another node the leader of a partition.
-    Transfer {
-        partition: u32,
-        to: u64,
-    },
-    /// Compare the replicas of a partition.
-    Verify {
-        partition: u32,
-    },
-    /// Read a part of the files on all nodes, and repair their copies.
-    VerifyFiles {
-        part: u64,
-    },
-    /// Collect the newest entries of the device logs of all nodes.
-    ReadDeviceLog {
-        selection: Selection,
-        max: usize,
-    },
-    ChangeLogLevel(LogLevelChange),
-    /// Collect the problems, figures and resources of all nodes.
-    ReadStatus,
-    ReadHistory(Span),
-    ListKeys,
-    /// Carry out a step of the renewal of a key, without storing it for the other nodes.
-    ChangeKey {
-        key: HubKey,
-        step: KeyStep,
-    },
-    /// Lock out all other nodes, and replace the keys that admit nodes.
-    LockOut {
-        keep: Vec<u64>,
-    },
-    /// Store changed keys and certificates for the other nodes. Only on the node that leads.
-    ShareFiles,
-    DescribeBackups,
-    BeginBackup,
-    /// Remember that the backup with this id is stored.
-    NoteBackup(u64),
-    CancelBackup(u64),
-}
-
-/// The result of a command.
-pub type ClusterReply = Pin<Box<dyn Future<Output = Result<Value, HubError>> + Send>>;
-
 /// The nodes of the hub, as the node on which it runs knows them.
+#[async_trait]
 pub trait ClusterControl: Send + Sync + 'static {
     /// The id of the hub, as in `node.json`.
     fn hub_id(&self) -> String;
-    /// The JSON of `GET /cluster`.
-    fn status(&self) -> Value;
-    /// Carries out a command.
-    fn carry_out(&self, command: ClusterCommand) -> ClusterReply;
+    /// The nodes and partitions.
+    fn status(&self) -> ClusterStatus;
+    /// Hands the leaderships of a node over and keeps them away, or ends that. A node that `stops` also gets its turn.
+    async fn drain(&self, node: u64, draining: bool, stops: bool) -> Result<(), HubError>;
+    /// Makes another node the leader of a partition.
+    async fn transfer(&self, partition: u32, to: u64) -> Result<(), HubError>;
+    /// Compares the replicas of a partition.
+    async fn verify(&self, partition: u32) -> Result<ReplicaComparison, HubError>;
+    /// Reads a part of the files on all nodes, and repairs their copies.
+    async fn verify_files(&self, part: u64) -> Result<FileVerification, HubError>;
+    /// Collects the newest entries of the device logs of all nodes.
+    async fn read_device_log(
+        &self,
+        selection: Selection,
+        max: usize,
+    ) -> Result<DeviceLogPage, HubError>;
+    /// Returns the log levels of all nodes after the change.
+    async fn change_log_level(&self, change: LogLevelChange) -> Result<LogLevels, HubError>;
+    /// Collects the problems, figures and resources of all nodes.
+    async fn read_monitoring(&self) -> Result<Monitoring, HubError>;
+    /// Returns the figures of the last hour or day.
+    async fn read_history(&self, span: Span) -> Result<StatusHistory, HubError>;
+    /// Lists the keys of the hub, without their use by clients.
+    async fn list_keys(&self) -> Result<Vec<KeyStatus>, HubError>;
+    /// Carries out a step of the renewal of a key, without storing it for the other nodes.
+    async fn change_key(&self, key: HubKey, step: KeyStep) -> Result<(), HubError>;
+    /// Locks out all other nodes and returns them, and replaces the keys that admit nodes.
+    async fn lock_out(&self, keep: &[u64]) -> Result<Vec<u64>, HubError>;
+    /// Stores changed keys and certificates for the other nodes.
+    async fn share_files(&self) -> Result<(), HubError>;
+    /// Lists the newest stored backup and the running ones.
+    async fn list_backups(&self) -> Result<BackupList, HubError>;
+    /// Starts a backup with everything that this node has applied.
+    async fn begin_backup(&self) -> Result<NewBackup, HubError>;
     /// Returns a part of a running backup, or `None` after the last one.
-    fn read_backup(&self, id: u64, part: u64) -> BoxFuture<'_, Result<Option<Bytes>, HubError>>;
+    async fn read_backup(&self, id: u64, part: u64) -> Result<Option<Bytes>, HubError>;
+    /// Remembers that a client has stored this backup.
+    async fn note_backup(&self, id: u64) -> Result<(), HubError>;
+    /// Ends a running backup.
+    async fn cancel_backup(&self, id: u64) -> Result<(), HubError>;
 }
 
 /// The credentials that all operations here need.
@@ -133,32 +115,30 @@ pub(super) fn cluster<'a>(call: &Call<'a>) -> Result<&'a dyn ClusterControl, Htt
 }
 
 async fn status(call: Call<'_>) -> Result<Reply, HttpError> {
-    Ok(json_reply(&cluster(&call)?.status()))
+    typed_reply(&cluster(&call)?.status())
 }
 
 async fn drain(call: Call<'_>, draining: bool) -> Result<Reply, HttpError> {
     let cluster = cluster(&call)?;
     let stops = call.head.uri.query().is_some_and(|query| query.split('&').any(|it| it == STOP));
-    let command = ClusterCommand::Drain { node: number("node", call.id())?, draining, stops };
-    Ok(json_reply(&cluster.carry_out(command).await?))
+    cluster.drain(number("node", call.id())?, draining, stops).await?;
+    Ok(json_reply(&json!({})))
 }
 
 async fn transfer(call: Call<'_>) -> Result<Reply, HttpError> {
     let cluster = cluster(&call)?;
     let to = number("node", call.name())?;
-    let command = ClusterCommand::Transfer { partition: partition(&call)?, to };
-    Ok(json_reply(&cluster.carry_out(command).await?))
+    cluster.transfer(partition(&call)?, to).await?;
+    Ok(json_reply(&json!({})))
 }
 
 async fn verify(call: Call<'_>) -> Result<Reply, HttpError> {
     let cluster = cluster(&call)?;
-    let command = ClusterCommand::Verify { partition: partition(&call)? };
-    Ok(json_reply(&cluster.carry_out(command).await?))
+    typed_reply(&cluster.verify(partition(&call)?).await?)
 }
 
 async fn verify_files(call: Call<'_>) -> Result<Reply, HttpError> {
-    let command = ClusterCommand::VerifyFiles { part: number("part", call.id())? };
-    Ok(json_reply(&cluster(&call)?.carry_out(command).await?))
+    typed_reply(&cluster(&call)?.verify_files(number("part", call.id())?).await?)
 }
 
 fn partition(call: &Call<'_>) -> Result<u32, HubError> {

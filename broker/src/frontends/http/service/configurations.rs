@@ -16,13 +16,12 @@ use ironhub_domain::limits::CONFIGURATION_JSON_BYTES_MAX;
 
 use super::devices::top;
 use super::request::{if_match, json_reply, no_content, read_json};
-use crate::frontends::http::HttpContext;
-use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     DONE, Device, Json, List, OBJECT, Operation, Path, Policy, READ, RequestBody, Resource,
     Subject, WRITE,
 };
+use crate::frontends::http::{HttpContext, body};
 
 /// The operations on configurations.
 pub(crate) const OPERATIONS: &[Operation] = &[

@@ -4,15 +4,14 @@
 //! is an error with its position. Writing: all members of Azure IoT Hub are present, and times that were never set are
 //! in the year 1.
 
-use ironhub_domain::HubError;
 use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::device::{Authentication, DeviceStatus, Thumbprints};
 use ironhub_domain::ids::DeviceId;
-use ironhub_domain::json;
 use ironhub_domain::registry::{
     AUTHENTICATION_OPTIONS, AuthenticationRequest, DEVICE_OPTIONS, DeviceRequest, write_members,
 };
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::{HubError, json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use time::OffsetDateTime;

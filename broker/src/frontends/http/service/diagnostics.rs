@@ -1,16 +1,16 @@
 //! The device log and the log level (docs/start/troubleshooting.md) [choice: Azure IoT Hub sends such data to Azure Monitor].
 
+use ironhub_api::replies::diagnostics::{DeviceLogPage, LogEntry};
 use ironhub_api::requests::connections::GetConnections;
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::provisioning::RegistrationId;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::cluster::{ClusterCommand, cluster};
+use super::cluster::cluster;
 use super::devices::top;
-use super::request::{json_reply, parameter};
+use super::request::{parameter, typed_reply};
 use crate::frontends::http::access::Sender;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -18,6 +18,7 @@ use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{
     Access, Call, Device, Json, OWNER, Operation, Path, Policy, READ, Subject,
 };
+use crate::links::merge_missing;
 use crate::router::Router;
 
 /// Number of entries of unidentified clients that are searched for the addresses of a device.
@@ -92,8 +93,7 @@ async fn get_all(call: Call<'_>) -> Result<Reply, HttpError> {
         })?),
     };
     let max = top(call.head.uri.query().unwrap_or_default())?;
-    let log = cluster(&call)?.carry_out(ClusterCommand::ReadDeviceLog { selection, max });
-    Ok(json_reply(&log.await?))
+    typed_reply(&cluster(&call)?.read_device_log(selection, max).await?)
 }
 
 /// A device that fails in the TLS handshake has not named itself yet. The response for a device that is not connected
@@ -102,65 +102,65 @@ async fn get_device(call: Call<'_>) -> Result<Reply, HttpError> {
     let device = DeviceId::new(call.id()).map_err(HubError::from)?;
     let cluster = cluster(&call)?;
     let max = top(call.head.uri.query().unwrap_or_default())?;
-    let selection = Selection::Device(device.clone());
-    let own = cluster.carry_out(ClusterCommand::ReadDeviceLog { selection, max });
-    let selection = Selection::Unidentified;
-    let others = cluster.carry_out(ClusterCommand::ReadDeviceLog { selection, max: SEARCHED_MAX });
+    let own = cluster.read_device_log(Selection::Device(device.clone()), max);
+    let others = cluster.read_device_log(Selection::Unidentified, SEARCHED_MAX);
     let refusals = list_refused_registrations(&call.context.router, &call.sender, call.id());
     let (own, others, refusals) = tokio::join!(own, others, refusals);
     let mut log = own?;
     let others = others?;
-    if let Value::Array(entries) = &mut log["entries"]
-        && !refusals.is_empty()
-    {
-        entries.extend(refusals);
-        entries.sort_by(|a, b| a["time"].as_str().cmp(&b["time"].as_str()));
-        entries.drain(..entries.len().saturating_sub(max));
-    }
+    log.merge(refusals.entries, max);
+    log.missing_nodes =
+        merge_missing(log.missing_nodes, [others.missing_nodes, refusals.missing_nodes].concat());
     // The log must also work while the partition of the device has no leader.
     let connections = call.context.router.call(GetConnections { device }).await;
     let is_connected = connections.is_ok_and(|connections| !connections.is_empty());
     let may_read_all = matches!(&call.sender, Sender::Service(it) if it.may(READ, DEVICE_LOG));
-    let others = if may_read_all && !is_connected { entries(&others) } else { &[] };
-    log["unidentified"] = select_related(entries(&log), others).into();
-    Ok(json_reply(&log))
+    let others = if may_read_all && !is_connected { &others.entries[..] } else { &[] };
+    log.unidentified = Some(select_related(&log.entries, others));
+    typed_reply(&log)
 }
 
 /// The refusals since the last successful registration with the id of the device, as entries of the device log.
-async fn list_refused_registrations(router: &Router, sender: &Sender, device: &str) -> Vec<Value> {
+async fn list_refused_registrations(
+    router: &Router,
+    sender: &Sender,
+    device: &str,
+) -> DeviceLogPage {
     let may_read = matches!(sender, Sender::Service(it) if it.may(READ, "provisioning"));
     let Some(id) = RegistrationId::new(device).ok().filter(|_| may_read) else {
-        return Vec::new();
+        return DeviceLogPage::default();
     };
-    let (attempts, _) = router.list_attempts(Some(id), REGISTRATIONS_MAX).await;
+    let (attempts, missing_nodes) = router.list_attempts(Some(id), REGISTRATIONS_MAX).await;
     let refusals = attempts.iter().map_while(|(node, attempt)| {
         let refusal = attempt.result.as_ref().err()?;
-        let time = attempt.time.iso8601();
         let client = attempt.client;
-        Some(json!({
-            "time": time, "firstTime": time, "count": 1, "node": node,
-            "event": "registration_refused", "cause": refusal.cause.label(), "problem": true,
-            "message": format!("the registration was refused: {}", refusal.detail),
-            "fix": refusal.cause.fix(), "deviceId": device, "moduleId": null,
-            "address": client.map(|it| it.address.ip().to_canonical().to_string()),
-            "port": client.map(|it| it.address.port()),
-            "protocol": client.map(|it| it.protocol.label()),
-        }))
+        Some(LogEntry {
+            time: attempt.time,
+            first_time: attempt.time,
+            count: 1,
+            node: *node,
+            event: "registration_refused".into(),
+            cause: refusal.cause.label().into(),
+            problem: true,
+            message: format!("the registration was refused: {}", refusal.detail),
+            fix: Some(refusal.cause.fix().into()),
+            device_id: Some(device.into()),
+            module_id: None,
+            address: client.map(|client| client.address.ip().to_canonical().to_string()),
+            port: client.map(|client| client.address.port()),
+            protocol: client.map(|client| client.protocol.label().into()),
+        })
     });
-    refusals.collect()
-}
-
-fn entries(log: &Value) -> &[Value] {
-    log["entries"].as_array().map_or(&[], Vec::as_slice)
+    DeviceLogPage { entries: refusals.collect(), unidentified: None, missing_nodes }
 }
 
 /// Selects the newest of `others` that follow the last entry of a device, from its addresses if any are known.
-fn select_related(own: &[Value], others: &[Value]) -> Vec<Value> {
-    let since = own.last().and_then(|entry| entry["time"].as_str());
-    let has_address = own.iter().any(|entry| entry["address"].is_string());
-    let mut related: Vec<Value> = (others.iter().rev())
-        .filter(|other| other["time"].as_str() > since)
-        .filter(|other| !has_address || own.iter().any(|it| it["address"] == other["address"]))
+fn select_related(own: &[LogEntry], others: &[LogEntry]) -> Vec<LogEntry> {
+    let since = own.last().map(|entry| entry.time);
+    let has_address = own.iter().any(|entry| entry.address.is_some());
+    let mut related: Vec<LogEntry> = (others.iter().rev())
+        .filter(|other| Some(other.time) > since)
+        .filter(|other| !has_address || own.iter().any(|entry| entry.address == other.address))
         .take(UNIDENTIFIED_MAX)
         .cloned()
         .collect();
@@ -188,6 +188,5 @@ async fn put_level(mut call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn change_level(call: Call<'_>, change: LogLevelChange) -> Result<Reply, HttpError> {
-    let levels = cluster(&call)?.carry_out(ClusterCommand::ChangeLogLevel(change));
-    Ok(json_reply(&levels.await?))
+    typed_reply(&cluster(&call)?.change_log_level(change).await?)
 }

@@ -8,23 +8,21 @@ use http_body_util::Full;
 use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderName, HeaderValue, LOCATION};
 use ironhub_api::requests::twins::{GetTwin, InvokeMethod, UpdateTwin};
-use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
-use ironhub_domain::json;
 use ironhub_domain::limits::{METHOD_PAYLOAD_BYTES_MAX, TWIN_JSON_BYTES_MAX};
 use ironhub_domain::method::MethodCall;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::digital;
+use ironhub_domain::{HubError, json};
 use ironhub_wire::query_string;
 
 use super::request::{if_match, json_reply, json_text, read_json};
 use super::twins::payload_text;
-use crate::frontends::http::HttpContext;
-use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, Json, Nothing, OBJECT, Operation, Resource, SERVICE, Subject,
 };
+use crate::frontends::http::{HttpContext, body};
 use crate::router::request::TwinView;
 
 const COMMAND_STATUS: HeaderName = HeaderName::from_static("x-ms-command-statuscode");

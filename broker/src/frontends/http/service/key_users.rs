@@ -32,7 +32,9 @@ pub(super) async fn list_unverified(
     let devices: Vec<String> = page.rows.iter().filter_map(device_id).map(str::to_owned).collect();
     let nodes =
         context.router.call_nodes(|node| GetKeyUse { node, devices: devices.clone() }).await;
-    let accepted: BTreeSet<String> = nodes.into_iter().flat_map(|node| node.accepted).collect();
+    // The devices of a missing node stay in the list, so the old key is kept. `GET /keys` names that node.
+    let accepted: BTreeSet<String> =
+        nodes.replies.into_values().flat_map(|node| node.accepted).collect();
     page.rows.retain(|row| device_id(row).is_some_and(|device| !accepted.contains(device)));
     Ok(page)
 }

@@ -1,22 +1,22 @@
 //! `/keys`: the keys of the hub and their renewal [choice: Azure IoT Hub renews only the keys of policies and devices].
 //! Requires a policy with all permissions. `docs/operations/keys.md` describes the steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use ironhub_api::replies::keys::KeyList;
 use ironhub_api::requests::nodes::GetKeyUse;
 use ironhub_domain::HubError;
-use ironhub_domain::time::UnixMs;
-use serde_json::{Value, json};
 
-use super::cluster::{ClusterCommand, ClusterControl, number};
+use super::cluster::{ClusterControl, number};
 use super::key_users;
 use super::queries::{continuation, page_rows, reply};
-use super::request::{json_reply, parameter};
+use super::request::{parameter, typed_reply};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, List, OBJECT, OWNER, Operation, Path, Subject,
 };
+use crate::links::NodeReplies;
 
 /// A key that all nodes share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,27 +113,26 @@ fn cluster<'a>(call: &Call<'a>) -> Result<&'a dyn ClusterControl, HttpError> {
 }
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
-    Ok(json_reply(&state(call.context, cluster(&call)?).await?))
+    typed_reply(&state(call.context, cluster(&call)?).await?)
 }
 
 /// Adds the facts that only the running hub has.
-async fn state(context: &HttpContext, cluster: &dyn ClusterControl) -> Result<Value, HttpError> {
-    let mut state = cluster.carry_out(ClusterCommand::ListKeys).await?;
-    let nodes = context.router.call_nodes(|node| GetKeyUse { node, devices: Vec::new() }).await;
-    for key in state["keys"].as_array_mut().into_iter().flatten() {
-        if key["name"] == HubKey::Storage.name() && key["old"].is_object() {
-            let used = nodes.iter().filter_map(|node| node.old_storage_key).max();
-            key["old"]["lastUsed"] = json!(used.map(|time| time.iso8601()));
+async fn state(context: &HttpContext, cluster: &dyn ClusterControl) -> Result<KeyList, HttpError> {
+    let mut keys = cluster.list_keys().await?;
+    let NodeReplies { replies, missing } =
+        context.router.call_nodes(|node| GetKeyUse { node, devices: Vec::new() }).await;
+    for key in &mut keys {
+        if let Some(old) = key.old.as_mut().filter(|_| key.name == HubKey::Storage.name()) {
+            old.last_used = replies.values().filter_map(|node| node.old_storage_key).max();
         }
-        if key["switched"] == true {
-            let mut refusals = BTreeMap::<&str, u64>::new();
-            for (address, attempts) in nodes.iter().flat_map(|node| &node.refusals) {
-                *refusals.entry(address).or_default() += attempts;
+        if key.switched == Some(true) {
+            let refusals = key.refusals.get_or_insert_default();
+            for (address, attempts) in replies.values().flat_map(|node| &node.refusals) {
+                *refusals.entry(address.clone()).or_default() += attempts;
             }
-            key["refusals"] = json!(refusals);
         }
     }
-    Ok(state)
+    Ok(KeyList { keys, locked_out: None, missing_nodes: missing })
 }
 
 /// `POST /keys/{key}/{step}`: returns when the change is stored for all nodes.
@@ -153,7 +152,7 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
         return Err(HubError::InvalidArgument(why.into()).into());
     }
     check_devices(call.context, cluster, key, step).await?;
-    cluster.carry_out(ClusterCommand::ChangeKey { key, step }).await?;
+    cluster.change_key(key, step).await?;
     if key == HubKey::DeviceAuthority {
         call.context.router.leader().change_device_authority(step == KeyStep::Renew).await?;
     }
@@ -165,7 +164,7 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
         changed.map_err(|error| HubError::Internal(format!("renewing the key: {error}")))?;
     }
     share_files(call.context, cluster).await?;
-    Ok(json_reply(&state(call.context, cluster).await?))
+    typed_reply(&state(call.context, cluster).await?)
 }
 
 /// Refuses a step that can cut off devices, unless it is forced.
@@ -175,17 +174,16 @@ async fn check_devices(
     key: HubKey,
     step: KeyStep,
 ) -> Result<(), HubError> {
-    let keys = cluster.carry_out(ClusterCommand::ListKeys).await?;
-    let mut keys = keys["keys"].as_array().into_iter().flatten();
-    let Some(state) = keys.find(|it| it["name"] == key.name() && it["old"].is_object()) else {
+    let keys = cluster.list_keys().await?;
+    let Some(state) = keys.iter().find(|state| state.name == key.name() && state.old.is_some())
+    else {
         return Ok(());
     };
-    match (key, step, state["switched"] == true) {
+    match (key, step, state.switched == Some(true)) {
         (HubKey::HubAuthority, KeyStep::Switch, false) => key_users::check_switch(context).await,
         (HubKey::HubAuthority, KeyStep::End, true) => key_users::check_unverified(context).await,
         (HubKey::Storage, KeyStep::End, _) => {
-            let renewed = state["created"].as_str().and_then(UnixMs::parse_iso8601);
-            key_users::check_signed_urls(context, renewed).await
+            key_users::check_signed_urls(context, state.created).await
         }
         _ => Ok(()),
     }
@@ -196,12 +194,10 @@ async fn lock_out(call: Call<'_>) -> Result<Reply, HttpError> {
     let cluster = cluster(&call)?;
     let keep = parameter(call.head, "keep").unwrap_or_default();
     let keep = keep.split(',').map(|node| number("each node in keep", node));
-    let keep = keep.collect::<Result<BTreeSet<u64>, _>>()?.into_iter().collect();
-    let lost = cluster.carry_out(ClusterCommand::LockOut { keep }).await?;
+    let keep = Vec::from_iter(keep.collect::<Result<BTreeSet<u64>, _>>()?);
+    let locked_out = Some(cluster.lock_out(&keep).await?);
     share_files(call.context, cluster).await?;
-    let mut state = state(call.context, cluster).await?;
-    state["lockedOut"] = lost;
-    Ok(json_reply(&state))
+    typed_reply(&KeyList { locked_out, ..state(call.context, cluster).await? })
 }
 
 /// Returns when all nodes use the changed keys and certificates in the data directory of this one.
@@ -212,7 +208,7 @@ pub(super) async fn share_files(
     // The connection strings in hub.env depend on the storage key.
     context.router.leader().credentials_changed();
     context.router.leader().load_own_files().await?;
-    cluster.carry_out(ClusterCommand::ShareFiles).await?;
+    cluster.share_files().await?;
     context.router.leader().spread_facts().await
 }
 

@@ -1,11 +1,10 @@
 //! Converts module identities from and to JSON (service-protocols.md 2.4).
 
-use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, ModuleId};
-use ironhub_domain::json;
 use ironhub_domain::registry::{
     AUTHENTICATION_OPTIONS, AuthenticationRequest, ModuleRequest, PutMode,
 };
+use ironhub_domain::{HubError, json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

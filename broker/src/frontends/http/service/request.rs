@@ -55,6 +55,13 @@ pub(crate) fn json_reply(body: &Value) -> Reply {
     json_text(text::json_text(body))
 }
 
+/// A response with status 200 and one of [`ironhub_api::replies`].
+pub(crate) fn typed_reply(body: &impl serde::Serialize) -> Result<Reply, HttpError> {
+    let text =
+        serde_json::to_string(body).map_err(|error| HubError::Internal(error.to_string()))?;
+    Ok(json_text(text))
+}
+
 /// A response with status 200 and a body that is already JSON.
 pub(crate) fn json_text(body: String) -> Reply {
     let mut reply = Reply::new(Full::new(body.into()));

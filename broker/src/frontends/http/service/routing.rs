@@ -13,14 +13,13 @@ use ironhub_domain::routing::{Part, Routing, RoutingTable, TestAllRoutes, TestRo
 use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
-use super::request::{if_match, json_reply, no_content};
+use super::request::{if_match, json_reply, no_content, typed_reply};
 use crate::clock;
-use crate::frontends::http::HttpContext;
-use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, RequestBody, Subject,
 };
+use crate::frontends::http::{HttpContext, body};
 
 const PARTS: &[&str] = &["routing/routes/{}", "routing/endpoints/{}", "routing/enrichments/{}"];
 // The second path is that of the management API of Azure IoT Hub.
@@ -196,7 +195,7 @@ async fn health(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let (routing, _) = context.router.call(GetRouting {}).await?;
     let endpoint = routing.endpoints.iter().find(|e| e.name.eq_ignore_ascii_case(name));
     let endpoint = endpoint.ok_or_else(|| PartKind::Endpoint.not_found(name))?;
-    Ok(json_reply(&context.router.leader().endpoint_health(&endpoint.name).await))
+    typed_reply(&context.router.leader().endpoint_health(&endpoint.name).await)
 }
 
 /// `POST /routing/testall` and `/routing/explain`: tests a message against the routes of the hub.

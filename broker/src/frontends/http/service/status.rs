@@ -5,22 +5,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ironhub_api::replies::MissingNode;
+use ironhub_api::replies::status::{DestinationStatus, DeviceCounts, HealthStatus, HubStatus};
 use ironhub_api::requests::hub::ListConsumerGroups;
 use ironhub_api::requests::inspection::{GetPositions, Position};
 use ironhub_api::requests::registry::CountRegistry;
 use ironhub_domain::HubError;
-use ironhub_domain::monitor::Span;
+use ironhub_domain::monitor::{Problem, Severity, Span};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::EndpointKind;
 use ironhub_domain::time::UnixMs;
-use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::cluster::{ClusterCommand, cluster};
-use super::request::{json_reply, parameter};
+use super::cluster::cluster;
+use super::request::{parameter, typed_reply};
 use crate::clock;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Access, Call, OBJECT, Operation, Path, Policy, READ};
+use crate::links::{NodeReplies, merge_missing};
 use crate::router::Router;
 
 /// Time after which a part of the status is null. People need the rest most when a part of the hub does not answer.
@@ -40,39 +42,38 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
-    let (status, counts, destinations) = tokio::join!(
-        cluster(&call)?.carry_out(ClusterCommand::ReadStatus),
+    let (monitoring, counts, destinations) = tokio::join!(
+        cluster(&call)?.read_monitoring(),
         timeout(PART_TIME, router.call(CountRegistry {})),
         timeout(PART_TIME, list_destinations(router)),
     );
-    let mut status = status?;
-    let destinations = destinations.ok().and_then(Result::ok);
-    let is_whole = destinations.is_some() && status["missingNodes"][0].is_null();
-    if let Value::Array(problems) = &mut status["problems"] {
-        if problems.is_empty() && !is_whole {
-            problems.push(json!({
-                "name": "StatusIncomplete",
-                "subject": "",
-                "severity": "warning",
-                "summary": "A part of the hub has not reported its state in time",
-                "advice": "It may have problems that are not shown. If this lasts, check the load of the nodes.",
-                "since": clock::now().iso8601(),
-                "nodes": [],
-            }));
-        }
-        problems.extend(destinations.iter().flatten().filter_map(find_problem));
-        problems.sort_by_key(|problem| problem["severity"] != "critical");
+    let mut monitoring = monitoring?;
+    let (destinations, missing) = destinations.ok().and_then(Result::ok).unzip();
+    monitoring.missing_nodes = merge_missing(monitoring.missing_nodes, missing.unwrap_or_default());
+    let is_whole = destinations.is_some() && monitoring.missing_nodes.is_empty();
+    let problems = &mut monitoring.problems;
+    if problems.is_empty() && !is_whole {
+        let summary = "A part of the hub has not reported its state in time";
+        let advice =
+            "It may have problems that are not shown. If this lasts, check the load of the nodes.";
+        problems.push(Problem::new("StatusIncomplete", "", summary, advice, clock::now()));
     }
-    let counts = counts.ok().and_then(Result::ok);
-    status["devices"] = json!(counts.map(|it| {
-        json!({ "total": it.devices, "connected": it.connected, "disabled": it.disabled })
-    }));
-    status["destinations"] = json!(destinations);
-    status["hostname"] = router.hub_host().into();
-    status["time"] = clock::now().iso8601().into();
-    status["hasMessages"] = router.leader().has_messages().into();
-    status["indexedTags"] = json!(call.context.settings.load().indexed_tags);
-    Ok(json_reply(&status))
+    problems.extend(destinations.iter().flatten().filter_map(find_problem));
+    problems.sort_by_key(|problem| problem.severity != Severity::Critical);
+    let devices = counts.ok().and_then(Result::ok).map(|counts| DeviceCounts {
+        total: counts.devices,
+        connected: counts.connected,
+        disabled: counts.disabled,
+    });
+    typed_reply(&HubStatus {
+        hostname: router.hub_host().into(),
+        time: clock::now(),
+        monitoring,
+        devices,
+        destinations,
+        has_messages: router.leader().has_messages(),
+        indexed_tags: call.context.settings.load().indexed_tags.clone(),
+    })
 }
 
 async fn get_history(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -81,38 +82,43 @@ async fn get_history(call: Call<'_>) -> Result<Reply, HttpError> {
         Some("day") => Span::Day,
         Some(_) => return Err(HubError::InvalidArgument("span must be hour or day".into()).into()),
     };
-    Ok(json_reply(&cluster(&call)?.carry_out(ClusterCommand::ReadHistory(span)).await?))
+    typed_reply(&cluster(&call)?.read_history(span).await?)
 }
 
 /// Each webhook and storage endpoint, and each consumer group of each event log.
-async fn list_destinations(router: &Router) -> Result<Vec<Value>, HubError> {
-    let (groups, positions) = tokio::join!(
+async fn list_destinations(
+    router: &Router,
+) -> Result<(Vec<DestinationStatus>, Vec<MissingNode>), HubError> {
+    let (groups, NodeReplies { replies, missing }) = tokio::join!(
         router.call(ListConsumerGroups {}),
         router.call_nodes(|node| GetPositions { node, partition: None }),
     );
     let groups = &groups?;
-    let positions = &positions.concat();
+    let positions = &Vec::from_iter(replies.into_values().flatten());
     let endpoints = router.leader().list_endpoints();
     let rows = endpoints.into_iter().map(|(name, stream, kind)| async move {
-        let row = |group: Option<&str>| {
-            let mut row = sum_positions(positions, stream, group.unwrap_or_default(), clock::now());
-            row["name"] = name.as_str().into();
-            row["type"] = kind.type_name().into();
-            row["consumerGroup"] = group.into();
-            row
+        let row = |group: Option<&str>| DestinationStatus {
+            name: name.clone(),
+            kind: kind.type_name().into(),
+            consumer_group: group.map(Into::into),
+            ..sum_positions(positions, stream, group.unwrap_or_default(), clock::now())
         };
         if kind == EndpointKind::EventLog {
             return groups.iter().map(|group| row(Some(&group.name))).collect();
         }
-        let mut row = row(None);
-        row["health"] = router.leader().endpoint_health(&name).await;
-        vec![row]
+        let health = Some(router.leader().endpoint_health(&name).await);
+        vec![DestinationStatus { health, ..row(None) }]
     });
-    Ok(join_all(rows).await.concat())
+    Ok((join_all(rows).await.concat(), missing))
 }
 
 /// The delay of one destination. It is known only for the partitions that were read since the start of a node.
-fn sum_positions(positions: &[Position], stream: Stream, group: &str, now: UnixMs) -> Value {
+fn sum_positions(
+    positions: &[Position],
+    stream: Stream,
+    group: &str,
+    now: UnixMs,
+) -> DestinationStatus {
     let own =
         positions.iter().filter(|it| it.stream == stream && it.group.eq_ignore_ascii_case(group));
     // A receiver may have moved to another node.
@@ -121,28 +127,22 @@ fn sum_positions(positions: &[Position], stream: Stream, group: &str, now: UnixM
     let latest: BTreeMap<u32, &Position> =
         latest.into_iter().map(|it| (it.partition, it)).collect();
     let oldest = latest.values().filter_map(|it| it.oldest).min();
-    json!({
-        "readers": own.clone().map(|it| it.readers).sum::<u32>(),
-        "partitions": latest.len(),
-        "waiting": latest.values().map(|it| it.waiting).sum::<u64>(),
-        "delaySeconds": oldest.map_or(0.0, |oldest| now.0.saturating_sub(oldest.0) as f64 / 1000.0),
-        "lastActiveTime": own.map(|it| it.last_active).max().map(UnixMs::iso8601),
-    })
+    DestinationStatus {
+        readers: own.clone().map(|it| it.readers).sum::<u32>(),
+        partitions: latest.len(),
+        waiting: latest.values().map(|it| it.waiting).sum::<u64>(),
+        delay_seconds: oldest.map_or(0.0, |oldest| now.0.saturating_sub(oldest.0) as f64 / 1000.0),
+        last_active_time: own.map(|it| it.last_active).max(),
+        ..DestinationStatus::default()
+    }
 }
 
-fn find_problem(destination: &Value) -> Option<Value> {
-    let health = &destination["health"];
-    let name = destination["name"].as_str()?;
-    let error = health["lastKnownError"].as_str()?;
-    (health["healthStatus"] == "unhealthy").then(|| {
-        json!({
-            "name": "EndpointFailing",
-            "subject": name,
-            "severity": "critical",
-            "summary": format!("The endpoint `{name}` is failing"),
-            "advice": format!("Its last error: {error}. Messages that wait: {}.", destination["waiting"]),
-            "since": health["unhealthySince"],
-            "nodes": [],
-        })
-    })
+fn find_problem(destination: &DestinationStatus) -> Option<Problem> {
+    let DestinationStatus { name, waiting, health, .. } = destination;
+    let health =
+        health.as_ref().filter(|health| health.health_status == HealthStatus::Unhealthy)?;
+    let error = health.last_known_error.as_ref()?;
+    let summary = format!("The endpoint `{name}` is failing");
+    let advice = format!("Its last error: {error}. Messages that wait: {waiting}.");
+    Some(Problem::new("EndpointFailing", name, &summary, &advice, health.unhealthy_since?))
 }

@@ -15,7 +15,7 @@ fn connect_admin() -> DuplexStream {
     let (client, server) = tokio::io::duplex(64 * 1024);
     let context = AdminContext {
         not_ready: Box::new(Vec::new),
-        cluster: Box::new(|| Value::Null),
+        cluster: Box::new(Default::default),
         metrics: PrometheusBuilder::new().build_recorder().handle(),
         ca_file: std::env::temp_dir().join("missing.pem"),
         draining: watch::channel(false).1,

@@ -10,8 +10,7 @@ mod repeats;
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use ironhub_api::session::CloseReason;
-use ironhub_api::session::HeldDelivery;
+use ironhub_api::session::{CloseReason, HeldDelivery};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{
     self, C2dMessage, Delivery, DeliveryPolicy, Holder, LockToken, Settlement,

@@ -10,8 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{C2dMessage, Delivery, Entry, LockToken, Queue, Settlement};
-use ironhub_domain::ids::parse_uuid;
-use ironhub_domain::ids::{IdentityId, ModuleId};
+use ironhub_domain::ids::{IdentityId, ModuleId, parse_uuid};
 use ironhub_domain::time::{HubTime, RunningMs};
 
 use super::queue::{load_message, load_queue};

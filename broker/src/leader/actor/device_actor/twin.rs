@@ -11,8 +11,7 @@ use ironhub_domain::ids::ModuleId;
 use ironhub_domain::job::JobId;
 use ironhub_domain::partition::Outcome;
 use ironhub_domain::registry::IfMatch;
-use ironhub_domain::twin::PatchNumber;
-use ironhub_domain::twin::{DesiredNotice, Twin, TwinChange, TwinUpdate};
+use ironhub_domain::twin::{DesiredNotice, PatchNumber, Twin, TwinChange, TwinUpdate};
 
 use super::{Ctx, DeviceActor};
 use crate::device_log::{self, Event, Report};

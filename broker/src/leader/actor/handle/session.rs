@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::dev::SendError;
-use ironhub_api::session::SessionStart;
-use ironhub_api::session::{CloseReason, Control, OpenSession, ResumeSession, SessionRequest};
+use ironhub_api::session::{
+    CloseReason, Control, OpenSession, ResumeSession, SessionRequest, SessionStart,
+};
 use ironhub_api::views::Credentials;
 use ironhub_domain::HubError;
 use parking_lot::Mutex;

@@ -7,9 +7,8 @@ use ironhub_domain::ids::ModuleId;
 use ironhub_domain::job::JobId;
 use ironhub_domain::partition::{Command, JobCommand, Outcome, PatchReported, UpdateTwin};
 use ironhub_domain::registry::IfMatch;
-use ironhub_domain::twin::PatchNumber;
 use ironhub_domain::twin::parse::parse_reported;
-use ironhub_domain::twin::{TwinChange, TwinUpdate};
+use ironhub_domain::twin::{PatchNumber, TwinChange, TwinUpdate};
 
 use crate::clock::now;
 use crate::leader::actor::events::{reported_event, twin_update_event};

@@ -3,8 +3,9 @@
 use bytes::BytesMut;
 
 use super::terminus::{Source, Target, symbols_bytes};
-use crate::amqp::codec::{DecodeError, Decoder, Map, Symbol, Text, put_composite, put_value};
-use crate::amqp::codec::{Value, put_descriptor};
+use crate::amqp::codec::{
+    DecodeError, Decoder, Map, Symbol, Text, Value, put_composite, put_descriptor, put_value,
+};
 
 pub(super) const CODE: u8 = 0x12;
 

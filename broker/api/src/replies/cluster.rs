@@ -1,0 +1,303 @@
+//! The replies of `/cluster` (docs/operations/cluster.md), and the rule that says whether a node can stop.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ironhub_domain::monitor::Resources;
+use ironhub_domain::time::UnixMs;
+use serde::{Deserialize, Serialize};
+
+/// `GET /cluster`. The lists are empty on a node that has not joined a hub yet.
+///
+/// Programs decide from it whether a node may stop, so even members that can be null are required.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ClusterStatus<N = NodeStatus> {
+    pub hub: Readiness,
+    /// The lowest [`COMMANDS_VERSION`](crate::commands::COMMANDS_VERSION) of all nodes.
+    pub lowest_version: u32,
+    pub nodes: Vec<N>,
+    /// The system partition comes first.
+    pub partitions: Vec<PartitionStatus>,
+}
+
+/// Whether the leader of the system partition accepts clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Readiness {
+    #[default]
+    Starting,
+    Ready,
+}
+
+/// A member of the hub.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeStatus {
+    pub id: u64,
+    /// Without a port. Empty if the node is locked out.
+    pub address: String,
+    pub zone: String,
+    /// The machine on which it runs. `None` while it is down.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub host: Option<String>,
+    pub state: NodeState,
+    /// The operator keeps leaders away from it.
+    pub draining: bool,
+    /// Nodes stop in this order. 0 if it is already stopping.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub stop_turn: Option<u32>,
+    /// The version of its program. `None` while it is down.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub version: Option<String>,
+    pub connections: usize,
+    /// The number of partitions that it leads.
+    pub leaders: usize,
+    /// The nodes that it cannot reach.
+    pub unreachable: BTreeSet<u64>,
+    /// The nodes to which the network loses large packets.
+    pub loses_large_packets: BTreeSet<u64>,
+    /// Copies of files that it has yet to fetch.
+    pub missing_files: u64,
+    /// Files of which it has found no intact copy on any node.
+    pub lost_files: u64,
+}
+
+impl NodeStatus {
+    /// `HOST:PORT` of a listener of this node.
+    pub fn listener(&self, port: &str) -> String {
+        let host = &self.address;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+}
+
+/// The state of a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum NodeState {
+    Up,
+    /// It lacks replicas or files.
+    Joining,
+    /// It is drained or stopping.
+    Draining,
+    /// It does not answer.
+    #[default]
+    Down,
+}
+
+impl NodeState {
+    pub const ALL: [Self; 4] = [Self::Up, Self::Joining, Self::Draining, Self::Down];
+
+    /// The name in JSON and in metrics.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Up => "up",
+            Self::Joining => "joining",
+            Self::Draining => "draining",
+            Self::Down => "down",
+        }
+    }
+}
+
+/// A node as the console shows it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeDetails {
+    #[serde(flatten)]
+    pub status: NodeStatus,
+    pub resources: Option<Resources>,
+    /// See [`ClusterStatus::find_obstacle`].
+    pub obstacle: Option<String>,
+}
+
+/// The replicas of a partition. The sets contain ids of nodes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PartitionStatus {
+    pub id: u32,
+    /// Its id for Event Hubs clients. `None` for the system partition.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub event_partition: Option<String>,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub leader: Option<u64>,
+    /// The replicas with a vote.
+    pub replicas: BTreeSet<u64>,
+    pub learners: BTreeSet<u64>,
+    /// The replicas that lag or do not answer.
+    pub behind: BTreeSet<u64>,
+    /// A running node has yet to confirm the last change of the replicas.
+    pub changing: bool,
+    /// The replicas that have stopped with an error.
+    pub failed: BTreeSet<u64>,
+    pub term: u64,
+    pub applied_index: u64,
+}
+
+impl ClusterStatus {
+    pub fn is_ready(&self) -> bool {
+        self.hub == Readiness::Ready
+    }
+
+    pub fn node(&self, id: u64) -> Option<&NodeStatus> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    /// All nodes except this one.
+    pub fn others(&self, id: u64) -> impl Iterator<Item = &NodeStatus> {
+        self.nodes.iter().filter(move |node| node.id != id)
+    }
+
+    pub fn nodes_in(&self, state: NodeState) -> Vec<u64> {
+        self.nodes.iter().filter(|node| node.state == state).map(|node| node.id).collect()
+    }
+
+    pub fn leader_of(&self, partition: u32) -> Option<u64> {
+        self.partitions.iter().find(|status| status.id == partition)?.leader
+    }
+
+    /// Whether a node leads any partition.
+    pub fn is_leader(&self, node: u64) -> bool {
+        self.partitions.iter().any(|partition| partition.leader == Some(node))
+    }
+
+    /// Whether the hub works without a device partition, because that has no leader.
+    pub fn is_lost(&self, partition: u32) -> bool {
+        self.is_ready() && partition > 0 && self.leader_of(partition).is_none()
+    }
+
+    /// Why the hub would stop with this node. `None` if the node can stop.
+    pub fn find_obstacle(&self, node: u64) -> Option<String> {
+        let Some(own) = self.node(node) else { return Some(format!("the hub has no node {node}")) };
+        // A hub of one node always stops with it, so there is nothing to wait for.
+        if self.nodes.len() == 1 {
+            return None;
+        }
+        let staying = self.others(node).filter(|other| match (other.state, own.stop_turn) {
+            (NodeState::Up | NodeState::Joining, _) => true,
+            // A node that was only drained keeps running.
+            (NodeState::Draining, Some(own)) => other.stop_turn.is_none_or(|turn| turn > own),
+            (NodeState::Draining, None) | (NodeState::Down, _) => false,
+        });
+        let staying: BTreeSet<u64> = staying.map(|other| other.id).collect();
+        if self.others(node).any(|other| !other.unreachable.is_disjoint(&staying)) {
+            return Some("the other nodes cannot reach each other".into());
+        }
+        for PartitionStatus { id, replicas, behind, .. } in &self.partitions {
+            let current = replicas.difference(behind).filter(|voter| **voter != node);
+            let (left, leaving): (Vec<u64>, Vec<u64>) =
+                current.partition(|voter| staying.contains(voter));
+            let (left, all) = (left.len(), replicas.len());
+            let needed = all / 2 + 1;
+            if left < needed {
+                let drained = self
+                    .nodes_in(NodeState::Draining)
+                    .into_iter()
+                    .find(|other| leaving.contains(other));
+                return Some(match drained.filter(|_| left + 1 == needed) {
+                    Some(other) => format!("node {other} is drained; undrain or restart it first"),
+                    None => format!(
+                        "partition {id} would have {left} of {all} replicas, and needs {needed}"
+                    ),
+                });
+            }
+        }
+        let all_lack_files = self
+            .others(node)
+            .all(|other| other.state == NodeState::Joining || other.missing_files > 0);
+        all_lack_files.then(|| format!("node {node} may have the only copies of some files"))
+    }
+
+    /// Adds the obstacle and the resources of each node.
+    pub fn with_details(
+        self,
+        resources: impl Fn(u64) -> Option<Resources>,
+    ) -> ClusterStatus<NodeDetails> {
+        let nodes = self.nodes.iter().map(|node| NodeDetails {
+            status: node.clone(),
+            resources: resources(node.id),
+            obstacle: self.find_obstacle(node.id),
+        });
+        ClusterStatus {
+            nodes: nodes.collect(),
+            hub: self.hub,
+            lowest_version: self.lowest_version,
+            partitions: self.partitions,
+        }
+    }
+}
+
+/// `POST /cluster/partitions/{id}/verify`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ReplicaComparison {
+    pub id: u32,
+    /// The log index at which the replicas were compared.
+    pub index: u64,
+    pub equal: bool,
+    /// By node. Empty if the replicas could not be compared.
+    pub digests: BTreeMap<u64, String>,
+    /// Empty if they are equal.
+    pub reason: String,
+}
+
+/// `POST /cluster/files/{part}/verify`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct FileVerification {
+    pub part: u64,
+    /// The number of all parts.
+    pub parts: u64,
+    pub nodes: Vec<VerifiedFiles>,
+}
+
+/// The copies of files that one node has read.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct VerifiedFiles {
+    pub id: u64,
+    pub checked: u64,
+    /// They were missing or damaged, and are intact now.
+    pub repaired: u64,
+    pub failed: u64,
+    /// Why the node has not answered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// The result of `ironhub cluster recover`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Recovery {
+    pub node: u64,
+    /// The nodes that can return only with an empty data directory.
+    pub lost_nodes: Vec<u64>,
+    /// False if nothing was changed.
+    pub recovered: bool,
+    pub partitions: Vec<PartitionCopy>,
+}
+
+/// The copy of a partition on a stopped node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PartitionCopy {
+    pub id: u32,
+    pub event_partition: Option<String>,
+    /// The index of the last log entry.
+    pub index: u64,
+    /// The term of that entry.
+    pub term: u64,
+    pub last_event: Option<UnixMs>,
+    /// Why the partition cannot continue with this copy.
+    pub failure: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_with_a_renamed_member_is_refused() {
+        let status = ClusterStatus {
+            nodes: vec![NodeStatus::default()],
+            partitions: vec![PartitionStatus::default()],
+            ..ClusterStatus::default()
+        };
+        let text = serde_json::to_string(&status).unwrap();
+        assert_eq!(serde_json::from_str::<ClusterStatus>(&text).unwrap(), status);
+        for (end_of_name, _) in text.match_indices("\":") {
+            let mut renamed = text.clone();
+            renamed.insert(end_of_name, '2');
+            assert!(serde_json::from_str::<ClusterStatus>(&renamed).is_err(), "{renamed}");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The replies of `/status` (docs/features/console.md), and the health of endpoints.
+
+use ironhub_domain::monitor::{Figures, Problem};
+use ironhub_domain::time::UnixMs;
+use serde::{Deserialize, Serialize};
+
+use super::MissingNode;
+use super::cluster::{ClusterStatus, NodeDetails, NodeState};
+
+/// `GET /status`. A part is `None` if the hub has not reported it in time.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HubStatus {
+    pub hostname: String,
+    pub time: UnixMs,
+    #[serde(flatten)]
+    pub monitoring: Monitoring,
+    pub devices: Option<DeviceCounts>,
+    pub destinations: Option<Vec<DestinationStatus>>,
+    pub has_messages: bool,
+    pub indexed_tags: Vec<String>,
+}
+
+/// The part of the status that the nodes know without a leader.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Monitoring {
+    pub problems: Vec<Problem>,
+    pub figures: Traffic,
+    pub cluster: ClusterStatus<NodeDetails>,
+    /// Newest first.
+    pub changes: Vec<HubChange>,
+    /// Newest first.
+    pub events: Vec<NodeEvent>,
+    pub missing_nodes: Vec<MissingNode>,
+}
+
+/// The current [`FIGURES`](ironhub_domain::monitor::FIGURES) of the hub.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Traffic {
+    pub connected: f64,
+    pub received: f64,
+    pub delivered: f64,
+    pub sent: f64,
+    pub refused: f64,
+    pub waiting: f64,
+}
+
+impl From<Figures> for Traffic {
+    fn from([connected, received, delivered, sent, refused, waiting]: Figures) -> Self {
+        Self { connected, received, delivered, sent, refused, waiting }
+    }
+}
+
+/// The devices in the registry.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct DeviceCounts {
+    pub total: u64,
+    pub connected: u64,
+    pub disabled: u64,
+}
+
+/// A change by an administrator.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct HubChange {
+    pub time: UnixMs,
+    pub operation: String,
+    /// The ids in the path of the request.
+    pub ids: String,
+    pub policy: String,
+    /// The name of a person who has signed in with OpenID Connect.
+    pub person: Option<String>,
+    /// The id of that person at the provider.
+    pub subject: Option<String>,
+}
+
+/// A node has got another state.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeEvent {
+    pub time: UnixMs,
+    pub node: u64,
+    pub state: NodeState,
+}
+
+/// The delay of a webhook, of a storage endpoint, or of one consumer group of an event log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DestinationStatus {
+    pub name: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub consumer_group: Option<String>,
+    pub readers: u32,
+    /// The figures cover only this number of partitions, which were read since the start of a node.
+    pub partitions: usize,
+    pub waiting: u64,
+    pub delay_seconds: f64,
+    pub last_active_time: Option<UnixMs>,
+    /// Absent for an event log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<HealthReport>,
+}
+
+/// The health of an endpoint, with the member names of Azure Resource Manager and some additional ones.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HealthReport {
+    pub endpoint_id: String,
+    pub health_status: HealthStatus,
+    pub unhealthy_since: Option<UnixMs>,
+    pub last_known_error: Option<String>,
+    pub last_known_error_time: Option<UnixMs>,
+    pub last_successful_send_attempt_time: Option<UnixMs>,
+    pub last_send_attempt_time: Option<UnixMs>,
+    /// Messages that wait for delivery.
+    pub backlog: u64,
+    pub delivered: u64,
+    pub failed_attempts: u64,
+    pub dead_lettered: u64,
+    pub dropped: u64,
+    /// Each node counts from its own start. This is the latest one.
+    pub counting_since: Option<UnixMs>,
+    pub missing_nodes: Vec<MissingNode>,
+}
+
+/// Whether deliveries to an endpoint succeed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum HealthStatus {
+    Healthy,
+    /// The last attempt of a partition has failed.
+    Unhealthy,
+    /// There was no attempt yet, or the endpoint is an event log.
+    #[default]
+    Unknown,
+}
+
+/// `GET /status/history`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StatusHistory {
+    pub time: UnixMs,
+    /// The length of the history.
+    pub seconds: u64,
+    pub step_seconds: u64,
+    /// The names of the values of each point.
+    pub figures: Vec<String>,
+    /// Times and values, oldest first.
+    pub points: Vec<(u64, Figures)>,
+    pub missing_nodes: Vec<MissingNode>,
+}
