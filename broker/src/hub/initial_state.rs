@@ -9,7 +9,8 @@ use ironhub_domain::partition::{Command, ConsumerGroup, HubInfo};
 
 use crate::clock;
 use crate::config::HubOptions;
-use crate::leader::{new_key, stored_settings};
+use crate::leader::new_key;
+use crate::leader::system::stored_settings;
 use crate::partition::{Partition, records};
 
 /// The policy with all permissions.

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::Environment;
 use crate::blob::Storage;
-use crate::leader::scopes;
+use crate::leader::dispatch::scopes;
 use crate::metrics;
 use crate::router::Router;
 use crate::tasks::{jobs, transfer};

@@ -5,43 +5,22 @@
 //! scans read the replicas of this node instead, after these have caught up.
 
 pub(crate) mod actor;
-pub mod answers;
 pub(crate) mod blob_state;
-mod bulk;
-mod call_order;
-pub(crate) mod calls;
 mod configurations;
-mod connections;
 pub(crate) mod context;
 pub mod delivery;
-mod device;
-mod documents;
+mod devices;
+pub(crate) mod dispatch;
 mod edge;
 pub mod event_source;
-mod export;
-mod facts;
-mod hub;
-mod hub_state;
 mod inspection;
 mod jobs;
-mod notice_queue;
-mod notices;
+mod logins;
 mod provisioning;
 pub mod query;
 mod random_values;
-mod refusal;
 mod registry;
-mod routing;
-pub(crate) mod scopes;
-mod serve;
-mod service;
-mod session;
-mod settings;
-pub(crate) mod stored_settings;
-mod sweep;
-mod system;
-mod transfers;
-mod trimming;
+pub(crate) mod system;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -59,11 +38,11 @@ use crate::leader::query::Queries;
 use crate::leader::system::SystemScope;
 use crate::links::{NodeReplies, ask_all};
 
-pub use answers::Answer;
-pub(crate) use facts::NodeServices;
-pub use hub_state::HubState;
+pub use dispatch::answers::Answer;
+pub(crate) use dispatch::facts::NodeServices;
+pub use dispatch::hub_state::HubState;
+pub use logins::LocalSession;
 pub(crate) use random_values::new_key;
-pub use session::LocalSession;
 
 /// The hub on this node: it answers for the partitions that the node leads, and reaches the other leaders. Cheap to clone.
 #[derive(Clone)]

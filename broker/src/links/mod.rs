@@ -5,7 +5,7 @@
 //! usually arrives on the thread of its actor. On each link, the other node announces the partitions that it leads.
 //! [`Leaders`] collects these announcements, so finding a leader needs neither a question nor a local replica.
 //!
-//! Nothing is repeated here. When a link breaks, `leader/calls.rs` and `router/route.rs` decide what to send again.
+//! Nothing is repeated here. When a link breaks, `leader/dispatch/calls.rs` and `router/route.rs` decide what to send again.
 
 mod all_nodes;
 mod frames;

@@ -19,16 +19,17 @@ use ironhub_domain::HubError;
 use ironhub_peer::Peers;
 use metrics_exporter_prometheus::PrometheusHandle;
 
-use super::calls::{GetReport, LeaderStatus, ReplicaReport, Report};
-use super::handler::NodeCall;
-use super::identity::NodeFile;
+use super::admin::monitor::NodeMonitor;
+use super::admin::status;
 use super::keys::Keyring;
 use super::members::MemberList;
-use super::membership::Membership;
-use super::monitor::NodeMonitor;
-use super::network::Neighbors;
-use super::replicas::Replicas;
-use super::{backup, files, internal_error, status};
+use super::members::identity::NodeFile;
+use super::members::membership::Membership;
+use super::peers::calls::{GetReport, LeaderStatus, ReplicaReport, Report};
+use super::peers::handler::NodeCall;
+use super::peers::network::Neighbors;
+use super::replicas::{Replicas, files};
+use super::{backup, internal_error};
 use crate::blob::files::Files;
 use crate::clock;
 use crate::config::Config;
@@ -43,7 +44,7 @@ use crate::net::tls::TicketKeys;
 const BACKUP_TIME: Duration = Duration::from_secs(5);
 
 /// The parts of a node. Work that needs several of them, or other nodes, takes this type.
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     config: Arc<Config>,
     replicas: Arc<Replicas>,
     neighbors: Arc<Neighbors>,
@@ -60,7 +61,7 @@ pub(super) struct Cluster {
 
 /// The state that the node shares with its hub. It remains when the hub ends and starts again.
 #[derive(Default)]
-pub(super) struct HubHandles {
+pub(crate) struct HubHandles {
     pub(super) link_entry: Arc<LinkEntry>,
     pub(super) lease_clock: Arc<LeaseClock>,
     pub(super) tickets: Arc<TicketKeys>,

@@ -7,7 +7,7 @@ use anyhow::Context;
 use futures_util::future::BoxFuture;
 
 use super::cluster::Cluster;
-use super::membership::Membership;
+use super::members::membership::Membership;
 use crate::frontends::http::HubKey;
 use crate::hub::NodeDuties;
 use crate::metrics;
@@ -42,7 +42,7 @@ impl NodeDuties for Duties {
                 cluster.members().load()?.context("the list of nodes is missing")?;
             // From here on, the hub can have data, and must not be created again.
             cluster.members().remember(&membership)?;
-            super::timekeeping::resume(cluster, membership.clock).await?;
+            super::members::timekeeping::resume(cluster, membership.clock).await?;
             Ok(membership.nodes.len() == 1)
         })
     }

@@ -2,42 +2,16 @@
 
 mod admin;
 pub mod backup;
-mod balancer;
-mod calls;
 mod cluster;
-mod comparison;
-mod control;
-mod data_dir;
-mod diagnostics;
-mod digest;
 mod duties;
-mod files;
-mod first_step;
-mod handler;
-mod identity;
 mod keys;
-mod leader_log;
-mod lock_out;
-mod log_level;
-mod log_repeats;
-pub mod logging;
 mod members;
-mod membership;
-mod monitor;
-mod network;
-mod placement;
-mod reclaim;
-mod recover;
+mod peers;
+mod process;
 mod replicas;
 mod runner;
-mod secrets;
-mod shared_files;
 mod start;
-mod status;
-mod storage;
-mod systemd;
 mod tasks;
-mod timekeeping;
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -57,9 +31,10 @@ use crate::frontends::http::AdminContext;
 use crate::hub::shutdown;
 use crate::metrics;
 use admin::Admin;
+pub use members::recover::recover;
+pub use process::logging;
 #[cfg(test)]
-pub(crate) use calls::describe_calls;
-pub use recover::recover;
+pub(crate) use peers::calls::describe_calls;
 
 /// Maximum time for sessions to close when the node stops.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -84,10 +59,10 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     shutdown::survive_maintenance().context("waiting for signals")?;
     let config = Arc::new(config);
     accept_names(&config.names);
-    data_dir::open(&config.data_dir)?;
-    let _lock = storage::lock(&config.data_dir)?;
+    process::data_dir::open(&config.data_dir)?;
+    let _lock = process::storage::lock(&config.data_dir)?;
     backup::restore::check_complete(&config.data_dir)?;
-    identity::check_format(&config.data_dir)?;
+    members::identity::check_format(&config.data_dir)?;
     let prometheus = metrics::install()?;
     crate::frontends::describe_metrics();
     if let Some(collector) = &config.traces {
@@ -115,7 +90,10 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         tracing::info!(%address, "listening for {name}");
     }
 
-    actix_rt::spawn(systemd::report_readiness(admin.clone(), !config.cluster.join.is_empty()));
+    actix_rt::spawn(process::systemd::report_readiness(
+        admin.clone(),
+        !config.cluster.join.is_empty(),
+    ));
     if let Some(address) = config.console.listen {
         let admin = admin.clone();
         let is_ready = move || admin.not_ready().is_empty();
@@ -151,16 +129,16 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         signal = &mut signal => {
             signal.context("waiting for signals")?;
             // Not after a failure, because the process may then start again.
-            systemd::report_stop();
+            process::systemd::report_stop();
             None
         }
         reason = node.wait_for_failure() => Some(reason.to_string()),
         reason = files.wait_for_failure() => Some(reason),
-        reason = reclaim::run(&config) => Some(reason),
+        reason = process::reclaim::run(&config) => Some(reason),
         ended = serving => return ended,
         error = outdated => Some(error.to_string()),
     };
-    let is_intact = config.data_dir.join(identity::NODE_FILE).exists();
+    let is_intact = config.data_dir.join(members::identity::NODE_FILE).exists();
     cluster.begin_stop();
     std::thread::spawn(|| {
         std::thread::sleep(STOP_MAX);

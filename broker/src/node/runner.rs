@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::admin::status;
 use super::cluster::Cluster;
-use super::{status, timekeeping};
+use super::members::timekeeping;
 use crate::clock;
 use crate::hub::{Environment, Hub, StopMode};
 use crate::leader::context::LEASE_TIME;

@@ -15,14 +15,15 @@ use ironhub_domain::time::UnixMs;
 use ironhub_peer::{Members, NodeName};
 use tokio::sync::watch;
 
-use super::balancer::{Balancer, update_bridge};
-use super::calls::{Announce, GetStatus, Report};
+use super::admin::status;
 use super::cluster::Cluster;
-use super::membership::Membership;
-use super::{placement, status};
+use super::members::membership::Membership;
+use super::peers::calls::{Announce, GetStatus, Report};
+use super::replicas::balancer::{Balancer, update_bridge};
+use super::replicas::placement;
 use crate::clock::{self, NodeClock};
 use crate::config::HubOptions;
-use crate::leader::stored_settings;
+use crate::leader::system::stored_settings;
 use crate::metrics;
 
 /// Interval in which the leader looks after the replicas, and in which the other nodes ask it for the state of the cluster.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ironhub_api::session::{Control, SessionReply, SessionRequest};
 use ironhub_domain::HubError;
 
-use crate::leader::calls::HANDOVER_TIME;
+use crate::leader::dispatch::calls::HANDOVER_TIME;
 use crate::leader::{Leader, LocalSession};
 use crate::links::{Attach, Attempt, RemoteSession, SessionPort, Target};
 

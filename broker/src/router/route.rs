@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::live_session::{LiveSession, Resumed};
 use crate::leader::Leader;
-use crate::leader::calls::{HANDOVER_TIME, LEADER_TIME, RETRY_PAUSE};
 use crate::leader::context::Budget;
+use crate::leader::dispatch::calls::{HANDOVER_TIME, LEADER_TIME, RETRY_PAUSE};
 use crate::links::{Target, ToLeader};
 use crate::metrics::leaders::count_resume;
 

@@ -14,7 +14,7 @@ use super::{check, expect_end};
 use crate::defects::Defect;
 use crate::hub::test_hub::cluster::until;
 use crate::hub::test_hub::{device, message};
-use crate::leader::scopes;
+use crate::leader::dispatch::scopes;
 
 #[test]
 fn a_receiver_that_registers_late_does_not_evict_a_newer_one() {

@@ -10,7 +10,7 @@ use ironhub_domain::partition::Command;
 
 use super::network::{Faults, Wires};
 use super::{Disks, PARTITIONS, POLICY_KEY, TestHub, device};
-use crate::leader::scopes;
+use crate::leader::dispatch::scopes;
 
 pub use super::network::Direction;
 

@@ -18,8 +18,9 @@ use ironhub_domain::query::Query;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
 
-use super::hub_state::HubState;
-use super::{Leader, documents};
+use super::Leader;
+use super::dispatch::hub_state::HubState;
+use super::system::documents;
 use crate::clock;
 use crate::leader::context::{Configurations, configuration_target};
 use crate::partition::reader::hub_error;

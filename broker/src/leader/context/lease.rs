@@ -1,4 +1,4 @@
-//! The lease of a node on the facts of the hub. `leader/facts.rs` explains the protocol.
+//! The lease of a node on the facts of the hub. `leader/dispatch/facts.rs` explains the protocol.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

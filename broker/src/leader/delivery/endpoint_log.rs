@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use super::{Health, Summary};
 use crate::clock;
-use crate::leader::calls::RETRY_PAUSE;
 use crate::leader::context::NodeFacts;
+use crate::leader::dispatch::calls::RETRY_PAUSE;
 use crate::leader::event_source::Cursor;
 use crate::leader::run_blocking;
 use crate::partition::reader::hub_error;

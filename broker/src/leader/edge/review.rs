@@ -16,8 +16,8 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use super::Leader;
 use crate::leader::actor::GatewayKey;
-use crate::leader::calls::{LEADER_TIME, RETRY_PAUSE};
 use crate::leader::context::GatewayChange;
+use crate::leader::dispatch::calls::{LEADER_TIME, RETRY_PAUSE};
 
 /// Number of children that are read at a time.
 const CHILDREN_AT_ONCE: usize = 256;

@@ -7,6 +7,7 @@
 mod cursors;
 mod hub_events;
 mod receivers;
+pub(super) mod trimming;
 
 use std::sync::Arc;
 

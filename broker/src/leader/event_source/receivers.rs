@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::defects::Defect;
 use crate::leader::Leader;
-use crate::leader::calls::{HANDOVER_TIME, LEADER_TIME};
+use crate::leader::dispatch::calls::{HANDOVER_TIME, LEADER_TIME};
 
 /// Time for which the place of a new receiver is kept until its node holds it.
 const RESERVATION_TIME: Duration = Duration::from_secs(2);

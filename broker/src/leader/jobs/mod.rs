@@ -2,6 +2,7 @@
 //! their partitions.
 
 mod events;
+pub(super) mod transfers;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -20,7 +21,7 @@ use ironhub_domain::query::{Source, Target};
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::{HubError, json};
 
-use super::documents::read;
+use super::system::documents::read;
 use super::{Leader, run_blocking};
 use crate::clock;
 use crate::leader::actor::Directory;

@@ -17,10 +17,11 @@ use super::format::{BackupEntry, ENTRY_BYTES, FilePart, Header, Missing};
 use super::sessions::Output;
 use crate::blob::BlobError;
 use crate::blob::files::FileExport;
-use crate::leader::stored_settings;
+use crate::leader::system::stored_settings;
 use crate::node::cluster::Cluster;
-use crate::node::membership::{self, Membership};
-use crate::node::shared_files::NODE_SECRETS;
+use crate::node::keys::shared_files::NODE_SECRETS;
+use crate::node::members::membership;
+use crate::node::members::membership::Membership;
 use crate::partition::backup;
 
 /// Typical size of the records of a device with a small twin.

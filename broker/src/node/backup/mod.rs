@@ -17,7 +17,7 @@ use ironhub_domain::time::UnixMs;
 
 use super::cluster::Cluster;
 use super::internal_error;
-use super::membership::Membership;
+use super::members::membership::Membership;
 use crate::clock;
 use crate::hub::guard;
 use export::Export;

@@ -29,10 +29,11 @@ use ironhub_peer::Authority;
 
 use super::format::{BackupEntry, Header};
 use crate::blob::files::restore_file;
-use crate::node::identity::{NODE_FILE, NodeFile};
-use crate::node::membership::{Membership, store_membership};
-use crate::node::shared_files::{self, SharedFiles};
-use crate::node::{data_dir, secrets, storage};
+use crate::node::keys::shared_files::SharedFiles;
+use crate::node::keys::{secrets, shared_files};
+use crate::node::members::identity::{NODE_FILE, NodeFile};
+use crate::node::members::membership::{Membership, store_membership};
+use crate::node::process::{data_dir, storage};
 use crate::partition::{Partition, PartitionMachine, Watermarks, backup};
 
 const RESTORING: &str = "restoring";

@@ -1,7 +1,7 @@
 //! Executes import and export jobs of the registry (service-protocols.md 2.10), one at a time, on the node that leads
 //! the system partition.
 //!
-//! Each job is a document of the hub (`leader/transfers.rs`), so it continues after a restart. An export starts again
+//! Each job is a document of the hub (`leader/jobs/transfers.rs`), so it continues after a restart. An export starts again
 //! from the beginning, because its blob becomes visible only when it is complete. An import continues after the lines
 //! that its document lists as done. See also `import.rs`, `error_log.rs` and `export.rs`.
 

@@ -60,7 +60,8 @@ async fn settled(hub: &TestHub) {
     let is_done = || {
         let documents = hub.router.documents(DocumentKind::Configuration).unwrap();
         documents.iter().all(|document| {
-            let stored: StoredConfiguration = crate::leader::documents::read(document).unwrap();
+            let stored: StoredConfiguration =
+                crate::leader::system::documents::read(document).unwrap();
             stored.rolled_out
         })
     };

@@ -1,0 +1,68 @@
+//! Lists and closes live sessions. Only their actors know them, so a list costs no memory until somebody asks for it.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use ironhub_api::requests::connections::{ConnectionPage, ConnectionView};
+use ironhub_domain::HubError;
+use ironhub_domain::ids::{DeviceId, IdentityId};
+
+use crate::leader::Leader;
+use crate::leader::actor::Directory;
+use crate::leader::dispatch::calls::RETRY_PAUSE;
+
+/// A node that attaches no session for this time has no more.
+const RESUME_TIME: Duration = Duration::from_secs(1);
+
+impl Leader {
+    pub(in crate::leader) async fn list_connections(
+        &self,
+        partition: u32,
+        after: Option<&DeviceId>,
+        max: usize,
+    ) -> Result<ConnectionPage, HubError> {
+        let directory = self.state.directory_at(partition)?;
+        self.wait_for_sessions(&directory).await;
+        let devices = directory.ids_in_use(after, max);
+        let views = try_join_all(devices.iter().map(|device| self.connections(device))).await?;
+        let last = devices.last().filter(|_| devices.len() == max).cloned();
+        Ok(ConnectionPage { connections: views.concat(), last })
+    }
+
+    pub(in crate::leader) async fn connections(
+        &self,
+        device: &DeviceId,
+    ) -> Result<Vec<ConnectionView>, HubError> {
+        let directory = self.state.directory(device);
+        self.wait_for_sessions(&directory).await;
+        let Some(handle) = directory.active(device) else {
+            return Ok(Vec::new());
+        };
+        handle.ask(|actor, reply, _| drop(reply.send(Ok(actor.connection_views())))).await
+    }
+
+    /// Gives the running nodes a moment to attach their sessions to a new leader.
+    pub(in crate::leader) async fn wait_for_sessions(&self, directory: &Directory) {
+        let network = &self.state.links.network;
+        let context = directory.context();
+        while context.awaits_sessions()
+            && network.others().iter().chain([&network.node()]).any(|node| {
+                let is_running = *node == network.node() || network.is_connected(*node);
+                is_running && !context.resumes().is_over(*node, 0, None, RESUME_TIME)
+            })
+        {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    pub(in crate::leader) async fn disconnect(
+        &self,
+        identity: IdentityId,
+    ) -> Result<bool, HubError> {
+        let IdentityId { device, module } = identity;
+        let handle = self.existing_actor(&device)?;
+        handle
+            .ask(move |actor, reply, ctx| drop(reply.send(actor.disconnect(module.as_ref(), ctx))))
+            .await
+    }
+}

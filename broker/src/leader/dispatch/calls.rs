@@ -1,0 +1,351 @@
+//! Sends a request to the node that answers it, and repeats it while leaders move, as far as that is safe.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ironhub_api::requests::nodes::RenewFacts;
+use ironhub_api::requests::steps::{DispatchMethod, GetAppliedIndex};
+use ironhub_api::{Effect, Place, Request, wire};
+use ironhub_cluster::GroupId;
+use ironhub_domain::HubError;
+use ironhub_domain::ids::IdentityId;
+use ironhub_domain::method::{MethodAnswer, MethodCall};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::call_order::Turn;
+use crate::defects::Defect;
+use crate::leader::query::Queries;
+use crate::leader::{Answer, Leader};
+use crate::links::{Attempt, Target, Terms};
+use crate::partition::{GuardedStore, Partition};
+
+/// Time for which a request waits for a leader. Longer than an election or the repair of a cut link, and shorter than the
+/// timeouts of SDKs.
+pub(crate) const LEADER_TIME: Duration = Duration::from_secs(6);
+
+/// Time for the last replies of a leader that has a successor. It usually needs milliseconds.
+pub(crate) const HANDOVER_TIME: Duration = Duration::from_millis(200);
+
+/// The same for a change, which cannot be repeated. A former leader that runs learns the outcomes of its entries
+/// from its successor at once. Later changes may wait behind this one, so a paused node must not hold it up for long.
+const OUTCOME_TIME: Duration = Duration::from_secs(1);
+
+/// Pause before a request is sent again to the leader that has refused it.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+impl Leader {
+    /// Passes a request to the node that answers it. Every request can fail with `Busy`, `NoLeader`, `OutcomeUnknown` or
+    /// `ShuttingDown`.
+    pub async fn call<R: Request>(&self, request: R) -> Result<R::Reply, HubError>
+    where
+        Self: Answer<R>,
+    {
+        match (request.place(), self.find_group(request.place())?) {
+            (Place::Node(node), _) if node != self.state.links.network.node() => {
+                self.call_node(node, request).await
+            }
+            (Place::Hub, _) if self.system.is_some() => Box::pin(self.answer(request)).await,
+            (_, None) => Box::pin(self.answer(request)).await,
+            (_, Some(group)) => Box::pin(self.call_leader(group, request)).await,
+        }
+    }
+
+    /// The partition whose leader answers at this place.
+    fn find_group(&self, place: Place<'_>) -> Result<Option<u32>, HubError> {
+        Ok(match place {
+            Place::Device(device) => Some(self.state.partition_of(device) + 1),
+            Place::Partition(number) if number < self.facts().partitions => Some(number + 1),
+            Place::Partition(number) => {
+                return Err(HubError::InvalidArgument(format!("no partition {number}")));
+            }
+            Place::Hub => Some(0),
+            Place::Node(_) | Place::Here => None,
+        })
+    }
+
+    async fn call_node<R: Request>(&self, node: u64, request: R) -> Result<R::Reply, HubError> {
+        let unreachable = HubError::NoLeader { partition: 0 };
+        let Some(link) = self.state.links.to(node) else { return Err(unreachable) };
+        match link.call(R::KIND, Terms::default(), wire::encode(&request).into()).await {
+            Attempt::Answered(result) => result,
+            Attempt::Refused | Attempt::Lost => Err(unreachable),
+        }
+    }
+
+    async fn call_leader<R: Request>(&self, group: u32, request: R) -> Result<R::Reply, HubError>
+    where
+        Self: Answer<R>,
+    {
+        let no_leader = HubError::NoLeader { partition: group };
+        let is_change = matches!(R::EFFECT, Effect::Change | Effect::OrderedChange);
+        let may_move = self.state.links.has_others();
+        let order = &self.state.orders[group as usize];
+        let turn = (may_move && R::EFFECT == Effect::OrderedChange).then(|| order.join());
+        let deadline = Instant::now() + LEADER_TIME;
+        loop {
+            let target = self.find_leader(group, R::KIND, deadline).await?;
+            if let Some(turn) = &turn {
+                let changed = turn.wait();
+                if !turn.take(target.term) {
+                    timeout_at(deadline, changed).await.map_err(|_| no_leader.clone())?;
+                    continue;
+                }
+            }
+            let grace = if is_change { OUTCOME_TIME } else { HANDOVER_TIME };
+            match self.attempt(group, &target, &request, grace).await? {
+                // A change of the system partition may have several steps, of which the first has taken effect.
+                Attempt::Answered(Err(error))
+                    if error == no_leader && (group > 0 || !is_change) => {}
+                Attempt::Answered(Err(HubError::ShuttingDown)) if may_move && !is_change => {}
+                Attempt::Answered(Err(HubError::ShuttingDown)) if target.link.is_some() => {
+                    return Err(HubError::OutcomeUnknown);
+                }
+                Attempt::Answered(result) => return result,
+                Attempt::Lost if is_change => return Err(HubError::OutcomeUnknown),
+                Attempt::Refused | Attempt::Lost => {}
+            }
+            turn.iter().for_each(Turn::postpone);
+            self.pause(group, &target, deadline).await?;
+        }
+    }
+
+    /// Waits until this node has the current facts and knows the leader of a partition.
+    pub(crate) async fn find_leader(
+        &self,
+        group: u32,
+        kind: u32,
+        deadline: Instant,
+    ) -> Result<Target, HubError> {
+        let links = &self.state.links;
+        let needs_facts = kind != RenewFacts::KIND;
+        if let Some(target) = links.leaders.get(group)
+            && (!needs_facts || self.facts().condition.lease.is_valid())
+        {
+            return Ok(target);
+        }
+        let found = async {
+            if needs_facts {
+                self.wait_for_facts().await.ok()?;
+            }
+            let patience = if links.has_others() { LEADER_TIME } else { Duration::ZERO };
+            links.leaders.find(group, patience).await
+        };
+        let found = timeout_at(deadline, found).await.ok().flatten();
+        found.ok_or(HubError::NoLeader { partition: group })
+    }
+
+    /// Waits before the next attempt, after `target` has refused one. Returns `NoLeader` if there must be none.
+    pub(crate) async fn pause(
+        &self,
+        group: u32,
+        target: &Target,
+        deadline: Instant,
+    ) -> Result<(), HubError> {
+        let links = &self.state.links;
+        if !links.has_others() || Instant::now() >= deadline {
+            return Err(HubError::NoLeader { partition: group });
+        }
+        let _ = timeout(RETRY_PAUSE, links.leaders.wait_for(group, |it| it != Some(target))).await;
+        Ok(())
+    }
+
+    /// Sends a request once. If the partition gets another leader, waits `grace` for the reply. Fails if the caller has acted
+    /// as the leader of the system partition, and its term has ended.
+    async fn attempt<R: Request>(
+        &self,
+        group: u32,
+        target: &Target,
+        request: &R,
+        grace: Duration,
+    ) -> Result<Attempt<R::Reply>, HubError>
+    where
+        Self: Answer<R>,
+    {
+        let system = match &self.system {
+            _ if Defect::FormerLeaderCalls.is_seeded() => 0,
+            Some(system) if !system.partition.has_lead() => {
+                return Err(system.partition.no_leader());
+            }
+            system => system.as_ref().map_or(0, |system| system.term),
+        };
+        let terms = Terms { leader: target.term, system };
+        let Some(link) = &target.link else {
+            let answer = self.answer_in_term(terms, request.clone()).await;
+            return Ok(answer.map_or(Attempt::Refused, Attempt::Answered));
+        };
+        Ok(tokio::select! {
+            biased;
+            attempt = link.call(R::KIND, terms, wire::encode(request).into()) => attempt,
+            () = self.state.links.leaders.wait_for_successor(group, target, grace) => Attempt::Lost,
+        })
+    }
+
+    /// Answers a request that is meant for this node in these terms. Returns `None` if it must not answer now.
+    pub(in crate::leader) async fn answer_in_term<R: Request>(
+        &self,
+        terms: Terms,
+        request: R,
+    ) -> Option<Result<R::Reply, HubError>>
+    where
+        Self: Answer<R>,
+    {
+        let group = match self.find_group(request.place()) {
+            Ok(Some(group)) => group,
+            Ok(None) => return Some(self.answer(request).await),
+            Err(error) => return Some(Err(error)),
+        };
+        let (leader, partition) = self.admit(group, terms, R::KIND != RenewFacts::KIND)?;
+        let result = leader.answer(request).await;
+        // A leader has applied everything that was acknowledged. So a reply is current if the node still led afterwards.
+        let depends_on_records = match &result {
+            Ok(_) => R::EFFECT == Effect::Read,
+            Err(error) => is_about_records(error),
+        };
+        if depends_on_records && let Err(error) = confirm_lead(&partition).await {
+            return Some(Err(error));
+        }
+        Some(result)
+    }
+
+    /// Returns this node in its role for a partition, if it may act as the leader in these terms.
+    pub(in crate::leader) fn admit(
+        &self,
+        group: u32,
+        terms: Terms,
+        needs_facts: bool,
+    ) -> Option<(Self, Partition)> {
+        let state = &self.state;
+        let partition = state.partition(group).in_term(Some(terms.leader));
+        // The scope of a term is there when the term is announced.
+        let is_announced =
+            state.links.leaders.get(group) == Some(Target { term: terms.leader, link: None });
+        let is_fenced = terms.system != 0 && terms.system < self.newest_system_term();
+        let has_facts = !needs_facts || self.facts().condition.lease.is_valid();
+        // Without other nodes, nobody can have taken over during a pause.
+        let is_led =
+            if state.links.has_others() { partition.is_led() } else { partition.has_lead() };
+        if !is_announced || !is_led || is_fenced || !has_facts {
+            return None;
+        }
+        let leader = if group == 0 { self.as_system_leader()? } else { Self::new(state.clone()) };
+        Some((leader, partition))
+    }
+
+    /// A node with a lease knows the term in which a leader of the system partition runs tasks.
+    fn newest_system_term(&self) -> u64 {
+        let announced = self.state.links.leaders.get(0).map_or(0, |target| target.term);
+        announced.max(self.state.partition(0).leadership().borrow().term)
+    }
+
+    /// Calls a direct method and waits for the response, within the timeouts of the call. If the leader moves, the call is
+    /// repeated with the same id, and the session makes sure that it runs once.
+    ///
+    /// Errors: `NotOnline`, `SessionUnreachable`, `DeviceDisconnected`, `MethodTimeout`, `TooManyMethods`.
+    pub async fn invoke_method(
+        &self,
+        identity: &IdentityId,
+        call: MethodCall,
+    ) -> Result<MethodAnswer, HubError> {
+        let group = self.state.partition_of(&identity.device) + 1;
+        let started = Instant::now();
+        let MethodCall { connect_timeout, response_timeout, .. } = call;
+        let id = rand::random();
+        let mut request =
+            DispatchMethod { identity: identity.clone(), call, id, repeated_after: None };
+        let mut deadline = started + LEADER_TIME;
+        let error = loop {
+            let target = match self.find_leader(group, DispatchMethod::KIND, deadline).await {
+                Ok(target) => target,
+                Err(error) => break error,
+            };
+            let began = Instant::now();
+            request.repeated_after = request.repeated_after.map(|_| began - started);
+            let attempt = Box::pin(self.attempt(group, &target, &request, HANDOVER_TIME));
+            let attempt = if request.repeated_after.is_some() {
+                let waited_seconds = response_timeout.as_secs() as u32;
+                let attempt = timeout_at(started + connect_timeout + response_timeout, attempt);
+                attempt.await.map_err(|_| HubError::MethodTimeout { waited_seconds })?
+            } else {
+                attempt.await
+            };
+            match attempt? {
+                Attempt::Refused | Attempt::Answered(Err(HubError::NoLeader { .. })) => {
+                    let left = connect_timeout.saturating_sub(started.elapsed());
+                    request.call.connect_timeout = request.call.connect_timeout.min(left);
+                }
+                Attempt::Lost
+                | Attempt::Answered(Err(HubError::OutcomeUnknown | HubError::ShuttingDown)) => {
+                    request.repeated_after = Some(Duration::ZERO);
+                    request.call.connect_timeout = Duration::ZERO;
+                }
+                Attempt::Answered(Err(
+                    error @ (HubError::NotOnline { .. } | HubError::SessionUnreachable),
+                )) => break error,
+                Attempt::Answered(result) => return result,
+            }
+            // Waiting for the device is no waiting for a leader.
+            deadline += began.elapsed();
+            if let Err(error) = self.pause(group, &target, deadline).await {
+                break error;
+            }
+        };
+        Err(if request.repeated_after.is_some() { HubError::OutcomeUnknown } else { error })
+    }
+
+    /// Waits until the replica of a partition on this node has every change that was acknowledged before this call.
+    pub(crate) async fn catch_up(&self, group: u32) -> Result<(), HubError> {
+        let index = self.call(GetAppliedIndex { group }).await?;
+        let index = if Defect::ReplicaNotCaughtUp.is_seeded() { 0 } else { index };
+        self.wait_until_applied(group, index, LEADER_TIME).await
+    }
+
+    /// Like [`Self::catch_up`], for all device partitions.
+    pub(crate) async fn catch_up_all(&self) -> Result<(), HubError> {
+        self.catch_up_each().await.into_iter().collect()
+    }
+
+    async fn catch_up_each(&self) -> Vec<Result<(), HubError>> {
+        join_all((1..=self.facts().partitions).map(|group| self.catch_up(group))).await
+    }
+
+    /// Queries that see every change that was acknowledged before this call. They fail if they need a partition for which
+    /// this is not certain.
+    pub(in crate::leader) async fn current_queries(&self) -> Queries {
+        let are_current: Vec<bool> = self.catch_up_each().await.iter().map(Result::is_ok).collect();
+        let queries = self.state.queries();
+        let is_readable = {
+            let are_current = are_current.clone();
+            move |group: GroupId| group.0 == 0 || are_current[group.0 as usize - 1]
+        };
+        let store = GuardedStore::new(self.state.shared_store(), is_readable);
+        queries.of(queries.contexts().iter().zip(are_current).map(|(context, is_current)| {
+            if is_current && context.partition().has_lead() {
+                return context.clone();
+            }
+            context.for_query(store.clone(), self.fetch_activity(context.number()))
+        }))
+    }
+}
+
+/// Waits until a quorum has confirmed that this node leads. With a single node there is nothing to wait for.
+pub(in crate::leader) async fn confirm_lead(partition: &Partition) -> Result<(), HubError> {
+    let needs_quorum = partition.has_peers() && !Defect::ReadBarrierSkipped.is_seeded();
+    if needs_quorum { partition.read_barrier().await } else { Ok(()) }
+}
+
+/// Whether a former leader could return this error only because its records are old.
+fn is_about_records(error: &HubError) -> bool {
+    !matches!(
+        error,
+        HubError::Busy
+            | HubError::NoLeader { .. }
+            | HubError::OutcomeUnknown
+            | HubError::StorageFull
+            | HubError::ShuttingDown
+            | HubError::Internal(_)
+            // The call has reached the device.
+            | HubError::DeviceDisconnected
+            | HubError::MethodTimeout { .. }
+            | HubError::MessageTooLarge { .. }
+    )
+}

@@ -1,0 +1,247 @@
+//! The state of the hub on this node.
+
+use std::sync::Arc;
+
+use actix_rt::ArbiterHandle;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use ironhub_cluster::placement::partition_of;
+use ironhub_cluster::storage::StateStore;
+use ironhub_domain::HubError;
+use ironhub_domain::document::DocumentKind;
+use ironhub_domain::ids::DeviceId;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::call_order::CallOrder;
+use super::facts::{LoadedFacts, NodeServices};
+use crate::defects::Defect;
+use crate::leader::actor::Directory;
+use crate::leader::context::{NodeFacts, PartitionContext};
+use crate::leader::delivery::Health;
+use crate::leader::event_source::Cursors;
+use crate::leader::provisioning::ProvisioningState;
+use crate::leader::query::Queries;
+use crate::leader::system::SystemScope;
+use crate::links::{Links, Network};
+use crate::partition::reader::hub_error;
+use crate::partition::{Partition, SystemChanges, Watermarks, records};
+
+/// The state that exists once on each node: facts for all devices, links to the other nodes, and the *scope* of each partition that it
+/// leads. A scope is everything that belongs to one term: a [`Directory`] with its actors, or the [`SystemScope`].
+pub struct HubState {
+    facts: Arc<NodeFacts>,
+    store: Arc<dyn StateStore>,
+    pub(in crate::leader) watermarks: Watermarks,
+    /// The system partition, and then all device partitions.
+    partitions: Vec<Partition>,
+    /// One for each device partition. It has no actors while another node leads.
+    directories: Vec<ArcSwap<Directory>>,
+    pub(in crate::leader) system: ArcSwapOption<SystemScope>,
+    workers: Vec<ArbiterHandle>,
+    pub(crate) links: Arc<Links>,
+    /// One for each partition.
+    pub(in crate::leader) orders: Vec<CallOrder>,
+    queries: Queries,
+    pub(crate) health: Health,
+    pub(crate) cursors: Cursors,
+    pub(crate) provisioning: ProvisioningState,
+    /// Set while the frontends run.
+    pub(crate) services: ArcSwapOption<Box<dyn NodeServices>>,
+    /// Locked while facts are loaded, so that an older state never replaces a newer one.
+    pub(in crate::leader) loaded: Mutex<LoadedFacts>,
+    /// Counts the changes of each kind of document.
+    documents: [watch::Sender<u64>; DocumentKind::ALL.len()],
+    /// Counts the changes of credentials: shared access policies, certificate authorities and the storage key.
+    credential_changes: watch::Sender<u64>,
+    event_log_changes: watch::Sender<u64>,
+}
+
+impl HubState {
+    /// Creates the state of a node that leads nothing yet. `workers` run the actors.
+    pub(crate) fn new(
+        facts: Arc<NodeFacts>,
+        store: Arc<dyn StateStore>,
+        watermarks: Watermarks,
+        partitions: Vec<Partition>,
+        workers: Vec<ArbiterHandle>,
+        network: Arc<dyn Network>,
+    ) -> Arc<Self> {
+        let directories = partitions[1..].iter().map(|partition| {
+            let context =
+                PartitionContext::new(partition.in_term(None), store.clone(), facts.clone(), false);
+            ArcSwap::from_pointee(Directory::new(context, workers[0].clone()))
+        });
+        Arc::new(Self {
+            directories: directories.collect(),
+            links: Links::new(network, partitions.len()),
+            orders: partitions.iter().map(|_| CallOrder::default()).collect(),
+            system: ArcSwapOption::empty(),
+            queries: Queries::default(),
+            health: Health::default(),
+            cursors: Cursors::default(),
+            provisioning: ProvisioningState::default(),
+            services: ArcSwapOption::empty(),
+            loaded: Mutex::default(),
+            documents: DocumentKind::ALL.map(|_| watch::Sender::new(0)),
+            credential_changes: watch::Sender::new(0),
+            event_log_changes: watch::Sender::new(0),
+            facts,
+            store,
+            watermarks,
+            partitions,
+            workers,
+        })
+    }
+
+    /// Replaces the scope of a partition: this node leads it in `term`, or does not lead it. Work of the former scope that is
+    /// still running has no effect, because its commands are refused.
+    pub(crate) fn lead(&self, group: u32, term: Option<u64>) {
+        let partition = self.partition(group).in_term(term);
+        match group.checked_sub(1) {
+            None => self.system.store(term.map(|term| SystemScope::new(self, partition, term))),
+            Some(number) => {
+                // The sessions of this node survive the election of its own replica, too.
+                let awaits_sessions = term.is_some()
+                    && partition.has_peers()
+                    && !Defect::DisconnectedAtMove.is_seeded();
+                let store = self.store.clone();
+                let context =
+                    PartitionContext::new(partition, store, self.facts.clone(), awaits_sessions);
+                let directory = Directory::new(context, self.worker(number).clone());
+                self.directories[number as usize].store(Arc::new(directory));
+            }
+        }
+        self.links.leaders.announce(group, term, None);
+    }
+
+    /// The thread of the actors of a device partition.
+    pub(crate) fn worker(&self, partition: u32) -> &ArbiterHandle {
+        &self.workers[partition as usize % self.workers.len()]
+    }
+
+    /// The records that this node has applied.
+    pub(crate) fn store(&self) -> &dyn StateStore {
+        &*self.store
+    }
+
+    pub(crate) fn shared_store(&self) -> Arc<dyn StateStore> {
+        self.store.clone()
+    }
+
+    /// Rebuilds the state that depends on changed records of the system partition, and notifies its watchers.
+    pub(in crate::leader) fn follow(
+        &self,
+        before: Option<&SystemChanges>,
+        now: &SystemChanges,
+    ) -> Result<(), HubError> {
+        self.refresh_credentials()?;
+        for kind in DocumentKind::ALL {
+            let at = kind as usize;
+            if before.is_none_or(|before| before.documents[at] != now.documents[at]) {
+                self.refresh_documents(kind)?;
+                self.watcher(kind).send_modify(|count| *count += 1);
+            }
+        }
+        if before.is_some_and(|before| before.consumer_groups != now.consumer_groups) {
+            self.event_logs_changed();
+        }
+        Ok(())
+    }
+
+    fn refresh_documents(&self, kind: DocumentKind) -> Result<(), HubError> {
+        match kind {
+            DocumentKind::Configuration => self.refresh_configurations(),
+            DocumentKind::Routing => self.refresh_routes(),
+            DocumentKind::Settings => self.refresh_settings(),
+            DocumentKind::EnrollmentGroup
+            | DocumentKind::LinkedHub
+            | DocumentKind::DeviceAuthority => self.refresh_provisioning(kind),
+            DocumentKind::Job
+            | DocumentKind::Transfer
+            | DocumentKind::Enrollment
+            | DocumentKind::Registration
+            | DocumentKind::Cluster
+            | DocumentKind::SharedFile => Ok(()),
+        }
+    }
+
+    pub(in crate::leader) fn watch_documents(&self, kind: DocumentKind) -> watch::Receiver<u64> {
+        self.watcher(kind).subscribe()
+    }
+
+    fn watcher(&self, kind: DocumentKind) -> &watch::Sender<u64> {
+        &self.documents[kind as usize]
+    }
+
+    /// Loads the shared access policies and certificate authorities from the applied records, and notifies watchers if
+    /// they changed.
+    fn refresh_credentials(&self) -> Result<(), HubError> {
+        // There is no record before the first start is complete.
+        let policies = records::policies(self.store()).map_err(hub_error)?;
+        let policies = policies.filter(|policies| *policies != **self.facts.policies.load());
+        let authorities = records::authorities(self.store()).map_err(hub_error)?;
+        let same_authorities = authorities == **self.facts.authorities.load();
+        if policies.is_none() && same_authorities {
+            return Ok(());
+        }
+        if let Some(policies) = policies {
+            self.facts.policies.store(Arc::new(policies));
+        }
+        self.facts.authorities.store(Arc::new(authorities));
+        self.credentials_changed();
+        Ok(())
+    }
+
+    pub(in crate::leader) fn credentials_changed(&self) {
+        self.credential_changes.send_modify(|count| *count += 1);
+    }
+
+    pub(in crate::leader) fn watch_credentials(&self) -> watch::Receiver<u64> {
+        self.credential_changes.subscribe()
+    }
+
+    pub(in crate::leader) fn event_logs_changed(&self) {
+        self.event_log_changes.send_modify(|count| *count += 1);
+    }
+
+    pub(in crate::leader) fn watch_event_logs(&self) -> watch::Receiver<u64> {
+        self.event_log_changes.subscribe()
+    }
+
+    /// Queries of this node's replicas, which may lag.
+    pub(in crate::leader) fn queries(&self) -> Queries {
+        self.queries.of(self.directories().iter().map(|directory| directory.context().clone()))
+    }
+
+    /// A partition, in no particular term. Group 0 is the system partition.
+    pub(crate) fn partition(&self, group: u32) -> &Partition {
+        &self.partitions[group as usize]
+    }
+
+    pub(crate) fn facts(&self) -> &Arc<NodeFacts> {
+        &self.facts
+    }
+
+    pub(crate) fn directories(&self) -> Vec<Arc<Directory>> {
+        self.directories.iter().map(ArcSwap::load_full).collect()
+    }
+
+    /// The directory of the device partition with this number, starting at 0.
+    pub(crate) fn directory_at(&self, partition: u32) -> Result<Arc<Directory>, HubError> {
+        let directory = self.directories.get(partition as usize).map(ArcSwap::load_full);
+        directory.ok_or_else(|| HubError::InvalidArgument(format!("no partition {partition}")))
+    }
+
+    /// The number of the partition of a device, starting at 0.
+    pub(crate) fn partition_of(&self, device: &DeviceId) -> u32 {
+        partition_of(device.as_str().as_bytes(), self.facts.partitions)
+    }
+
+    pub(crate) fn directory(&self, device: &DeviceId) -> Arc<Directory> {
+        self.directories[self.partition_of(device) as usize].load_full()
+    }
+
+    pub(crate) fn context(&self, device: &DeviceId) -> Arc<PartitionContext> {
+        self.directories[self.partition_of(device) as usize].load().context().clone()
+    }
+}

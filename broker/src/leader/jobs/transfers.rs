@@ -1,0 +1,111 @@
+//! Import and export jobs, which are documents of the system partition (service-protocols.md 2.10).
+
+use ironhub_domain::HubError;
+use ironhub_domain::document::DocumentKind;
+use ironhub_domain::ids::DeviceId;
+use ironhub_domain::job::JobId;
+use ironhub_domain::job::transfer::{TransferEvent, TransferJob, TransferRequest, admit};
+use ironhub_domain::registry::{ExistingIdentity, IfMatch, PutMode, RegistryOperation};
+use ironhub_domain::twin::Twin;
+use uuid::Uuid;
+
+use crate::clock;
+use crate::leader::Leader;
+use crate::leader::system::documents::read;
+use crate::partition::reader::hub_error;
+use crate::partition::records;
+
+const KIND: DocumentKind = DocumentKind::Transfer;
+
+impl Leader {
+    /// Creates an import or export job, which then starts by itself. Returns [`HubError::TooManyJobs`] while another
+    /// one is running.
+    pub async fn create_transfer(&self, request: TransferRequest) -> Result<TransferJob, HubError> {
+        let _one_at_a_time = self.system()?.transfers.lock().await;
+        let now = clock::now();
+        for old in admit(&self.transfers()?, now)? {
+            self.delete_document(KIND, old.as_str(), IfMatch::Any).await?;
+        }
+        let id = Uuid::from_bytes(rand::random()).to_string();
+        let job = TransferJob::new(JobId::new(&id)?, request, now);
+        self.put_body(&job, PutMode::Create).await?;
+        Ok(job)
+    }
+
+    /// All stored import and export jobs, the newest first.
+    pub fn transfers(&self) -> Result<Vec<TransferJob>, HubError> {
+        let documents = self.documents(KIND)?;
+        let mut jobs = documents.iter().map(read).collect::<Result<Vec<TransferJob>, _>>()?;
+        jobs.sort_by_key(|job| std::cmp::Reverse(job.created));
+        Ok(jobs)
+    }
+
+    /// Returns one of the jobs, or `JobNotFound`.
+    pub fn transfer(&self, id: &str) -> Result<TransferJob, HubError> {
+        read(&self.document(KIND, id)?)
+    }
+
+    /// Applies an event to a job and returns when the change is durable. See [`TransferJob::after`].
+    pub async fn advance_transfer(
+        &self,
+        id: &str,
+        event: TransferEvent,
+    ) -> Result<TransferJob, HubError> {
+        loop {
+            let document = self.document(KIND, id)?;
+            let before: TransferJob = read(&document)?;
+            let after = before.clone().after(event.clone(), clock::now())?;
+            if after == before {
+                return Ok(after);
+            }
+            let mode = PutMode::Update(IfMatch::Tags(vec![document.etag]));
+            match self.put_body(&after, mode).await {
+                Ok(()) => return Ok(after),
+                // The job was changed concurrently, most likely by a cancellation.
+                Err(HubError::PreconditionFailed { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Cancels a job. Returns `JobNotFound` or `JobFinished` if this is not possible.
+    pub async fn cancel_transfer(&self, id: &str) -> Result<TransferJob, HubError> {
+        self.advance_transfer(id, TransferEvent::Cancel).await
+    }
+
+    /// Whether the registry already contains the result of the operation.
+    pub fn is_already_applied(&self, operation: &RegistryOperation) -> Result<bool, HubError> {
+        let identity = operation.identity();
+        let context = self.state.context(&identity.device);
+        let store = context.store();
+        let group = context.partition().group();
+        let device = records::device(store, group, &identity.device).map_err(hub_error)?;
+        let module = identity
+            .module
+            .as_ref()
+            .map(|module| records::module(store, group, &identity.device, module))
+            .transpose()
+            .map_err(hub_error)?
+            .flatten();
+        let created = match (&identity.module, &module) {
+            (None, _) => device.as_ref().map(|device| device.created),
+            (Some(_), module) => module.as_ref().map(|module| module.created),
+        };
+        let twin = match created {
+            None => None,
+            Some(created) => {
+                let twin = records::twin(store, group, &identity).map_err(hub_error)?;
+                Some(twin.unwrap_or_else(|| Twin::new(created)))
+            }
+        };
+        let found = ExistingIdentity { device, module, twin };
+        let limits = &self.facts().settings.load().twin_limits();
+        Ok(operation.is_already_applied(&found, limits, clock::now()))
+    }
+
+    /// Removes the actor of a device from memory, if it is not in use. Otherwise an import would leave the actors of all
+    /// its devices in memory.
+    pub fn release_device(&self, device: &DeviceId) {
+        self.state.directory(device).release(device);
+    }
+}

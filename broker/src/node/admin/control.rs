@@ -1,0 +1,260 @@
+//! Operations of the administrator on the nodes of the hub. Those that change the list of members run on the leader of the system
+//! partition.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ironhub_api::replies::backups::{BackupList, NewBackup};
+use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, ReplicaComparison};
+use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
+use ironhub_api::replies::keys::KeyStatus;
+use ironhub_api::replies::status::{Monitoring, StatusHistory};
+use ironhub_cluster::partition::GroupStatus;
+use ironhub_cluster::{GroupId, NodeId};
+use ironhub_domain::HubError;
+use ironhub_domain::device_log::Selection;
+use ironhub_domain::monitor::Span;
+
+use super::{diagnostics, monitor, status};
+use crate::clock;
+use crate::frontends::http::{ClusterControl, HubKey, KeyStep, LogLevelChange};
+use crate::node::cluster::Cluster;
+use crate::node::keys::lock_out;
+use crate::node::members::membership::Membership;
+use crate::node::peers::calls::{Report, SetDraining, TransferLeader};
+use crate::node::replicas::comparison::Pace;
+use crate::node::replicas::{comparison, files};
+use crate::node::{backup, internal_error, refuse};
+
+/// Time for the response before the system partition moves to another node.
+const RESPONSE_TIME: Duration = Duration::from_millis(100);
+/// Time for which a transfer waits for a leader and for its successor. A leader that has just taken over knows none yet.
+const SUCCESSOR_TIME: Duration = Duration::from_secs(2);
+const SUCCESSOR_CHECK: Duration = Duration::from_millis(100);
+
+/// The nodes of the hub, for the HTTPS frontend.
+pub(crate) struct Control(pub(crate) Arc<Cluster>);
+
+#[async_trait]
+impl ClusterControl for Control {
+    fn hub_id(&self) -> String {
+        hex::encode(self.0.members().hub().0)
+    }
+
+    fn status(&self) -> ClusterStatus {
+        self.0.current_status()
+    }
+
+    async fn drain(&self, node: u64, draining: bool, stops: bool) -> Result<(), HubError> {
+        drain(&self.0, NodeId(node), draining, stops).await
+    }
+
+    async fn transfer(&self, partition: u32, to: u64) -> Result<(), HubError> {
+        transfer(&self.0, partition, NodeId(to)).await
+    }
+
+    async fn verify(&self, partition: u32) -> Result<ReplicaComparison, HubError> {
+        verify(&self.0, partition).await
+    }
+
+    async fn verify_files(&self, part: u64) -> Result<FileVerification, HubError> {
+        files::verify(&self.0, part).await
+    }
+
+    async fn read_device_log(
+        &self,
+        selection: Selection,
+        max: usize,
+    ) -> Result<DeviceLogPage, HubError> {
+        diagnostics::read_device_log(&self.0, selection, max).await
+    }
+
+    async fn change_log_level(&self, change: LogLevelChange) -> Result<LogLevels, HubError> {
+        diagnostics::change_log_level(&self.0, change).await
+    }
+
+    async fn read_monitoring(&self) -> Result<Monitoring, HubError> {
+        monitor::read_status(&self.0).await
+    }
+
+    async fn read_history(&self, span: Span) -> Result<StatusHistory, HubError> {
+        monitor::read_history(&self.0, span).await
+    }
+
+    async fn list_keys(&self) -> Result<Vec<KeyStatus>, HubError> {
+        self.0.keys().list(&self.0.outdated_nodes().await?).map_err(internal_error)
+    }
+
+    async fn change_key(&self, key: HubKey, step: KeyStep) -> Result<(), HubError> {
+        self.0.keys().change(key, step, &self.0.outdated_nodes().await?).await
+    }
+
+    async fn lock_out(&self, keep: &[u64]) -> Result<Vec<u64>, HubError> {
+        lock_out::run(&self.0, keep).await
+    }
+
+    async fn share_files(&self) -> Result<(), HubError> {
+        let shared = self.0.keys().share(&self.0.replicas().system()?).await;
+        shared.map_err(|error| error.downcast::<HubError>().unwrap_or_else(internal_error))
+    }
+
+    async fn list_backups(&self) -> Result<BackupList, HubError> {
+        backup::list(&self.0)
+    }
+
+    async fn begin_backup(&self) -> Result<NewBackup, HubError> {
+        backup::begin(&self.0).await
+    }
+
+    async fn read_backup(&self, id: u64, part: u64) -> Result<Option<Bytes>, HubError> {
+        self.0.backups().read(id, part).await
+    }
+
+    async fn note_backup(&self, id: u64) -> Result<(), HubError> {
+        backup::note(&self.0, id).await
+    }
+
+    async fn cancel_backup(&self, id: u64) -> Result<(), HubError> {
+        self.0.backups().end(id);
+        Ok(())
+    }
+}
+
+async fn drain(
+    cluster: &Arc<Cluster>,
+    node: NodeId,
+    draining: bool,
+    stops: bool,
+) -> Result<(), HubError> {
+    if draining && node == cluster.node() && !cluster.replicas().has_successor() {
+        return refuse(format!("node {} is the only one that can lead", node.0));
+    }
+    let does_answer = cluster.report_of(node).await.is_some();
+    cluster
+        .members()
+        .change(|membership| match membership.drain(node, draining, stops) {
+            Some(changed) if does_answer => Ok(changed),
+            Some(_) => refuse(format!("node {} does not answer", node.0)),
+            None => refuse(format!("the hub has no node {}", node.0)),
+        })
+        .await?;
+    if node == cluster.node() {
+        let cluster = cluster.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(RESPONSE_TIME).await;
+            if let Err(error) = cluster.replicas().drain(draining) {
+                tracing::warn!(%error, "the node cannot be drained");
+            }
+        });
+    } else if cluster.call(node, SetDraining { draining }).await.is_err() {
+        return Err(HubError::OutcomeUnknown);
+    }
+    Ok(())
+}
+
+fn check_partition(cluster: &Cluster, partition: u32) -> Result<(), HubError> {
+    if partition > cluster.replicas().device_partitions() {
+        return refuse(format!("the hub has no partition {partition}"));
+    }
+    Ok(())
+}
+
+async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<(), HubError> {
+    check_partition(cluster, partition)?;
+    let started = Instant::now();
+    let from = loop {
+        match prepare_transfer(cluster, partition, to).await {
+            Err(_) if started.elapsed() < SUCCESSOR_TIME => {
+                tokio::time::sleep(SUCCESSOR_CHECK).await
+            }
+            prepared => break prepared?,
+        }
+    };
+    if partition > 0 {
+        let pin = cluster.members().change(|hub: &mut Membership| {
+            hub.pin(partition, to.0, clock::now());
+            Ok::<_, HubError>(true)
+        });
+        pin.await?;
+    }
+    let call = TransferLeader { group: partition, to: to.0 };
+    let cluster = cluster.clone();
+    tokio::spawn(async move {
+        if call.group == 0 {
+            tokio::time::sleep(RESPONSE_TIME).await;
+        }
+        if from != to
+            && let Err(error) = cluster.call(from, call).await
+        {
+            tracing::warn!(%error, "the leadership cannot be transferred");
+        }
+    });
+    Ok(())
+}
+
+/// Returns the leader of the partition.
+async fn prepare_transfer(
+    cluster: &Cluster,
+    partition: u32,
+    to: NodeId,
+) -> Result<NodeId, HubError> {
+    let (membership, _) =
+        cluster.members().load().map_err(internal_error)?.ok_or(HubError::Busy)?;
+    let reports = cluster.reports(&membership).await;
+    let status = cluster.replicas().partition(GroupId(partition))?.status();
+    check_successor(&membership, &reports, partition, &status, to)?;
+    let lead = status::find_lead(&reports, partition, &status);
+    Ok(NodeId(lead.ok_or(HubError::NoLeader { partition })?.0))
+}
+
+/// Refuses a node that cannot take over a partition at once.
+fn check_successor(
+    membership: &Membership,
+    reports: &BTreeMap<u64, Report>,
+    partition: u32,
+    status: &GroupStatus,
+    to: NodeId,
+) -> Result<(), HubError> {
+    let node = to.0;
+    // The voters are unknown if the replica on this node is missing or damaged.
+    if !status.members.voters.is_empty() && status.members.voter_on(to).is_none() {
+        return refuse(format!("node {node} has no voting replica of partition {partition}"));
+    }
+    let is_draining = membership.nodes.get(&node).is_some_and(|node| node.draining);
+    match reports.get(&node) {
+        None => return refuse(format!("node {node} does not answer")),
+        Some(report) if report.stopping => return refuse(format!("node {node} is stopping")),
+        Some(_) if is_draining => return refuse(format!("node {node} is being drained")),
+        Some(report) if !report.has_hub => {
+            return refuse(format!("node {node} is starting; try again later"));
+        }
+        Some(_) => {}
+    }
+    let lead = status::find_lead(reports, partition, status);
+    if lead.is_some_and(|(leader, lead)| leader != node && !lead.successors.contains(&node)) {
+        return refuse(format!(
+            "node {node} has not caught up with partition {partition} yet; try again later"
+        ));
+    }
+    Ok(())
+}
+
+async fn verify(cluster: &Cluster, partition: u32) -> Result<ReplicaComparison, HubError> {
+    check_partition(cluster, partition)?;
+    let (index, outcome) = comparison::compare(cluster, partition, Pace::Fast).await;
+    let (digests, reason) = match outcome {
+        Ok(digests) if comparison::judge(cluster, partition, &digests).await => (digests, None),
+        Ok(digests) => (digests, Some("the replicas differ".into())),
+        Err(reason) => (BTreeMap::new(), Some(reason)),
+    };
+    Ok(ReplicaComparison {
+        id: partition,
+        index,
+        equal: reason.is_none(),
+        digests,
+        reason: reason.unwrap_or_default(),
+    })
+}

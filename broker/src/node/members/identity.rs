@@ -1,0 +1,392 @@
+//! Which node of which hub this is: read from the data directory, or decided at the first start.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use ironhub_cluster::NodeId;
+use ironhub_cluster::partition::HubId;
+use ironhub_domain::auth::connection_host;
+use ironhub_domain::time::UnixMs;
+use ironhub_peer::join::{Grant, JoinConfig, JoinOutcome, JoinToken, find_hub};
+use ironhub_peer::{Member, Members};
+use serde::{Deserialize, Serialize};
+
+use super::first_step::{FirstStep, first_step};
+use super::membership::{Membership, NODES_MAX, hub_id};
+use crate::client::atomic_file::write_with_mode;
+use crate::config::{ClusterConfig, Config};
+use crate::node::keys::shared_files;
+use crate::node::keys::shared_files::{JOIN_TOKEN, OLD_JOIN_TOKEN};
+
+pub(crate) const NODE_FILE: &str = "node.json";
+/// Format version of the data directory.
+const FORMAT: u32 = 4;
+
+/// Properties of a data directory. A copy is in the directory of the log, so that the loss of one file does no harm.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct NodeFile {
+    format: u32,
+    pub(crate) node_id: u64,
+    /// Number of device partitions of the hub.
+    pub(crate) partitions: u32,
+    /// Id of the hub. Empty until the node has created a hub or joined one.
+    #[serde(default)]
+    hub: String,
+    /// Serial number that the hub assigned to this data directory. 0 for the node that created the hub.
+    #[serde(default)]
+    pub(crate) incarnation: u32,
+    /// The nodes of the hub, by id, so that this node finds them even without its log and state. Empty until the creation of
+    /// the hub is complete.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    members: BTreeMap<u64, (String, u64)>,
+    /// See [`Membership::next_serial`]. A list of members with a lower number is older than this one.
+    #[serde(default)]
+    next_serial: u32,
+    /// The time of the backup from which this directory was created. Empty otherwise.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    restored_from: String,
+}
+
+impl NodeFile {
+    /// Reads the node file. In an empty data directory, creates a hub or joins one, which can take as long as it takes to
+    /// start the other nodes. `listener` is the cluster port. See [`first_step`] for the last two.
+    pub(crate) async fn open(
+        config: &Config,
+        listener: Option<&std::net::TcpListener>,
+        has_log: bool,
+        has_authority: bool,
+    ) -> anyhow::Result<Self> {
+        let dir = &config.data_dir;
+        let known = Self::read(config)?;
+        let step = first_step(known.as_ref(), has_log, has_authority, &config.cluster);
+        let mut node = match (step, known, listener) {
+            (FirstStep::Continue, Some(node), _) => node,
+            (FirstStep::Search, known, Some(listener)) => match Self::find(config, listener).await?
+            {
+                Some(node) => node,
+                None if known.is_some() => return Err(missing_data(dir)),
+                None => Self::founder(config)?,
+            },
+            (FirstStep::Lost, ..) => return Err(missing_data(dir)),
+            (FirstStep::Ambiguous, ..) => anyhow::bail!(
+                "{} does not belong to a hub. To join one, also after the loss of a disk, add --join with the address of another \
+                 node, and --join-token-file with a copy of its DIR/join-token. To create a hub on this node, start it once \
+                 without --advertise",
+                dir.display()
+            ),
+            _ => Self::founder(config)?,
+        };
+        if node.hub.is_empty() {
+            node.hub = new_hub_id();
+        }
+        node.write(dir)?;
+        Ok(node)
+    }
+
+    /// Returns nothing if the file and its copy are missing.
+    fn read(config: &Config) -> anyhow::Result<Option<Self>> {
+        for path in Self::paths(&config.data_dir) {
+            let text = read_if_exists(&path)?;
+            if text.is_empty() {
+                continue;
+            }
+            return Self::check(&text, config)
+                .map(Some)
+                .with_context(|| path.display().to_string());
+        }
+        Ok(None)
+    }
+
+    fn paths(dir: &Path) -> [PathBuf; 2] {
+        [dir.join(NODE_FILE), dir.join("log").join(NODE_FILE)]
+    }
+
+    fn write(&self, dir: &Path) -> anyhow::Result<()> {
+        let text = serde_json::to_string_pretty(self)?;
+        for path in Self::paths(dir) {
+            if read_if_exists(&path)? != text {
+                write_with_mode(&path, text.as_bytes(), 0o644)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes over the members, unless the list is older than the known one: after a crash, the state lags behind the log.
+    pub(crate) fn remember(&mut self, dir: &Path, membership: &Membership) -> anyhow::Result<()> {
+        let members = entries(&membership.members());
+        if membership.next_serial < self.next_serial || members == self.members {
+            return Ok(());
+        }
+        (self.members, self.next_serial) = (members, membership.next_serial);
+        self.write(dir)
+    }
+
+    fn founder(config: &Config) -> anyhow::Result<Self> {
+        Ok(Self {
+            format: FORMAT,
+            node_id: config.cluster.node_id,
+            partitions: config.hub.new_hub()?.partitions,
+            ..Self::default()
+        })
+    }
+
+    /// The first node of a hub that is created from a backup.
+    pub(crate) fn of_restored_hub(partitions: u32, backup: UnixMs) -> Self {
+        let hub = new_hub_id();
+        let restored_from = backup.iso8601();
+        Self { format: FORMAT, node_id: 1, partitions, hub, restored_from, ..Self::default() }
+    }
+
+    /// Joins the hub at the configured addresses. Returns nothing if this node must create it.
+    async fn find(
+        config: &Config,
+        listener: &std::net::TcpListener,
+    ) -> anyhow::Result<Option<Self>> {
+        let cluster = &config.cluster;
+        let token = cluster.join_token_file.as_ref().context(
+            "cluster.join_token_file: required with --join; copy DIR/join-token of a running node, or write a secret of \
+             at least 32 characters into a file on each node",
+        )?;
+        let found = find_hub(
+            JoinConfig {
+                node: NodeId(cluster.node_id),
+                address: address(cluster, listener)?,
+                zone: cluster.zone.clone(),
+                join: cluster.join.clone(),
+                token: read_token(token)?,
+                program: env!("CARGO_PKG_VERSION").into(),
+            },
+            listener,
+        )
+        .await?;
+        match found {
+            JoinOutcome::Create => Ok(None),
+            JoinOutcome::Joined(Grant {
+                hub, incarnation, partitions, members, secrets, ..
+            }) => {
+                shared_files::write_all(&config.data_dir, &secrets)?;
+                tracing::info!(nodes = members.nodes.len(), "joined the hub");
+                let incarnation = u32::try_from(incarnation).context("invalid incarnation")?;
+                Ok(Some(Self {
+                    format: FORMAT,
+                    node_id: cluster.node_id,
+                    partitions,
+                    hub: hex::encode(hub.0),
+                    incarnation,
+                    members: entries(&members),
+                    // The data directory may still have the state of an earlier time.
+                    next_serial: incarnation.saturating_add(1),
+                    restored_from: String::new(),
+                }))
+            }
+        }
+    }
+
+    fn check(text: &str, config: &Config) -> anyhow::Result<Self> {
+        let node: Self =
+            serde_json::from_str(text).context("invalid node file in the data directory")?;
+        let asked = config.cluster.node_id;
+        if asked != node.node_id {
+            anyhow::ensure!(
+                node.restored_from.is_empty(),
+                "a restored data directory belongs to node 1, not to node {asked}. Restore the backup only on node 1, and \
+                 start the other nodes with empty directories and --join"
+            );
+            anyhow::ensure!(
+                node.members.len() < 2,
+                "the data directory belongs to node {}, not to node {asked}, and two nodes must not have the same data. Start this \
+                 node with an empty directory and --join",
+                node.node_id
+            );
+            tracing::warn!(
+                asked,
+                node = node.node_id,
+                "--node-id ignored: the data directory has another id"
+            );
+        }
+        node.check_owner(config)?;
+        Ok(node)
+    }
+
+    /// Reads the file of a node that does not run.
+    pub(crate) fn load(dir: &Path) -> anyhow::Result<Self> {
+        check_format(dir)?;
+        let path = dir.join(NODE_FILE);
+        let text = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
+        serde_json::from_slice(&text).with_context(|| path.display().to_string())
+    }
+
+    /// Gives the hub a new id. Nodes that still have the old one cannot connect to this node any more.
+    pub(crate) fn renew_hub(&mut self, dir: &Path) -> anyhow::Result<()> {
+        self.hub = new_hub_id();
+        self.write(dir)
+    }
+
+    /// Refuses the data directory of another hub. A different token alone is only a warning: otherwise a changed secret
+    /// would stop one node after another.
+    fn check_owner(&self, config: &Config) -> anyhow::Result<()> {
+        let Some(file) = &config.cluster.join_token_file else { return Ok(()) };
+        let stored = read_if_exists(&config.data_dir.join(JOIN_TOKEN))?;
+        let configured = read_if_exists(file)?;
+        // A node that belongs to a hub does not need the file any more.
+        if stored.is_empty() || configured.is_empty() || stored.trim() == configured.trim() {
+            return Ok(());
+        }
+        let connections = read_if_exists(&config.data_dir.join("hub.env"))?;
+        let hostname = config.hub.hostname();
+        let is_renamed = hostname.is_some_and(|name| {
+            !connections.is_empty()
+                && !connections.contains(&format!("HostName={};", connection_host(name)))
+        });
+        // After a renewal, the token in the file says nothing about the hub.
+        let was_renewed = config.data_dir.join(OLD_JOIN_TOKEN).exists();
+        anyhow::ensure!(
+            was_renewed || !is_renamed && config.cluster.node_id == self.node_id,
+            "the data directory belongs to node {} of another hub: its join token is not that of {}, and the host name or \
+             --node-id differ, too. Start this node with its own data directory",
+            self.node_id,
+            file.display()
+        );
+        tracing::warn!(
+            "cluster.join_token_file: this is not the current join token. A node with this file cannot join again after the \
+             loss of its disk. DIR/join-token has the current one; `ironhub key renew join-token` replaces it"
+        );
+        Ok(())
+    }
+
+    pub(crate) fn hub(&self) -> anyhow::Result<HubId> {
+        hub_id(&self.hub).context("node.json contains an invalid hub id; restore the file")
+    }
+
+    /// Whether this node creates the hub. Its replicas then begin without data.
+    pub(crate) fn is_creating(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    /// Whether the hub has other nodes, as far as this one knows.
+    pub(crate) fn has_others(&self) -> bool {
+        self.members.len() > 1
+    }
+
+    /// Whether the hub has no other nodes, as far as this one knows.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.members.len() == 1
+    }
+
+    /// Whether this may be the only node with a vote, which needs no contact to others in order to lead.
+    pub(crate) fn has_one_voter(&self) -> bool {
+        (1..NODES_MAX).contains(&self.members.len())
+    }
+
+    /// The members that were known last.
+    pub(crate) fn members(&self) -> Members {
+        self.members
+            .iter()
+            .map(|(node, (address, incarnation))| {
+                (NodeId(*node), Member { address: address.clone(), incarnation: *incarnation })
+            })
+            .collect()
+    }
+}
+
+/// Refuses a data directory of another format, before anything in it is changed.
+pub(crate) fn check_format(dir: &Path) -> anyhow::Result<()> {
+    #[derive(Deserialize)]
+    struct Header {
+        format: u32,
+    }
+    for path in NodeFile::paths(dir) {
+        // `NodeFile::read` reports a damaged file.
+        if let Ok(Header { format }) = serde_json::from_str(&read_if_exists(&path)?) {
+            anyhow::ensure!(
+                format == FORMAT,
+                "the data directory {} has format {format}, but this version of ironhub supports only format {FORMAT}. Use the \
+                 version that has created it, or choose an empty directory with --data-dir",
+                dir.display()
+            );
+        }
+    }
+    Ok(())
+}
+
+fn new_hub_id() -> String {
+    hex::encode(rand::random::<[u8; 16]>())
+}
+
+fn entries(members: &Members) -> BTreeMap<u64, (String, u64)> {
+    members
+        .nodes
+        .iter()
+        .map(|(node, member)| (node.0, (member.address.clone(), member.incarnation)))
+        .collect()
+}
+
+/// The address of this node's cluster port, as other nodes see it.
+pub(crate) fn address(
+    cluster: &ClusterConfig,
+    listener: &std::net::TcpListener,
+) -> anyhow::Result<String> {
+    let local = listener.local_addr()?;
+    Ok(match &cluster.advertise {
+        // An IPv6 address needs brackets.
+        Some(host) if host.contains(':') && !host.starts_with('[') => {
+            format!("[{host}]:{}", local.port())
+        }
+        Some(host) => format!("{host}:{}", local.port()),
+        None => local.to_string(),
+    })
+}
+
+/// Returns an empty text if the file does not exist.
+fn read_if_exists(path: &Path) -> anyhow::Result<String> {
+    match fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        other => other.with_context(|| format!("reading {}", path.display())),
+    }
+}
+
+fn read_token(path: &Path) -> anyhow::Result<JoinToken> {
+    let text = fs::read_to_string(path)
+        .with_context(|| format!("cluster.join_token_file: {}", path.display()))?;
+    JoinToken::new(text.trim())
+        .with_context(|| format!("cluster.join_token_file: {}", path.display()))
+}
+
+fn missing_data(dir: &Path) -> anyhow::Error {
+    let dir = dir.display();
+    anyhow::anyhow!(
+        "{dir} belongs to a hub, but its data is missing: run `ironhub backup restore --replace`. If other nodes have \
+         the data, start this node with an empty directory and --join. To create a new hub instead, delete {dir}"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_file_and_its_copy_have_the_newest_members() {
+        let dir = std::env::temp_dir().join(format!("ironhub-identity-{}", std::process::id()));
+        fs::create_dir_all(dir.join("log")).unwrap();
+        let old = Membership::of_founder(1, "old:7400".into(), String::new());
+        let mut new = old.clone();
+        new.serial();
+        new.announce(NodeId(1), "new:7400", "");
+        let text = r#"{"format":3,"node_id":1,"partitions":4}"#;
+        let mut node: NodeFile = serde_json::from_str(text).unwrap();
+        assert!(node.is_creating());
+        // After a crash, the state has an older list until the log is applied.
+        for membership in [&old, &new, &old] {
+            node.remember(&dir, membership).unwrap();
+        }
+        assert_eq!(node.members(), new.members());
+        for path in NodeFile::paths(&dir) {
+            let stored = fs::read_to_string(path).unwrap();
+            assert_eq!(serde_json::from_str::<NodeFile>(&stored).unwrap(), node);
+        }
+        fs::remove_dir_all(dir).unwrap();
+    }
+}

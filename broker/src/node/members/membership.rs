@@ -1,0 +1,328 @@
+//! The nodes of a hub: a document in the system partition, and the rules for its changes.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context;
+use ironhub_api::commands::COMMANDS_VERSION;
+use ironhub_cluster::NodeId;
+use ironhub_cluster::partition::HubId;
+use ironhub_cluster::storage::StateStore;
+use ironhub_domain::HubError;
+use ironhub_domain::clock_history::ClockHistory;
+use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::partition::Command;
+use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::time::UnixMs;
+use ironhub_peer::join::{JoinRequest, Refusal};
+use ironhub_peer::{Member, Members};
+use serde::{Deserialize, Serialize};
+
+use crate::partition::{Partition, records};
+
+/// Maximum number of nodes. Each node has a replica of every partition, so more nodes would not store more.
+pub(crate) const NODES_MAX: usize = 3;
+
+/// More serial numbers than the lost nodes of a hub can have assigned without the node that continues.
+const SERIALS_LOST_MAX: u32 = 10_000;
+
+/// Time for which a leader stays where an operator has moved it.
+const PIN_MS: u64 = 30_000;
+/// Id of the only document of its kind.
+pub(crate) const DOCUMENT: &str = "cluster";
+
+/// The list of nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Membership {
+    /// Serial number for the next node with an empty disk, and for the next replica that replaces a damaged one.
+    pub(crate) next_serial: u32,
+    /// The nodes by id.
+    pub(crate) nodes: BTreeMap<u64, NodeEntry>,
+    #[serde(with = "clock_json")]
+    pub(crate) clock: ClockHistory,
+    /// The lowest [`COMMANDS_VERSION`] of all nodes. During a rolling upgrade, no node may write a newer command, because a
+    /// replica stops at a command that it does not know.
+    pub(crate) lowest_version: u32,
+    /// By partition: the leader that an operator has chosen, and until when, in milliseconds since 1970.
+    pub(crate) pins: BTreeMap<u32, (u64, u64)>,
+    /// Start of the newest complete backup in milliseconds since 1970, or 0.
+    pub(crate) latest_backup: u64,
+}
+
+mod clock_json {
+    use serde::{Deserializer, Serializer, de};
+
+    use super::{ClockHistory, Deserialize, Serialize};
+
+    pub(crate) fn serialize<S: Serializer>(clock: &ClockHistory, to: S) -> Result<S::Ok, S::Error> {
+        clock.to_json().serialize(to)
+    }
+
+    pub(crate) fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<ClockHistory, D::Error> {
+        ClockHistory::from_json(Deserialize::deserialize(from)?).map_err(de::Error::custom)
+    }
+}
+
+/// A node of the hub.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct NodeEntry {
+    /// `HOST:PORT` of its cluster port.
+    pub(crate) address: String,
+    /// Its failure domain; may be empty.
+    pub(crate) zone: String,
+    /// Serial number that the node got when it joined with an empty disk.
+    pub(crate) incarnation: u32,
+    /// Random number of the process that joined, so that a repeated application gets the same answer.
+    instance: String,
+    /// The operator keeps leaderships away from the node until it restarts.
+    pub(crate) draining: bool,
+    /// Serial number of the node's request to stop, or 0. Nodes stop in this order.
+    pub(crate) stop_turn: u32,
+}
+
+impl Membership {
+    /// The document of a new hub.
+    pub(crate) fn of_founder(node: u64, address: String, zone: String) -> Self {
+        let entry = NodeEntry {
+            address,
+            zone,
+            incarnation: 0,
+            instance: String::new(),
+            draining: false,
+            stop_turn: 0,
+        };
+        Self {
+            next_serial: 1,
+            nodes: BTreeMap::from([(node, entry)]),
+            clock: ClockHistory::default(),
+            lowest_version: COMMANDS_VERSION.into(),
+            pins: BTreeMap::new(),
+            latest_backup: 0,
+        }
+    }
+
+    /// Adds a node, or replaces the entry of a node that lost its disk. `is_up` says whether a node with this id runs. Returns
+    /// whether the document changed.
+    pub(crate) fn admit(&mut self, request: &JoinRequest, is_up: bool) -> Result<bool, Refusal> {
+        let node = request.node.0;
+        let instance = hex::encode(request.instance);
+        match self.nodes.get(&node) {
+            Some(known) if known.instance == instance => return Ok(false),
+            Some(known) if is_up => {
+                return Err(Refusal::Denied(format!(
+                    "node {node} is running at {}; choose another --node-id",
+                    known.address
+                )));
+            }
+            None if self.nodes.len() >= NODES_MAX => {
+                return Err(Refusal::Denied(format!(
+                    "the hub has {NODES_MAX} nodes already, and this version supports no more"
+                )));
+            }
+            Some(_) | None => {}
+        }
+        let entry = NodeEntry {
+            address: request.address.clone(),
+            zone: request.zone.clone(),
+            incarnation: self.serial(),
+            instance,
+            draining: false,
+            stop_turn: 0,
+        };
+        self.nodes.insert(node, entry);
+        Ok(true)
+    }
+
+    /// Makes the other nodes refuse the certificate of this one, and forget its address. It must join again with an empty disk.
+    pub(crate) fn fence(&mut self, node: u64) {
+        let incarnation = self.serial();
+        if let Some(entry) = self.nodes.get_mut(&node) {
+            entry.incarnation = incarnation;
+            entry.address.clear();
+            entry.instance.clear();
+        }
+    }
+
+    /// Takes over the address and the zone with which a node started. Returns whether the document changed.
+    pub(crate) fn announce(&mut self, node: NodeId, address: &str, zone: &str) -> bool {
+        let Some(entry) = self.nodes.get_mut(&node.0) else { return false };
+        // The node must get its share of the leaders again.
+        let had_pins = !std::mem::take(&mut self.pins).is_empty();
+        let changed = entry.address != address || entry.zone != zone || entry.draining || had_pins;
+        entry.address = address.to_owned();
+        entry.zone = zone.to_owned();
+        // A restart ends the draining.
+        entry.draining = false;
+        entry.stop_turn = 0;
+        changed
+    }
+
+    /// Leaves out serial numbers that lost nodes may have assigned: this list may be older than the last one.
+    pub(crate) fn skip_serials(&mut self) {
+        self.next_serial = self.next_serial.saturating_add(SERIALS_LOST_MAX);
+    }
+
+    /// Keeps leaderships away from a node, or ends that. A node that `stops` also gets its turn, after all others that asked before.
+    /// Returns whether the document changed, or `None` for an unknown node.
+    pub(crate) fn drain(&mut self, node: NodeId, draining: bool, stops: bool) -> Option<bool> {
+        let known = self.nodes.get(&node.0)?;
+        let stop_turn = match (draining, stops, known.stop_turn) {
+            (false, ..) => 0,
+            (true, true, 0) => self.serial(),
+            (true, _, turn) => turn,
+        };
+        let entry = self.nodes.get_mut(&node.0)?;
+        let changed = (entry.draining, entry.stop_turn) != (draining, stop_turn);
+        (entry.draining, entry.stop_turn) = (draining, stop_turn);
+        Some(changed)
+    }
+
+    /// Keeps the leader of a partition on a node for a while, even if the node then leads more than its share.
+    pub(crate) fn pin(&mut self, partition: u32, node: u64, now: UnixMs) {
+        self.pins.retain(|_, (_, until)| *until > now.0);
+        self.pins.insert(partition, (node, now.0 + PIN_MS));
+    }
+
+    pub(crate) fn find_pin(&self, partition: u32, now: UnixMs) -> Option<NodeId> {
+        self.pins.get(&partition).filter(|(_, until)| *until > now.0).map(|(node, _)| NodeId(*node))
+    }
+
+    /// The lowest version that the nodes report. A node that is down may still have the lowest known one.
+    pub(crate) fn find_lowest_version(&self, reported: impl Fn(u64) -> Option<u32>) -> u32 {
+        let versions = self.nodes.keys().map(|node| reported(*node).unwrap_or(self.lowest_version));
+        versions.min().unwrap_or(self.lowest_version)
+    }
+
+    /// Hands out a serial number, which is never used again.
+    pub(crate) fn serial(&mut self) -> u32 {
+        let serial = self.next_serial;
+        self.next_serial += 1;
+        serial
+    }
+
+    /// The nodes, in the form that the connections between nodes need.
+    pub(crate) fn members(&self) -> Members {
+        self.nodes
+            .iter()
+            .map(|(node, entry)| {
+                let incarnation = u64::from(entry.incarnation);
+                (NodeId(*node), Member { address: entry.address.clone(), incarnation })
+            })
+            .collect()
+    }
+}
+
+/// Reads a hub id.
+pub(crate) fn hub_id(text: &str) -> Option<HubId> {
+    u128::from_str_radix(text, 16).ok().map(|id| HubId(id.to_be_bytes()))
+}
+
+/// The list of members in a state store, with its ETag.
+pub(crate) fn stored_membership(
+    store: &dyn StateStore,
+) -> anyhow::Result<Option<(Membership, String)>> {
+    let Some(document) = records::document(store, DocumentKind::Cluster, DOCUMENT)? else {
+        return Ok(None);
+    };
+    let membership = serde_json::from_slice(&document.body)
+        .context("the list of members in the system partition is damaged")?;
+    Ok(Some((membership, document.etag)))
+}
+
+/// Stores a list of members that was read with this ETag.
+pub(crate) async fn store_membership(
+    system: &Partition,
+    membership: &Membership,
+    etag: Option<String>,
+) -> Result<(), HubError> {
+    let body =
+        serde_json::to_vec(membership).map_err(|error| HubError::Internal(error.to_string()))?;
+    let document = Document {
+        id: DOCUMENT.into(),
+        etag: format!("{:016x}", rand::random::<u64>()),
+        body: body.into(),
+        label: String::new(),
+    };
+    let mode = match etag {
+        Some(etag) => PutMode::Update(IfMatch::Tags(vec![etag])),
+        None => PutMode::Create,
+    };
+    let command = Command::PutDocument { kind: DocumentKind::Cluster, document, mode };
+    system.change(&command).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(node: u64, instance: u8) -> JoinRequest {
+        JoinRequest {
+            node: NodeId(node),
+            address: format!("10.0.0.{node}:7400"),
+            zone: "a".into(),
+            instance: [instance; 16],
+            program: String::new(),
+        }
+    }
+
+    #[test]
+    fn a_node_gets_a_new_incarnation_only_for_a_new_disk() {
+        let mut hub = Membership::of_founder(1, "10.0.0.1:7400".into(), String::new());
+        let incarnation = |hub: &Membership, node| hub.nodes[&node].incarnation;
+        assert_eq!(hub.admit(&request(2, 5), false), Ok(true));
+        assert_eq!(hub.admit(&request(2, 5), true), Ok(false), "repeated");
+        assert_eq!(incarnation(&hub, 2), 1);
+        assert!(matches!(hub.admit(&request(2, 6), true), Err(Refusal::Denied(_))), "id in use");
+        assert_eq!(hub.admit(&request(2, 6), false), Ok(true), "lost disk");
+        assert_eq!((incarnation(&hub, 2), hub.serial()), (2, 3));
+        assert_eq!(hub.admit(&request(1, 7), false), Ok(true), "the founder lost its disk");
+        assert_eq!(incarnation(&hub, 1), 4);
+        assert_eq!(hub.admit(&request(3, 8), false), Ok(true));
+        assert!(matches!(hub.admit(&request(4, 9), false), Err(Refusal::Denied(_))));
+    }
+
+    #[test]
+    fn the_lowest_version_rises_only_when_all_nodes_report_a_higher_one() {
+        let mut hub = Membership::of_founder(1, "a:1".into(), String::new());
+        hub.admit(&request(2, 5), false).unwrap();
+        hub.lowest_version = 2;
+        for (second, lowest) in [(Some(3), 3), (Some(2), 2), (None, 2), (Some(1), 1)] {
+            assert_eq!(
+                hub.find_lowest_version(|node| if node == 2 { second } else { Some(3) }),
+                lowest
+            );
+        }
+    }
+
+    #[test]
+    fn nodes_stop_in_the_order_of_their_requests() {
+        let mut hub = Membership::of_founder(1, "a:1".into(), String::new());
+        hub.admit(&request(2, 5), false).unwrap();
+        let turn = |hub: &Membership, node| hub.nodes[&node].stop_turn;
+        assert_eq!(hub.drain(NodeId(2), true, false), Some(true));
+        assert_eq!(turn(&hub, 2), 0, "the operator only moves the leaders");
+        assert_eq!(hub.drain(NodeId(1), true, true), Some(true));
+        assert_eq!(hub.drain(NodeId(2), true, true), Some(true));
+        assert_eq!(hub.drain(NodeId(1), true, true), Some(false), "repeated");
+        assert!(0 < turn(&hub, 1) && turn(&hub, 1) < turn(&hub, 2));
+        assert_eq!(hub.drain(NodeId(1), false, false), Some(true));
+        assert_eq!((turn(&hub, 1), hub.nodes[&1].draining), (0, false));
+        assert_eq!(hub.drain(NodeId(3), true, true), None);
+    }
+
+    #[test]
+    fn a_restart_announces_its_address_and_ends_draining() {
+        let mut hub = Membership::of_founder(1, "a:1".into(), String::new());
+        assert!(!hub.announce(NodeId(1), "a:1", ""));
+        assert!(hub.announce(NodeId(1), "b:1", "z"));
+        hub.nodes.get_mut(&1).unwrap().draining = true;
+        assert!(hub.announce(NodeId(1), "b:1", "z"));
+        assert!(!hub.nodes[&1].draining);
+        assert_eq!(hub.drain(NodeId(1), true, true), Some(true));
+        assert!(hub.announce(NodeId(1), "b:1", "z"));
+        assert_eq!((hub.nodes[&1].draining, hub.nodes[&1].stop_turn), (false, 0));
+        assert!(!hub.announce(NodeId(2), "c:1", ""), "not a member");
+        let text = serde_json::to_vec(&hub).unwrap();
+        assert_eq!(serde_json::from_slice::<Membership>(&text).unwrap(), hub);
+        assert_eq!(hub.members().nodes[&NodeId(1)].address, "b:1");
+    }
+}

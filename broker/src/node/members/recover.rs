@@ -1,0 +1,167 @@
+//! Implements `ironhub cluster recover`: continues with the data of this node when a majority of the replicas is lost for good. The
+//! node must not run.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context;
+use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
+use ironhub_cluster::log::LogStore;
+use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig, ReplicaError};
+use ironhub_cluster::storage::StateStore;
+use ironhub_cluster::{GroupId, NodeId};
+use ironhub_domain::partition::Stream;
+
+use super::identity::NodeFile;
+use super::membership::{Membership, store_membership, stored_membership};
+use crate::node::process::{data_dir, storage};
+use crate::partition::{Partition, PartitionMachine, Watermarks};
+
+/// Makes the copies in `dir` the only ones of their partitions, if `carry_out` is set. Returns the position of each copy.
+///
+/// Without `partitions`, this node becomes the only one of the hub: the others can return only with empty data directories. With
+/// `partitions`, the hub keeps its nodes, and they get new copies of these partitions.
+pub async fn recover(dir: &Path, partitions: &[u32], carry_out: bool) -> anyhow::Result<Recovery> {
+    check_user(dir)?;
+    data_dir::open(dir)?;
+    let _lock = storage::lock(dir)?;
+    let node_file = NodeFile::load(dir)?;
+    let (log, store) = storage::open(dir)?;
+    let is_whole_hub = partitions.is_empty();
+    let groups =
+        if is_whole_hub { (0..=node_file.partitions).collect() } else { partitions.to_vec() };
+    let mut copies = Copies { node_file, log, store, groups };
+    if let Some(unknown) = copies.groups.iter().find(|group| **group > copies.node_file.partitions)
+    {
+        anyhow::bail!("the hub has no partition {unknown}");
+    }
+    let id = copies.node_file.node_id;
+    let others: Vec<u64> =
+        copies.membership()?.0.nodes.into_keys().filter(|node| *node != id).collect();
+    anyhow::ensure!(!others.is_empty(), "the hub has no other nodes; start this one");
+    let mut found = copies.open(false, is_whole_hub).await?;
+    if carry_out {
+        // Nothing has changed yet, so the other nodes can still be repaired.
+        if let Some(failure) = found[0].failure.as_ref().filter(|_| is_whole_hub) {
+            anyhow::bail!("the copy of the system partition cannot be used: {failure}");
+        }
+        if is_whole_hub {
+            copies.node_file.renew_hub(dir)?;
+        }
+        found = copies.open(true, is_whole_hub).await?;
+    }
+    Ok(Recovery {
+        node: id,
+        lost_nodes: if is_whole_hub { others } else { Vec::new() },
+        recovered: carry_out,
+        partitions: found,
+    })
+}
+
+/// The copies of some partitions on this node.
+struct Copies {
+    node_file: NodeFile,
+    log: Arc<dyn LogStore>,
+    store: Arc<dyn StateStore>,
+    groups: Vec<u32>,
+}
+
+impl Copies {
+    fn membership(&self) -> anyhow::Result<(Membership, String)> {
+        stored_membership(&*self.store)?.context("this node has no list of nodes")
+    }
+
+    /// Opens the copies without a connection to other nodes. With `carry_out`, they become the only ones, and with `is_whole_hub` this
+    /// node the only one of the hub.
+    async fn open(
+        &self,
+        carry_out: bool,
+        is_whole_hub: bool,
+    ) -> anyhow::Result<Vec<PartitionCopy>> {
+        let id = NodeId(self.node_file.node_id);
+        let count = self.node_file.partitions;
+        let positions: Vec<_> = self.groups.iter().map(|group| self.position(*group)).collect();
+        let watermarks = Watermarks::new(count);
+        let mut config = NodeConfig::new(id, None);
+        config.engine.hub = self.node_file.hub()?;
+        config.engine.incarnation = self.node_file.incarnation.into();
+        if carry_out {
+            config.engine.orphaned = self.groups.iter().copied().map(GroupId).collect();
+        }
+        let machines = (0..=count)
+            .map(GroupId)
+            .map(|group| (group, PartitionMachine::new(group, watermarks.clone())))
+            .collect();
+        let node = Node::start(config, self.log.clone(), self.store.clone(), machines, NoPeers)?;
+        let mut copies = Vec::new();
+        for (group, (index, term)) in self.groups.iter().zip(positions) {
+            let partition = Partition::new(node.partition(GroupId(*group)));
+            let mut failure = failure(&partition.status());
+            if carry_out && failure.is_none() {
+                failure = partition.led().await.err().map(|error| error.to_string());
+            }
+            let events = watermarks.subscribe(GroupId(*group), Stream::BUILT_IN);
+            let last_event = events.map(|log| log.borrow().last_enqueued).filter(|time| time.0 > 0);
+            copies.push(PartitionCopy {
+                id: *group,
+                event_partition: group.checked_sub(1).map(|partition| partition.to_string()),
+                index,
+                term,
+                last_event,
+                failure,
+            });
+        }
+        if carry_out && self.groups.contains(&0) {
+            let (mut membership, etag) = self.membership()?;
+            membership.skip_serials();
+            if is_whole_hub {
+                membership.nodes.retain(|node, _| *node == id.0);
+            }
+            let system = Partition::new(node.partition(GroupId(0)));
+            let stored = store_membership(&system, &membership, Some(etag)).await;
+            stored.context("the system partition cannot continue with this copy")?;
+        }
+        node.stop();
+        if let Some(failure) = node.failure() {
+            anyhow::bail!("the node stopped because of an error: {failure}");
+        }
+        self.store.flush()?;
+        Ok(copies)
+    }
+
+    /// Index and term of the last entry in the log.
+    fn position(&self, group: u32) -> (u64, u64) {
+        let group = GroupId(group);
+        let index = self.log.group(group).unwrap_or_default().last_index;
+        (index, self.log.term(group, index).unwrap_or_default())
+    }
+}
+
+/// Why a partition cannot continue with this copy.
+fn failure(status: &GroupStatus) -> Option<String> {
+    match status.failure.as_deref() {
+        // An old copy is better than none.
+        Some(ReplicaError::RolledBack) => None,
+        Some(failure) => Some(failure.to_string()),
+        None if status.replica.is_none() => Some("this node has no copy".into()),
+        None if status.fetching || status.applied == 0 => Some("this copy is not complete".into()),
+        None => None,
+    }
+}
+
+/// Files of another user would prevent the next start of the node.
+fn check_user(dir: &Path) -> anyhow::Result<()> {
+    let path = dir.join("node.json");
+    let owner = std::fs::metadata(&path)
+        .with_context(|| format!("{}: no data of a node", path.display()))?
+        .uid();
+    // SAFETY: the call has no preconditions and cannot fail.
+    let user = unsafe { libc::geteuid() };
+    anyhow::ensure!(
+        owner == user,
+        "{} belongs to the user with the id {owner}: run this command as that user",
+        path.display()
+    );
+    Ok(())
+}

@@ -1,0 +1,211 @@
+//! The messages of the calls between nodes, which also work while no hub runs. `handler.rs` connects each with its reply.
+//! [`ironhub_api::wire`] explains which changes are compatible with other versions.
+
+use ironhub_api::replies::Json;
+use ironhub_api::replies::cluster::ClusterStatus;
+use ironhub_cluster::ReplicaId;
+
+use crate::node::replicas::comparison::Pace;
+
+/// Defines structs together with their encoding.
+macro_rules! messages {
+    ($($(#[$doc:meta])* $name:ident {
+        $($(#[$about:meta])* $number:literal $field:ident: $type:ty,)*
+    })*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq)]
+        pub(crate) struct $name {
+            $($(#[$about])* pub(crate) $field: $type,)*
+        }
+
+        ironhub_api::message!($name { $($number $field),* });
+    )*
+
+        #[cfg(test)]
+        pub(crate) fn describe_calls(schema: &mut ironhub_api::wire::Schema) {
+            $(schema.add_root::<$name>("between nodes");)*
+            crate::blob::files::describe_requests(schema);
+        }
+    };
+}
+
+messages! {
+    /// Asks a node for its condition.
+    GetReport {}
+
+    /// The condition of a node.
+    Report {
+        /// Version of its program.
+        1 version: String,
+        /// The machine on which it runs, if the operator named it.
+        2 host: String,
+        /// Client connections that the node accepted.
+        3 connections: usize,
+        /// It is about to stop.
+        4 stopping: bool,
+        /// It has not opened its replicas yet, so `replicas` is not complete.
+        5 starting: bool,
+        6 replicas: Vec<ReplicaReport>,
+        /// Its wall clock in milliseconds since 1970.
+        7 clock: u64,
+        /// Identifies the newest authority of nodes that it trusts.
+        8 authority: String,
+        /// A time server has set this clock.
+        9 has_synchronized_clock: bool,
+        /// The newest version of the commands that it can apply.
+        10 commands_version: u32,
+        /// Bytes of files that it may still store; negative if its disk is too full.
+        12 file_room: i64,
+        /// It has not yet fetched the copies of files that it lacked at its start.
+        13 is_fetching_files: bool,
+        /// Copies of files that it has yet to fetch.
+        14 missing_files: u64,
+        /// Files of which it has found no intact copy on any node.
+        15 lost_files: u64,
+        /// It answers for the partitions that it leads.
+        18 has_hub: bool,
+        /// It is draining, or its disk is slow or full.
+        19 is_reluctant: bool,
+        /// The nodes that it has reached for a while, and those that it has not.
+        20 reachable: Vec<u64>,
+        21 unreachable: Vec<u64>,
+        /// The partitions that it leads.
+        22 leads: Vec<LeadReport>,
+        /// Its clock of blob leases.
+        23 lease_clock: Option<u64>,
+        /// The nodes that it cannot reach because the network loses large packets.
+        50 loses_large_packets: Vec<u64>,
+    }
+
+    /// The condition of a partition, from its leader.
+    LeadReport {
+        1 group: u32,
+        2 term: u64,
+        /// The nodes that could take over at once.
+        3 successors: Vec<u64>,
+        /// The nodes whose replicas lag or do not answer.
+        4 behind: Vec<u64>,
+        /// The replicas are being changed.
+        5 is_changing: bool,
+    }
+
+    /// The condition of one replica.
+    ReplicaReport {
+        /// The partition.
+        1 group: u32,
+        2 replica: u64,
+        /// It has stopped because of an error.
+        3 failed: bool,
+        /// Its data is damaged, so it must be replaced.
+        4 damaged: bool,
+        /// A part of its data is damaged, but it still runs.
+        5 partly_damaged: bool,
+        /// It is new, and never had any data.
+        6 empty: bool,
+        /// It has no complete state yet.
+        7 fetching: bool,
+        /// It has all records of some moment.
+        8 is_complete: bool,
+    }
+
+    /// Asks the leader for the state of the cluster, as `GET /cluster` shows it.
+    GetStatus {}
+
+    /// The leader's answer to [`GetStatus`].
+    LeaderStatus {
+        1 cluster: Json<ClusterStatus>,
+        /// The hub's clock in milliseconds since 1970.
+        2 time: u64,
+        /// The id of the newest running backup, which may need the files of deleted blobs.
+        3 backup: Option<u64>,
+        /// The history of the hub's clock, while the hub runs on the leader.
+        4 clock_history: Option<serde_json::Value>,
+        /// The keys of TLS session tickets, in hexadecimal.
+        5 ticket_keys: Vec<String>,
+    }
+
+    /// Tells the leader of a partition to hand it over.
+    TransferLeader {
+        1 group: u32,
+        2 to: u64,
+    }
+
+    /// Tells the leader that a node has started.
+    Announce {
+        /// `HOST:PORT` of its cluster port.
+        1 address: String,
+        /// Its failure domain.
+        2 zone: String,
+    }
+
+    /// Tells a node which replicas to create and to delete.
+    ChangeReplicas {
+        /// Partitions and ids of new replicas.
+        1 create: Vec<(u32, u64)>,
+        /// Partitions and ids of replicas that are no longer needed.
+        2 destroy: Vec<(u32, u64)>,
+    }
+
+    /// Tells a node to hand its leaderships over and to take no new ones, or ends that.
+    SetDraining {
+        1 draining: bool,
+    }
+
+
+    /// Asks a node for a digest of a partition's state at a log index.
+    GetDigest {
+        1 group: u32,
+        2 index: u64,
+        3 pace: Pace,
+    }
+
+    /// Tells a node that its replica of a partition differs from those of a majority.
+    ReportDamage {
+        1 group: u32,
+    }
+
+    /// Tells a node to read its copies of the files in these shards, and to repair them.
+    VerifyFiles {
+        1 first: u8,
+        2 last: u8,
+    }
+
+    /// Asks a node for the newest entries of its device log: all problems, unless a field selects others.
+    ReadDeviceLog {
+        1 device: String,
+        2 address: String,
+        3 unidentified: bool,
+        4 max: usize,
+    }
+
+    /// Asks a node for its current figures, and unless `is_brief` for its problems and resources.
+    ReadMonitor {
+        1 is_brief: bool,
+    }
+
+    /// Asks a node for the figures of the hub in the last hour or day.
+    ReadHistory {
+        1 is_day: bool,
+    }
+
+    /// Asks a node for its log level, and changes it first if a field is set.
+    ChangeLogLevel {
+        1 filter: String,
+        /// How long the filter lasts. 0 means until the node stops.
+        2 seconds: u64,
+        /// Returns to the filter with which the node started.
+        3 reset: bool,
+    }
+}
+
+ironhub_api::names!(Pace { 1 Fast, 2 Slow });
+
+impl ChangeReplicas {
+    pub(crate) fn create(&mut self, group: u32, replica: ReplicaId) {
+        self.create.push((group, replica.0));
+    }
+
+    pub(crate) fn destroy(&mut self, group: u32, replica: ReplicaId) {
+        self.destroy.push((group, replica.0));
+    }
+}

@@ -1,0 +1,160 @@
+//! Answers the calls of other nodes, and the nodes that want to join the hub.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use ironhub_api::replies::Json;
+use ironhub_api::replies::diagnostics::{LogEntry, NodeLogLevel};
+use ironhub_api::wire::{self, Member};
+use ironhub_cluster::NodeId;
+use ironhub_domain::HubError;
+use ironhub_domain::monitor::Figures;
+use ironhub_peer::join::{Grant, JoinRequest, Refusal};
+use ironhub_peer::{Handler, IncomingStream};
+
+use super::calls::*;
+use crate::blob::files::Verification;
+use crate::leader::system::stored_settings;
+use crate::node::admin::diagnostics;
+use crate::node::admin::monitor::MonitorReport;
+use crate::node::cluster::Cluster;
+use crate::node::keys::shared_files::SharedFiles;
+use crate::node::replicas::files::FILE_METHOD;
+
+/// A question to a node. [`Cluster::call`] sends it.
+pub(crate) trait NodeCall: Member + Clone + Send + Sync {
+    const METHOD: &'static str;
+    /// How long to wait for another node.
+    const TIME: Duration;
+    type Reply: Member + Send;
+
+    fn answer(
+        self,
+        cluster: &Cluster,
+        from: NodeId,
+    ) -> impl Future<Output = Result<Self::Reply, String>> + Send;
+}
+
+/// Each row has a message, its method, its time limit in seconds, the type of its reply, and the code that answers it.
+macro_rules! calls {
+    (|$cluster:ident, $from:ident, $call:ident|
+        $($name:ident($method:literal, $seconds:expr) -> $reply:ty = $answer:expr;)*
+    ) => {
+        $(impl NodeCall for $name {
+            const METHOD: &'static str = $method;
+            const TIME: Duration = Duration::from_secs($seconds);
+            type Reply = $reply;
+
+            #[allow(unused_variables)]
+            async fn answer(self, $cluster: &Cluster, $from: NodeId) -> Result<$reply, String> {
+                let $call = self;
+                $answer
+            }
+        })*
+
+        async fn dispatch(cluster: &Cluster, from: NodeId, method: &str, body: Bytes) -> Result<Bytes, String> {
+            match method {
+                $($method => {
+                    let call: $name = wire::decode(body).map_err(|error| format!("{method}: {error}"))?;
+                    Ok(wire::encode(&call.answer(cluster, from).await?).into())
+                })*
+                FILE_METHOD => cluster.files().answer(body).await,
+                _ => Err(format!("this version does not know the call {method:?}")),
+            }
+        }
+    };
+}
+
+calls! { |cluster, from, call|
+    GetReport("report", 1) -> Report = Ok(cluster.report());
+    GetStatus("status", 1) -> LeaderStatus = Ok(cluster.leader_status());
+    Announce("announce", 5) -> () = {
+        let change = cluster.members().change(|hub| Ok(hub.announce(from, &call.address, &call.zone)));
+        change.await.map(drop).map_err(|error: HubError| error.to_string())
+    };
+    ChangeReplicas("change-replicas", 1) -> () = cluster.replicas().change_replicas(&call);
+    SetDraining("drain", 1) -> () = cluster.replicas().drain(call.draining);
+    TransferLeader("transfer-leader", 1) -> () =
+        cluster.replicas().transfer_leader(&call).map_err(|error| error.to_string());
+    // The background comparison of a large partition takes hours. A replica that is beyond the index returns its own.
+    GetDigest("digest", 12 * 3600) -> Result<String, u64> = cluster.replicas().digest(&call).await;
+    ReportDamage("report-damage", 1) -> () = {
+        cluster.replicas().report_damage(&call);
+        Ok(())
+    };
+    VerifyFiles("verify-files", 3600) -> Verification =
+        cluster.files().verify(call.first..=call.last).await.map_err(|error| error.to_string());
+    ReadDeviceLog("device-log", 1) -> Json<Vec<LogEntry>> =
+        Ok(Json(diagnostics::read_own_log(cluster.node(), &call)));
+    ChangeLogLevel("log-level", 1) -> Json<NodeLogLevel> =
+        diagnostics::change_own_level(cluster.node(), &call).map(Json);
+    ReadMonitor("monitor", 1) -> Json<MonitorReport> = Ok(Json(cluster.monitor().report(call.is_brief)));
+    ReadHistory("history", 1) -> Json<Vec<(u64, Figures)>> = Ok(Json(cluster.monitor().history(call.is_day)));
+}
+
+#[async_trait]
+impl Handler for Cluster {
+    async fn call(&self, from: NodeId, method: &str, body: Bytes) -> Result<Bytes, String> {
+        dispatch(self, from, method, body).await
+    }
+
+    async fn admit(&self, request: JoinRequest) -> Result<Grant, Refusal> {
+        match self.replicas().leader() {
+            Some(leader) if leader == self.node() => {
+                admit_to_hub(self, &request).await.map_err(|AdmitError(refusal)| refusal)
+            }
+            leader => Err(Refusal::NotLeader(leader)),
+        }
+    }
+
+    fn on_stream(&self, stream: IncomingStream) {
+        self.hub().link_entry.serve(stream);
+    }
+}
+
+async fn admit_to_hub(cluster: &Cluster, request: &JoinRequest) -> Result<Grant, AdmitError> {
+    let is_up = cluster.report_of(request.node).await.is_some();
+    let admission = cluster.members().change::<AdmitError>(|membership| {
+        if cluster.members().is_closed() {
+            return Err(Refusal::Retry("the hub is replacing its join token".into()).into());
+        }
+        Ok(membership.admit(request, is_up)?)
+    });
+    let membership = admission.await?;
+    let (settings, _) =
+        stored_settings::load(&**cluster.replicas().store())?.ok_or_else(hub_is_starting)?;
+    let files = SharedFiles::load(&**cluster.replicas().store()).map_err(|_| hub_is_starting())?;
+    if !files.is_complete() {
+        return Err(hub_is_starting().into());
+    }
+    let entry = membership.nodes.get(&request.node.0).ok_or_else(hub_is_starting)?;
+    tracing::info!(node = request.node.0, address = request.address, "node admitted to the hub");
+    Ok(Grant {
+        hub: cluster.members().hub(),
+        incarnation: entry.incarnation.into(),
+        partitions: cluster.replicas().device_partitions(),
+        hostname: settings.hostname,
+        members: membership.members(),
+        secrets: files.encode().map_err(|error| Refusal::Retry(format!("{error:#}")))?,
+    })
+}
+
+fn hub_is_starting() -> Refusal {
+    Refusal::Retry("the hub is starting".into())
+}
+
+/// Why a node is not admitted now.
+struct AdmitError(Refusal);
+
+impl From<Refusal> for AdmitError {
+    fn from(refusal: Refusal) -> Self {
+        Self(refusal)
+    }
+}
+
+impl From<HubError> for AdmitError {
+    fn from(error: HubError) -> Self {
+        Self(Refusal::Retry(error.to_string()))
+    }
+}

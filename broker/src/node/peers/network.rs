@@ -1,0 +1,88 @@
+//! The other nodes, as the hub on this node sees them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
+use ironhub_cluster::NodeId;
+use ironhub_peer::Peers;
+use parking_lot::Mutex;
+
+use crate::links::{Network, Stream};
+
+/// A connection counts as up or down after this time. When a node fails, all others have noticed it by then, so it is not
+/// mistaken for a cut link.
+const STEADY_TIME: Duration = Duration::from_millis(1500);
+
+/// The other nodes, and which of them this one reaches.
+pub(crate) struct Neighbors {
+    node: NodeId,
+    /// Set when the cluster port is open.
+    peers: OnceLock<Peers>,
+    others: ArcSwap<Vec<u64>>,
+    /// Whether each node is connected, and since when.
+    connections: Mutex<BTreeMap<u64, (bool, Instant)>>,
+}
+
+impl Neighbors {
+    pub(crate) fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            peers: OnceLock::new(),
+            others: ArcSwap::default(),
+            connections: Mutex::default(),
+        }
+    }
+
+    /// Uses the connections of the cluster port from now on.
+    pub(crate) fn connect(&self, peers: Peers) {
+        self.peers.get_or_init(|| peers);
+    }
+
+    pub(crate) fn peers(&self) -> Result<&Peers, &'static str> {
+        self.peers.get().ok_or("the cluster port is closed")
+    }
+
+    pub(crate) fn set_members(&self, nodes: impl Iterator<Item = u64>) {
+        let others = nodes.filter(|node| *node != self.node.0);
+        self.others.store(Arc::new(others.collect()));
+    }
+
+    /// The other nodes that have been connected for a while, or not. Call it in each round.
+    pub(crate) fn list_steady(&self, is_connected: bool) -> Vec<u64> {
+        let mut connections = self.connections.lock();
+        let mut others = Vec::clone(&self.others());
+        others.retain(|node| {
+            let now = (self.is_connected(*node), Instant::now());
+            let known = connections.entry(*node).or_insert(now);
+            if known.0 != now.0 {
+                *known = now;
+            }
+            known.0 == is_connected && known.1.elapsed() >= STEADY_TIME
+        });
+        others
+    }
+}
+
+impl Network for Neighbors {
+    fn node(&self) -> u64 {
+        self.node.0
+    }
+
+    fn others(&self) -> Arc<Vec<u64>> {
+        self.others.load_full()
+    }
+
+    fn is_connected(&self, node: u64) -> bool {
+        self.peers.get().is_some_and(|peers| peers.is_connected(NodeId(node)))
+    }
+
+    fn open(&self, node: u64, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
+        Box::pin(async move {
+            self.peers().map_err(io::Error::other)?.open_stream(NodeId(node), label).await
+        })
+    }
+}

@@ -1,0 +1,168 @@
+//! Moves leaders between the nodes. It runs on the leader of the system partition, and
+//! [`balance`](ironhub_cluster::placement::balance) has the rules.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ironhub_cluster::partition::GroupStatus;
+use ironhub_cluster::placement::{Lead, Move, NodeCondition, balance};
+use ironhub_cluster::{GroupId, NodeId};
+
+use crate::links::ask_all;
+use crate::node::admin::status;
+use crate::node::cluster::Cluster;
+use crate::node::members::membership::Membership;
+use crate::node::peers::calls::{GetReport, Report, TransferLeader};
+use crate::{clock, metrics};
+
+/// Time for which a node must be fit before it gets leaders only to even out the load: when it is new, when it has returned,
+/// and after trouble with its disk.
+const NEW_TIME: Duration = Duration::from_secs(2);
+const RETURN_TIME: Duration = Duration::from_secs(10);
+const DISK_TIME: Duration = Duration::from_secs(30);
+/// Time in which the hub starts on a node. Until then the node keeps the partitions that have elected it.
+const START_TIME: Duration = Duration::from_secs(2);
+
+/// The history of each node, since this one leads.
+#[derive(Default)]
+pub(crate) struct Balancer(BTreeMap<u64, History>);
+
+#[derive(Default)]
+struct History {
+    was_fit: bool,
+    /// A node learns of the end of its draining a moment later. That must not look like a bad disk.
+    was_draining: bool,
+    /// When it counts as steady, if it stays fit.
+    steady_at: Option<Instant>,
+    /// Since when it answers without a hub.
+    idle_since: Option<Instant>,
+}
+
+impl Balancer {
+    /// Plans and starts the next moves.
+    pub(crate) async fn step(
+        &mut self,
+        cluster: &Cluster,
+        membership: &Membership,
+        reports: &BTreeMap<u64, Report>,
+        partitions: &[(u32, GroupStatus)],
+    ) {
+        let now = Instant::now();
+        let nodes = membership.nodes.iter().filter_map(|(node, entry)| {
+            let history = self.0.entry(*node).or_default();
+            history.observe(*node, reports.get(node), entry.draining, partitions.len(), now)
+        });
+        let nodes: Vec<NodeCondition> = nodes.collect();
+        let leads = partitions.iter().filter_map(|(group, status)| {
+            let (leader, lead) = status::find_lead(reports, *group, status)?;
+            Some(Lead {
+                group: GroupId(*group),
+                leader: NodeId(leader),
+                successors: to_ids(&lead.successors),
+                pin: membership.find_pin(*group, clock::now()),
+            })
+        });
+        let leads: Vec<Lead> = leads.collect();
+        let mut moves = balance(&nodes, &leads);
+        // Last, because this node plans no more afterwards.
+        moves.sort_by_key(|it| it.group == GroupId(0));
+        for Move { group, from, to, reason } in moves {
+            tracing::debug!(
+                partition = group.0,
+                from = from.0,
+                to = to.0,
+                ?reason,
+                "moving a leader"
+            );
+            match cluster.call(from, TransferLeader { group: group.0, to: to.0 }).await {
+                Ok(()) => metrics::leaders::count_move(reason),
+                // The next round tries again.
+                Err(error) => return tracing::debug!(error, "the leader has not moved"),
+            }
+        }
+    }
+}
+
+impl History {
+    /// Returns `None` for a node that must neither get nor lose leaders.
+    fn observe(
+        &mut self,
+        node: u64,
+        report: Option<&Report>,
+        is_draining: bool,
+        partitions: usize,
+        now: Instant,
+    ) -> Option<NodeCondition> {
+        let is_willing = report.is_some_and(|it| !is_draining && !it.stopping && !it.is_reluctant);
+        let can_lead = is_willing && report.is_some_and(|it| it.has_hub);
+        let is_drained = std::mem::replace(&mut self.was_draining, is_draining) || is_draining;
+        let wait = match report {
+            _ if can_lead => self.steady_at.is_none().then_some(NEW_TIME),
+            Some(it) if it.is_reluctant && !is_drained && !it.stopping => Some(DISK_TIME),
+            _ => Some(if self.was_fit { RETURN_TIME } else { NEW_TIME }),
+        };
+        self.steady_at = self.steady_at.max(wait.map(|wait| now + wait));
+        self.was_fit |= can_lead;
+        self.idle_since = (is_willing && !can_lead).then(|| self.idle_since.unwrap_or(now));
+        let report =
+            report.filter(|_| self.idle_since.is_none_or(|since| now - since >= START_TIME))?;
+        let intact = report.replicas.iter().filter(|it| !it.failed && !it.empty && it.is_complete);
+        Some(NodeCondition {
+            node: NodeId(node),
+            can_lead,
+            is_steady: self.steady_at <= Some(now),
+            has_all_replicas: intact.count() == partitions,
+            reachable: to_ids(&report.reachable),
+            unreachable: to_ids(&report.unreachable),
+        })
+    }
+}
+
+fn to_ids(nodes: &[u64]) -> Vec<NodeId> {
+    nodes.iter().copied().map(NodeId).collect()
+}
+
+/// Lets this node lead in spite of a slow disk while it is the bridge between nodes that cannot reach each other. Takes
+/// the previous result, and returns whether it is such a bridge.
+pub(crate) async fn update_bridge(cluster: &Cluster, was_bridge: bool) -> bool {
+    // Only the rare node with a bad disk needs the reports of the others.
+    if !was_bridge && !cluster.replicas().statuses().iter().any(|(_, status)| status.reluctant) {
+        return false;
+    }
+    let reachable = cluster.neighbors().list_steady(true);
+    let reports = ask_all(reachable.clone(), |node| cluster.call(NodeId(node), GetReport {})).await;
+    let mut missed = reports.replies.values().flat_map(|report| &report.unreachable);
+    let is_bridge = missed.any(|node| reachable.contains(node));
+    if cluster.replicas().set_bridge(is_bridge) { is_bridge } else { was_bridge }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_waits_longer_for_leaders_the_worse_its_trouble_was() {
+        let fit = Report { has_hub: true, ..Report::default() };
+        let bad_disk = Report { is_reluctant: true, ..fit.clone() };
+        let mut history = History::default();
+        let mut now = Instant::now();
+        for (trouble, wait) in [(None, NEW_TIME), (None, RETURN_TIME), (Some(&bad_disk), DISK_TIME)]
+        {
+            assert!(history.observe(1, trouble, false, 0, now).is_none_or(|it| !it.can_lead));
+            let mut is_steady =
+                |at| history.observe(1, Some(&fit), false, 0, at).unwrap().is_steady;
+            assert!(!is_steady(now + wait / 2));
+            now += wait;
+            assert!(is_steady(now));
+        }
+    }
+
+    #[test]
+    fn a_node_keeps_its_leaders_while_its_hub_starts() {
+        let mut history = History::default();
+        let now = Instant::now();
+        let mut observe = |at| history.observe(1, Some(&Report::default()), false, 0, at);
+        assert_eq!(observe(now), None);
+        assert!(!observe(now + START_TIME).unwrap().can_lead);
+    }
+}

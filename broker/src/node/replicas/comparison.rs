@@ -1,0 +1,137 @@
+//! Compares the replicas of a partition. Replicas that differ from a majority are replaced.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ironhub_api::replies::MissingNode;
+use ironhub_cluster::{GroupId, NodeId};
+
+use crate::links::{NodeReplies, ask_all};
+use crate::metrics;
+use crate::node::cluster::Cluster;
+use crate::node::peers::calls::{GetDigest, ReportDamage};
+
+/// Interval between two comparisons, of one partition each. A hub of 32 partitions has compared all of them after 33 hours.
+const INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// Attempts to find a log index at which all replicas can be compared.
+const ATTEMPTS: u32 = 16;
+/// The first attempts use an index that exists, because a future one never comes if the writes end.
+const PRESENT_ATTEMPTS: u32 = 4;
+
+/// How fast a node reads its data for a digest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// Somebody waits for the result.
+    #[default]
+    Fast,
+    /// Leaves most of the disk and the processor to others.
+    Slow,
+}
+
+/// Compares one partition after the other, as long as the node runs. Only the leader of a partition compares it. Reading all rows also
+/// finds damaged files.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    // Not always the same partitions on a node that is often restarted.
+    let mut group = rand::random_range(0..=cluster.replicas().device_partitions());
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        group = (group + 1) % (cluster.replicas().device_partitions() + 1);
+        let is_led = cluster
+            .replicas()
+            .partition(GroupId(group))
+            .is_ok_and(|partition| partition.status().leadership.leading);
+        if !is_led {
+            continue;
+        }
+        match compare(&cluster, group, Pace::Slow).await.1 {
+            Ok(digests) => {
+                judge(&cluster, group, &digests).await;
+            }
+            Err(reason) => tracing::info!(group, reason, "replicas not compared"),
+        }
+    }
+}
+
+/// Returns whether all replicas are equal. Otherwise reports them, and has those replaced that differ from a majority.
+pub(crate) async fn judge(cluster: &Cluster, group: u32, digests: &BTreeMap<u64, String>) -> bool {
+    let first = digests.values().next();
+    if digests.values().all(|digest| Some(digest) == first) {
+        return true;
+    }
+    metrics::partitions::count_difference();
+    let wrong = find_wrong_nodes(digests);
+    tracing::error!(group, ?digests, ?wrong, "the replicas of this partition differ");
+    for node in wrong.into_iter().map(NodeId) {
+        if let Err(error) = cluster.call(node, ReportDamage { group }).await {
+            tracing::error!(group, node = node.0, error, "the wrong replica is not replaced");
+        }
+    }
+    false
+}
+
+/// The nodes whose digest differs from that of a majority. Empty if no majority agrees.
+fn find_wrong_nodes(digests: &BTreeMap<u64, String>) -> Vec<u64> {
+    let majority = digests.values().find(|digest| {
+        digests.values().filter(|other| other == digest).count() * 2 > digests.len()
+    });
+    let Some(right) = majority else {
+        return Vec::new();
+    };
+    digests.iter().filter(|(_, digest)| *digest != right).map(|(node, _)| *node).collect()
+}
+
+/// The digests of all replicas at the same log index, by node.
+pub(crate) async fn compare(
+    cluster: &Cluster,
+    group: u32,
+    pace: Pace,
+) -> (u64, Result<BTreeMap<u64, String>, String>) {
+    let status = match cluster.replicas().partition(GroupId(group)) {
+        Ok(partition) => partition.status(),
+        Err(error) => return (0, Err(error.to_string())),
+    };
+    let nodes: Vec<u64> = status.members.replicas().map(|replica| replica.node().0).collect();
+    let mut index = status.applied;
+    for attempt in 0..ATTEMPTS {
+        let ask = |node| cluster.call(NodeId(node), GetDigest { group, index, pace });
+        let NodeReplies { replies, missing } = ask_all(nodes.clone(), ask).await;
+        if let Some(MissingNode { node, reason }) = missing.first() {
+            return (index, Err(format!("node {node}: {reason}")));
+        }
+        let mut digests = BTreeMap::new();
+        let mut beyond = 0;
+        for (node, outcome) in replies {
+            match outcome {
+                Ok(digest) => drop(digests.insert(node, digest)),
+                Err(applied) => beyond = beyond.max(applied),
+            }
+        }
+        if beyond == 0 {
+            return (index, Ok(digests));
+        }
+        // The partition is being written. All replicas can show their state at an index that is still to come.
+        index = beyond + attempt.checked_sub(PRESENT_ATTEMPTS).map_or(0, |doubled| 8 << doubled);
+    }
+    (index, Err("the partition changes too fast to compare its replicas".into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_majority_decides_which_replica_is_wrong() {
+        for (digests, expected) in [
+            ("aaa", vec![]),
+            ("aab", vec![3]),
+            ("baa", vec![1]),
+            ("abc", vec![]),
+            ("ab", vec![]),
+            ("abaac", vec![2, 5]),
+        ] {
+            let digests = (1..).zip(digests.chars().map(String::from)).collect();
+            assert_eq!(find_wrong_nodes(&digests), expected, "{digests:?}");
+        }
+    }
+}

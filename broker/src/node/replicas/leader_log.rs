@@ -1,0 +1,83 @@
+//! Logs changes of leadership. Partitions usually change their leader together, so one line covers all that have the
+//! same new leader. The engine logs each single change at the level `debug`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::partition::Partition;
+
+/// Changes within this time share a line.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The leader of a partition. The term reveals an election that the same node has won again.
+#[derive(Clone, Copy, PartialEq)]
+struct Leader {
+    node: u64,
+    term: u64,
+}
+
+/// Runs until the node stops. `partitions` starts with the system partition.
+pub(crate) async fn run(partitions: Vec<Partition>) {
+    let mut known = vec![None; partitions.len()];
+    loop {
+        let leaders: Vec<Option<Leader>> = partitions.iter().map(leader).collect();
+        // The only node of a hub elects itself at each start, which is no news.
+        if leaders != known && partitions.iter().any(Partition::has_peers) {
+            for (leader, changed) in group_changes(&known, &leaders) {
+                let leader = leader.map_or("none".to_owned(), |node| node.to_string());
+                tracing::info!(%leader, groups = %format_ranges(&changed), "leadership changed");
+            }
+        }
+        known = leaders;
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+fn leader(partition: &Partition) -> Option<Leader> {
+    let leadership = *partition.leadership().borrow();
+    leadership.leader.map(|node| Leader { node: node.0, term: leadership.term })
+}
+
+/// Returns the positions at which the lists differ, grouped by the node that leads now.
+fn group_changes(
+    before: &[Option<Leader>],
+    after: &[Option<Leader>],
+) -> BTreeMap<Option<u64>, Vec<usize>> {
+    let mut changes: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (group, leader) in after.iter().enumerate() {
+        if *leader != before[group] {
+            changes.entry(leader.map(|leader| leader.node)).or_default().push(group);
+        }
+    }
+    changes
+}
+
+/// Formats ascending numbers as in `0-3,7`.
+fn format_ranges(numbers: &[usize]) -> String {
+    let ranges = numbers.chunk_by(|left, right| left + 1 == *right).map(|range| match range {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => range[0].to_string(),
+    });
+    ranges.collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_leaders_lost_leaders_and_new_terms_are_changes() {
+        let first = Some(Leader { node: 1, term: 2 });
+        let again = Some(Leader { node: 1, term: 3 });
+        let other = Some(Leader { node: 2, term: 3 });
+        let before = [first, first, None, first, first, None];
+        let after = [first, other, other, again, None, None];
+        let expected = [(None, vec![4]), (Some(1), vec![3]), (Some(2), vec![1, 2])];
+        assert_eq!(group_changes(&before, &after), BTreeMap::from(expected));
+    }
+
+    #[test]
+    fn consecutive_numbers_become_ranges() {
+        assert_eq!(format_ranges(&[0, 1, 2, 3, 7, 9, 10]), "0-3,7,9-10");
+    }
+}

@@ -1,0 +1,166 @@
+//! The replicas on this node.
+
+pub(super) mod balancer;
+pub(super) mod comparison;
+pub(super) mod digest;
+pub(super) mod files;
+pub(super) mod leader_log;
+pub(super) mod placement;
+
+use std::sync::{Arc, OnceLock};
+
+use ironhub_cluster::log::LogStore;
+use ironhub_cluster::partition::{GroupStatus, Node, NodeConfig, Transport};
+use ironhub_cluster::storage::StateStore;
+use ironhub_cluster::{GroupId, NodeId, ReplicaId};
+use ironhub_domain::HubError;
+
+use super::peers::calls::{ChangeReplicas, GetDigest, ReportDamage, TransferLeader};
+use crate::partition::{Partition, PartitionMachine, Watermarks};
+use digest::digest_at;
+
+/// The Raft engine of this node, and the state that it has applied.
+pub(crate) struct Replicas {
+    node: NodeId,
+    device_partitions: u32,
+    store: Arc<dyn StateStore>,
+    watermarks: Watermarks,
+    /// Empty at first, because the engine needs the cluster port, which answers calls from the moment it opens.
+    engine: OnceLock<Arc<Node<PartitionMachine>>>,
+}
+
+impl Replicas {
+    pub(super) fn new(node: NodeId, device_partitions: u32, store: Arc<dyn StateStore>) -> Self {
+        Self {
+            node,
+            device_partitions,
+            store,
+            watermarks: Watermarks::new(device_partitions),
+            engine: OnceLock::new(),
+        }
+    }
+
+    /// Starts the engine. Call it once.
+    pub(super) fn start(
+        &self,
+        config: NodeConfig,
+        log: Arc<dyn LogStore>,
+        transport: impl Transport + 'static,
+    ) -> anyhow::Result<Arc<Node<PartitionMachine>>> {
+        let groups = (0..=self.device_partitions).map(GroupId);
+        let machines =
+            groups.map(|group| (group, PartitionMachine::new(group, self.watermarks.clone())));
+        let engine = Node::start(config, log, self.store.clone(), machines.collect(), transport)
+            .map_err(|error| anyhow::anyhow!("the partitions cannot start: {error}"))?;
+        Ok(self.engine.get_or_init(|| Arc::new(engine)).clone())
+    }
+
+    pub(super) fn node(&self) -> NodeId {
+        self.node
+    }
+
+    pub(super) fn device_partitions(&self) -> u32 {
+        self.device_partitions
+    }
+
+    pub(super) fn store(&self) -> &Arc<dyn StateStore> {
+        &self.store
+    }
+
+    pub(super) fn watermarks(&self) -> &Watermarks {
+        &self.watermarks
+    }
+
+    /// Whether this node is the elected leader of the system partition. It may not have applied the log yet.
+    pub(super) fn leads_system(&self) -> bool {
+        self.leader() == Some(self.node)
+    }
+
+    /// The partitions, the system partition first. Empty until the engine runs.
+    pub(super) fn partitions(&self) -> Vec<Partition> {
+        let Some(engine) = self.engine.get() else { return Vec::new() };
+        (0..=self.device_partitions)
+            .map(|group| Partition::new(engine.partition(GroupId(group))))
+            .collect()
+    }
+
+    /// A partition of this node.
+    pub(super) fn partition(&self, group: GroupId) -> Result<Partition, HubError> {
+        let engine = self.engine.get().ok_or(HubError::NoLeader { partition: group.0 })?;
+        Ok(Partition::new(engine.partition(group)))
+    }
+
+    pub(super) fn system(&self) -> Result<Partition, HubError> {
+        self.partition(GroupId(0))
+    }
+
+    /// Whether another node has a vote in every partition, and can lead.
+    pub(super) fn has_successor(&self) -> bool {
+        let Ok(system) = self.system().map(|system| system.status()) else { return false };
+        let mut others = system.members.voters.iter().map(|voter| voter.node());
+        others.any(|node| node != self.node && self.partition_without_vote(node).is_none())
+    }
+
+    /// The first partition in which a node has no vote. Ignores partitions whose voters are unknown because their replica here is
+    /// missing or damaged.
+    fn partition_without_vote(&self, node: NodeId) -> Option<u32> {
+        let lacking = self.statuses().into_iter().find(|(_, status)| {
+            !status.members.voters.is_empty() && status.members.voter_on(node).is_none()
+        });
+        lacking.map(|(group, _)| group)
+    }
+
+    pub(super) async fn digest(&self, call: &GetDigest) -> Result<Result<String, u64>, String> {
+        let engine = self.engine.get().ok_or("the node is starting")?;
+        digest_at(&engine.partition(GroupId(call.group)), call.index, call.pace).await
+    }
+
+    /// The replica of this node is wrong. It hands over its leadership, and the leader replaces it.
+    pub(super) fn report_damage(&self, call: &ReportDamage) {
+        self.store.damaged_groups().insert(GroupId(call.group));
+    }
+
+    /// The node that leads the system partition.
+    pub(super) fn leader(&self) -> Option<NodeId> {
+        self.system().ok()?.status().leadership.leader
+    }
+
+    /// The state of all partitions on this node.
+    pub(super) fn statuses(&self) -> Vec<(u32, GroupStatus)> {
+        self.partitions().iter().map(|it| (it.group().0, it.status())).collect()
+    }
+
+    /// Creates and deletes replicas of this node.
+    pub(super) fn change_replicas(&self, changes: &ChangeReplicas) -> Result<(), String> {
+        let engine = self.engine.get().ok_or("the node is starting")?;
+        for (group, replica) in &changes.destroy {
+            engine
+                .destroy(GroupId(*group), ReplicaId(*replica))
+                .map_err(|error| error.to_string())?;
+        }
+        for (group, replica) in &changes.create {
+            let group = GroupId(*group);
+            let machine = PartitionMachine::new(group, self.watermarks.clone());
+            engine
+                .create(group, ReplicaId(*replica), machine)
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Hands the leaderships of this node over, or lets it lead again.
+    pub(super) fn drain(&self, draining: bool) -> Result<(), String> {
+        let engine = self.engine.get().ok_or("the node is starting")?;
+        engine.set_draining(draining).map_err(|error| error.to_string())
+    }
+
+    /// Hands a partition over that this node leads.
+    pub(super) fn transfer_leader(&self, call: &TransferLeader) -> Result<(), HubError> {
+        self.partition(GroupId(call.group))?.transfer_leader(NodeId(call.to))
+    }
+
+    /// Lets this node lead in spite of a slow disk, or ends that. Returns false if the engine does not run.
+    pub(super) fn set_bridge(&self, is_bridge: bool) -> bool {
+        self.engine.get().is_some_and(|engine| engine.set_bridge(is_bridge).is_ok())
+    }
+}
