@@ -27,7 +27,9 @@ fn commands() -> Vec<(String, Command)> {
     let mut next = 0;
     while let Some((path, command)) = all.get(next).cloned() {
         all.extend(
-            command.get_subcommands().map(|it| (format!("{path} {}", it.get_name()), it.clone())),
+            command.get_subcommands().map(|subcommand| {
+                (format!("{path} {}", subcommand.get_name()), subcommand.clone())
+            }),
         );
         next += 1;
     }
@@ -69,11 +71,13 @@ fn all_durations_have_one_syntax() {
         "before-stop",
     ];
     for (path, command) in commands() {
-        for argument in command.get_arguments().filter(|it| it.get_action().takes_values()) {
+        for argument in
+            command.get_arguments().filter(|argument| argument.get_action().takes_values())
+        {
             let flag = argument.get_long().unwrap_or_default();
             let name = argument.get_value_names().map_or("", |names| names[0].as_str());
             if !["DURATION", "SECONDS", "HOURS"].contains(&name)
-                && !ENDINGS.iter().any(|it| flag.ends_with(it))
+                && !ENDINGS.iter().any(|ending| flag.ends_with(ending))
             {
                 continue;
             }
@@ -96,9 +100,12 @@ fn commands_that_select_a_hub_do_not_let_clap_read_its_variables() {
     for (path, command) in commands() {
         let options = command
             .get_arguments()
-            .filter(|it| it.get_long().is_some_and(|flag| OPTIONS.contains(&flag)));
+            .filter(|argument| argument.get_long().is_some_and(|flag| OPTIONS.contains(&flag)));
         let options: Vec<&Arg> = options.collect();
-        assert!(options.len() < 2 || options.iter().all(|it| it.get_env().is_none()), "{path}");
+        assert!(
+            options.len() < 2 || options.iter().all(|argument| argument.get_env().is_none()),
+            "{path}"
+        );
     }
 }
 
@@ -120,7 +127,10 @@ fn each_command_that_deletes_or_revokes_can_ask() {
         if path != "ironhub profile delete"
             && ["delete", "disable", "purge", "renew-key", "revoke"].contains(&command.get_name())
         {
-            assert!(command.get_arguments().any(|it| it.get_long() == Some("yes")), "{path}");
+            assert!(
+                command.get_arguments().any(|argument| argument.get_long() == Some("yes")),
+                "{path}"
+            );
         }
     }
 }

@@ -88,9 +88,10 @@ pub(crate) fn parse_identity(name: &str) -> Option<IdentityId> {
 /// Finds `devices/{id}` or `devices/{id}/modules/{id}` in a path or address that may be wrong in other ways.
 pub(crate) fn find_identity(path: &str) -> Option<IdentityId> {
     let path = percent::decode(path);
-    let mut segments = path.split('/').skip_while(|it| !it.eq_ignore_ascii_case("devices")).skip(1);
+    let mut segments =
+        path.split('/').skip_while(|segment| !segment.eq_ignore_ascii_case("devices")).skip(1);
     let device = DeviceId::new(segments.next()?).ok()?;
-    let module = segments.next().filter(|it| it.eq_ignore_ascii_case("modules"));
+    let module = segments.next().filter(|segment| segment.eq_ignore_ascii_case("modules"));
     let module = module.and(segments.next()).and_then(|id| ModuleId::new(id).ok());
     Some(IdentityId { device, module })
 }

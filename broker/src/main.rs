@@ -63,7 +63,10 @@ enum Command {
 /// Other programs accept options before the command, so the error says where they belong.
 fn parse_arguments() -> Cli {
     Cli::try_parse().unwrap_or_else(|mut error| {
-        if std::env::args_os().nth(1).is_some_and(|it| it.as_encoded_bytes().starts_with(b"--")) {
+        if std::env::args_os()
+            .nth(1)
+            .is_some_and(|argument| argument.as_encoded_bytes().starts_with(b"--"))
+        {
             let tip = "options follow the command, as in `ironhub device list --profile NAME`";
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         }

@@ -9,8 +9,8 @@ use humantime::format_duration;
 pub fn parse_fraction(text: &str) -> Result<f64, String> {
     // The library reads `5M` as five months, while the user probably means minutes.
     let with_unit = humantime::parse_duration(text).ok().filter(|_| !text.contains('M'));
-    let plain = text.parse().ok().and_then(|it| Duration::try_from_secs_f64(it).ok());
-    let seconds = plain.or(with_unit).map(|it| it.as_secs_f64());
+    let plain = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let seconds = plain.or(with_unit).map(|duration| duration.as_secs_f64());
     seconds.ok_or_else(|| "must be a duration such as 500ms, 90s, 15m or 1h30m".into())
 }
 
@@ -23,9 +23,10 @@ pub fn seconds<T: TryFrom<u64>>(
         if seconds.fract() != 0.0 {
             return Err("must be a whole number of seconds".into());
         }
-        let valid = Some(seconds as u64).filter(|it| range.contains(it));
-        valid.and_then(|it| T::try_from(it).ok()).ok_or_else(|| {
-            let [min, max] = [range.start(), range.end()].map(|it| Duration::from_secs(*it));
+        let valid = Some(seconds as u64).filter(|seconds| range.contains(seconds));
+        valid.and_then(|seconds| T::try_from(seconds).ok()).ok_or_else(|| {
+            let [min, max] =
+                [range.start(), range.end()].map(|seconds| Duration::from_secs(*seconds));
             format!("must be between {} and {}", format_duration(min), format_duration(max))
         })
     }

@@ -138,7 +138,8 @@ impl Worker {
             () = self.wait_for_stop() => return Ok(()),
         };
         let mut phase = self.phase.clone();
-        let phase = phase.wait_for(|phase| !matches!(phase, Phase::Connect)).await.map(|it| *it);
+        let phase =
+            phase.wait_for(|phase| !matches!(phase, Phase::Connect)).await.map(|phase| *phase);
         let Ok(Phase::Run(epoch)) = phase else { return Ok(()) };
         tokio::time::sleep_until(epoch.into()).await;
         self.epoch.set(Some(epoch));

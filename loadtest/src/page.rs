@@ -67,7 +67,10 @@ pub fn svg(runs: &[Run]) -> String {
         for LoadResult { load, .. } in runs.iter().take(1).flat_map(|run| &run.loads) {
             let over_time = charts::load_charts(runs, &load.name).into_iter().take(2);
             charts.extend(
-                over_time.map(|it| Chart { title: format!("{}: {}", load.name, it.title), ..it }),
+                over_time.map(|chart| Chart {
+                    title: format!("{}: {}", load.name, chart.title),
+                    ..chart
+                }),
             );
         }
         charts.extend(charts::resource_charts(runs).into_iter().take(2));
@@ -142,8 +145,13 @@ fn or_dash(text: Option<String>) -> String {
 }
 
 fn write_comparison(out: &mut String, Comparison { peer, note, ratios }: &Comparison) {
-    let rows = ratios.iter().map(|it| {
-        vec![escape(&it.name), number(it.hub), number(it.peer), or_dash(it.ratio.map(number))]
+    let rows = ratios.iter().map(|ratio| {
+        vec![
+            escape(&ratio.name),
+            number(ratio.hub),
+            number(ratio.peer),
+            or_dash(ratio.ratio.map(number)),
+        ]
     });
     let head = ["", "Ironhub", &escape(peer), "ratio"];
     write_table(out, "Medians of all rounds", &head, 1, &rows.collect::<Vec<_>>());
@@ -167,8 +175,11 @@ fn write_loads(out: &mut String, runs: &[Run]) {
                     _ => format!("<b class=bad>{}</b>", group_digits(count)),
                 },
             ));
-            let latency = result.latency_ms.as_ref().map(|it| [it.p50, it.p99, it.p999, it.max]);
-            row.extend((0..4).map(|column| or_dash(latency.map(|it| number(it[column])))));
+            let latency = result
+                .latency_ms
+                .as_ref()
+                .map(|latency| [latency.p50, latency.p99, latency.p999, latency.max]);
+            row.extend((0..4).map(|column| or_dash(latency.map(|values| number(values[column])))));
             rows.push(row);
         }
     }

@@ -159,7 +159,8 @@ impl LoadResult {
 
     /// Successful operations that ended in the first `seconds` after the warm-up.
     pub fn completed_until(&self, seconds: u32) -> u64 {
-        let points = self.timeline.iter().filter(|it| (1..=seconds.into()).contains(&it.second));
+        let points =
+            self.timeline.iter().filter(|point| (1..=seconds.into()).contains(&point.second));
         points.map(|point| point.completed).sum()
     }
 
@@ -193,7 +194,7 @@ impl LoadResult {
 pub fn count_operations(loads: &[LoadResult], seconds: u32) -> u64 {
     let is_consumer = |result: &LoadResult| result.load.scenario == Scenario::Consumers;
     let only_consumers = loads.iter().all(is_consumer);
-    let counted = loads.iter().filter(|it| only_consumers || !is_consumer(it));
+    let counted = loads.iter().filter(|result| only_consumers || !is_consumer(result));
     counted.map(|load| load.completed_until(seconds)).sum()
 }
 
@@ -218,9 +219,10 @@ impl Run {
                 self.generator.limits.join("; ")
             ));
         }
-        let find = |scenario| self.loads.iter().filter(move |it| it.load.scenario == scenario);
+        let find =
+            |scenario| self.loads.iter().filter(move |result| result.load.scenario == scenario);
         if find(Scenario::Consumers).next().is_some()
-            && find(Scenario::Telemetry).any(|it| it.failed + it.unanswered > 0)
+            && find(Scenario::Telemetry).any(|result| result.failed + result.unanswered > 0)
         {
             warnings.push(
                 "Consumers also count messages without an acknowledgement, which can hide missing events.".to_owned(),

@@ -127,7 +127,7 @@ pub fn decode_within(buffer: &Bytes, command: &[u8]) -> Result<Command, HubError
     let content = Payload::within(buffer, content);
     let command = match kind {
         0x50..=0x5f => {
-            JobCommand::read_variant(kind.into(), content).map(|it| it.map(Command::Job))
+            JobCommand::read_variant(kind.into(), content).map(|decoded| decoded.map(Command::Job))
         }
         DELETE_BLOB => Command::read_variant(BLOB.into(), content),
         PUT_NODES => Command::read_variant(PUT_DOCUMENT.into(), content),

@@ -158,7 +158,7 @@ macro_rules! describe_field {
 #[macro_export]
 macro_rules! names {
     ($type:ty { $($number:literal $variant:ident),* $(,)? }) => {
-        $crate::through!(@value $type, u32, |it| match it { $(Self::$variant => $number),* },
+        $crate::through!(@value $type, u32, |value| match value { $(Self::$variant => $number),* },
             |number| match number {
                 $($number => Ok(Self::$variant),)*
                 _ => Err($crate::wire::Malformed::new(format!("unknown {} {number}", stringify!($type)))),
@@ -192,7 +192,7 @@ macro_rules! text {
     };
 }
 
-/// Encodes a type through another one: `through!(UnixMs, u64, |it| it.0, |number| Ok(UnixMs(number)));`
+/// Encodes a type through another one: `through!(UnixMs, u64, |time| time.0, |number| Ok(UnixMs(number)));`
 ///
 /// With `through!(message Type, ..)` the other type is a [`Message`](crate::wire::Message), and so is this one.
 #[macro_export]
@@ -259,7 +259,7 @@ macro_rules! through {
 /// ```ignore
 /// request! {
 ///     /// Reads the twin of an identity.
-///     20 GetTwin { 1 identity: IdentityId } -> TwinView, Read at |it| Place::Device(&it.identity.device);
+///     20 GetTwin { 1 identity: IdentityId } -> TwinView, Read at |request| Place::Device(&request.identity.device);
 /// }
 /// ```
 macro_rules! request {

@@ -63,7 +63,7 @@ macro_rules! records {
         $schema.add_root::<$type>($name)
     };
     (@describe $schema:ident, $name:literal, $type:ty, Plain) => {
-        $schema.add_root_message($name, |it| <Plain as Format<$type>>::describe(1, "value", it))
+        $schema.add_root_message($name, |message| <Plain as Format<$type>>::describe(1, "value", message))
     };
 }
 

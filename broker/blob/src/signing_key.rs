@@ -238,8 +238,8 @@ mod tests {
         let key = open();
         let first = key.current();
         let is_valid = |key: &SigningKey| {
-            let is_first = |it: &SasKey| {
-                if it.bytes() == first.bytes() { Ok(()) } else { Err(SasError::Signature) }
+            let is_first = |candidate: &SasKey| {
+                if candidate.bytes() == first.bytes() { Ok(()) } else { Err(SasError::Signature) }
             };
             key.check(UnixMs(7), is_first).is_ok()
         };

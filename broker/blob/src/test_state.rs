@@ -187,7 +187,7 @@ impl ReplicatedState for TestState {
 
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {
         let stamp = Stamp { now, lease_clock: self.lease_clock() };
-        self.apply(BlobCommand::store_clock(stamp)).map(|it| it.map(drop)).boxed()
+        self.apply(BlobCommand::store_clock(stamp)).map(|result| result.map(drop)).boxed()
     }
 
     fn partition_of(&self, _: &str) -> u16 {

@@ -51,7 +51,7 @@ pub(crate) async fn download(
         return copy(container, blobs, &mut io::stdout().lock()).await;
     }
     // Renaming would replace a device such as /dev/null, or a named pipe.
-    if fs::metadata(file).is_ok_and(|it| !it.is_file()) {
+    if fs::metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
         let mut out = File::create(file).map_err(|error| unwritable(file, &error))?;
         return copy(container, blobs, &mut out).await;
     }

@@ -90,10 +90,10 @@ async fn print_queue(args: &ListArgs) -> Result<(), CommandError> {
     if args.json {
         return print_json(&queue["messages"]);
     }
-    let rows = list(&queue, "messages").iter().map(|it| {
-        let [id, expiry, body] = fields(it, ["messageId", "expiryTime", "body"]);
-        let state = if it["isLocked"] == true { "delivered" } else { "waiting" };
-        vec![id, state.into(), it["deliveryCount"].to_string(), expiry, body]
+    let rows = list(&queue, "messages").iter().map(|message| {
+        let [id, expiry, body] = fields(message, ["messageId", "expiryTime", "body"]);
+        let state = if message["isLocked"] == true { "delivered" } else { "waiting" };
+        vec![id, state.into(), message["deliveryCount"].to_string(), expiry, body]
     });
     table::print(&["MESSAGE ID", "STATE", "FAILED DELIVERIES", "EXPIRES", "BODY"], rows)
 }

@@ -373,7 +373,7 @@ mod tests {
         stopped.partitions[0].failed = [2].into();
         let problems = problems(&stopped);
         assert!(
-            matches!(&problems[..], [it] if it.contains("partition 4 on node 2")),
+            matches!(&problems[..], [problem] if problem.contains("partition 4 on node 2")),
             "{problems:?}"
         );
     }

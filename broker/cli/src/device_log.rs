@@ -233,7 +233,8 @@ impl Diagnosis {
     /// Prints lines in the layout of `device show`.
     pub(crate) fn print(&self) -> Result<(), CommandError> {
         for connection in &self.connections {
-            let [protocol, since] = ["protocol", "connectedTime"].map(|it| text(&connection[it]));
+            let [protocol, since] =
+                ["protocol", "connectedTime"].map(|member| text(&connection[member]));
             let module = connection["moduleId"].as_str().map(|id| format!(" (module {id})"));
             let line = format!("{} over {protocol} since {since}", address(connection));
             print_row("Connected from", &(line + &module.unwrap_or_default()))?;

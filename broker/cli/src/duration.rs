@@ -14,7 +14,8 @@ pub fn seconds(
     move |text| match parse_seconds(text)? {
         seconds if range.contains(&seconds) => Ok(seconds),
         _ => {
-            let [min, max] = [range.start(), range.end()].map(|it| Duration::from_secs(*it));
+            let [min, max] =
+                [range.start(), range.end()].map(|seconds| Duration::from_secs(*seconds));
             Err(format!("must be between {} and {}", format_duration(min), format_duration(max)))
         }
     }

@@ -76,6 +76,6 @@ fn write_pages(dir: &Path, command: &Command) -> io::Result<()> {
     // Without `.nf`, the lines of the examples would be joined to paragraphs.
     let page = String::from_utf8_lossy(&page).replace(".SH EXTRA\n", ".SH EXAMPLES\n.nf\n");
     fs::write(dir.join(man.get_filename()), page)?;
-    let mut visible = command.get_subcommands().filter(|it| !it.is_hide_set());
+    let mut visible = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
     visible.try_for_each(|subcommand| write_pages(dir, subcommand))
 }

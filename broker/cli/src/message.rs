@@ -132,7 +132,7 @@ async fn print_list(args: &ListArgs) -> Result<(), CommandError> {
     }
     let rows = messages
         .iter()
-        .map(|it| fields(it, ["time", "deviceId", "key", "messageId", "body"]).to_vec());
+        .map(|message| fields(message, ["time", "deviceId", "key", "messageId", "body"]).to_vec());
     table::print(&["TIME", "DEVICE", "KEY", "MESSAGE ID", "BODY"], rows)
 }
 
@@ -169,13 +169,14 @@ async fn trace(args: &TraceArgs) -> Result<(), CommandError> {
     });
     println("")?;
     table::print(&["ROUTE", "RESULT", "CONDITION", "VALUES"], routes)?;
-    let destinations = list(&trace, "destinations").iter().map(|it| {
-        let [name, state, detail] = fields(it, ["name", "state", "detail"]);
-        let groups = it["consumerGroups"].as_object().into_iter().flatten();
+    let destinations = list(&trace, "destinations").iter().map(|destination| {
+        let [name, state, detail] = fields(destination, ["name", "state", "detail"]);
+        let groups = destination["consumerGroups"].as_object().into_iter().flatten();
         let groups: Vec<_> =
             groups.map(|(group, state)| format!("{group}: {}", text(state))).collect();
-        let is_failing = it["health"]["healthStatus"] == "unhealthy";
-        let [error] = fields(&it["health"], [if is_failing { "lastKnownError" } else { "" }]);
+        let is_failing = destination["health"]["healthStatus"] == "unhealthy";
+        let [error] =
+            fields(&destination["health"], [if is_failing { "lastKnownError" } else { "" }]);
         vec![name, state, detail + &groups.join(", ") + &error]
     });
     println("")?;

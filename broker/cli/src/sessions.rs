@@ -64,7 +64,14 @@ pub struct DisconnectArgs {
 
 const LISTING: Listing = Listing {
     heading: &["DEVICE", "ADDRESS", "PROTOCOL", "CONNECTED SINCE"],
-    row: |it| vec![identity(it), address(it), text(&it["protocol"]), text(&it["connectedTime"])],
+    row: |connection| {
+        vec![
+            identity(connection),
+            address(connection),
+            text(&connection["protocol"]),
+            text(&connection["connectedTime"]),
+        ]
+    },
     empty_hint: Some("No device is connected. Find out why: ironhub device log"),
 };
 

@@ -165,7 +165,8 @@ fn sign_url(
     let string = HubFiles::read(dir)?.and_then(|files| files.storage).unwrap_or_default();
     let endpoint = string.split(';').find_map(|part| part.strip_prefix("BlobEndpoint="));
     let endpoint = endpoint.ok_or_else(|| ConnectionError::no_hub_in(dir))?.trim_end_matches('/');
-    let resource = blob.map_or(Resource::Container(container), |it| Resource::Blob(container, it));
+    let resource =
+        blob.map_or(Resource::Container(container), |blob| Resource::Blob(container, blob));
     let token = key.token(resource, permissions, until);
     let path =
         blob.map(|name| format!("/{}", encode(name).replace("%2F", "/"))).unwrap_or_default();

@@ -10,7 +10,7 @@ use hyper::header::{COOKIE, HOST};
 use hyper::http::request::Parts;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
-use ironhub_domain::console::{OidcSettings, Role, SESSION_COOKIE, Session};
+use ironhub_domain::console::{ConsoleSession, OidcSettings, Role, SESSION_COOKIE};
 use ironhub_domain::time::UnixMs;
 
 use super::rest::{HUB_ID_HEADER, RESPONSE_BYTES_MAX};
@@ -75,7 +75,7 @@ fn prepare(
     let account = &hub.account;
     let expires = UnixMs(expiry_from_now() * 1000);
     let session =
-        Session { policy: account.policy.clone(), role: Role::Owner, person: None, expires };
+        ConsoleSession { policy: account.policy.clone(), role: Role::Owner, person: None, expires };
     let cookie = session.seal(&account.key, &OidcSettings::default());
     let mut request = Request::builder()
         .method(&head.method)

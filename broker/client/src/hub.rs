@@ -81,7 +81,8 @@ impl RestClient {
             call = call.header("x-ms-continuation", token);
         }
         let response = self.call(call).await?;
-        let next = response.headers.get("x-ms-continuation").and_then(|it| it.to_str().ok());
+        let next =
+            response.headers.get("x-ms-continuation").and_then(|header| header.to_str().ok());
         let next = next.map(str::to_owned);
         match response.json {
             Value::Array(devices) => Ok((devices, next)),

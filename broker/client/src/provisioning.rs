@@ -69,7 +69,7 @@ impl RestClient {
         continuation: Option<&str>,
     ) -> Result<(Vec<Value>, Option<String>), ClientError> {
         let path =
-            group.map_or_else(|| format!("/{}", collection.name()), |it| collection.path(it));
+            group.map_or_else(|| format!("/{}", collection.name()), |id| collection.path(id));
         let mut call =
             Call::new(Method::POST, path + "/query").header("x-ms-max-item-count", "1000");
         if let Some(token) = continuation {
@@ -126,7 +126,8 @@ impl RestClient {
         id: &str,
         serial: Option<&str>,
     ) -> Result<Value, ClientError> {
-        let query = serial.map(|it| format!("?serialNumber={}", encode(it))).unwrap_or_default();
+        let query =
+            serial.map(|serial| format!("?serialNumber={}", encode(serial))).unwrap_or_default();
         let path = format!("{}/revoke{query}", Collection::Registrations.path(id));
         self.fetch(Call::new(Method::POST, path)).await
     }

@@ -97,7 +97,10 @@ pub fn host(head: &Parts) -> Option<&str> {
 /// The value of a cookie.
 pub fn find_cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     // Other programs on the same host may have set cookies that are not ASCII.
-    let pairs = headers.get_all(COOKIE).iter().flat_map(|it| it.as_bytes().split(|it| *it == b';'));
+    let pairs = headers
+        .get_all(COOKIE)
+        .iter()
+        .flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));
     let mut pairs = pairs.filter_map(|pair| std::str::from_utf8(pair).ok()?.trim().split_once('='));
     pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
 }
@@ -147,7 +150,8 @@ fn respond_with_file(head: &Parts, version: &str, name: &str) -> Response<Bytes>
     }
     headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
     let encodings = head.headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
-    let accepts_gzip = encodings.is_some_and(|it| it.split(',').any(|it| it.trim() == "gzip"));
+    let accepts_gzip =
+        encodings.is_some_and(|list| list.split(',').any(|encoding| encoding.trim() == "gzip"));
     let compressed = accepts_gzip.then(|| COMPRESSED[index].clone()).flatten();
     if compressed.is_some() {
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
@@ -169,7 +173,8 @@ mod tests {
 
     fn list(dir: &Path, prefix: &str) -> Vec<String> {
         let entries = std::fs::read_dir(dir).expect("a directory").flatten();
-        let names = entries.map(|it| (it.path(), format!("{prefix}{}", it.file_name().display())));
+        let names =
+            entries.map(|entry| (entry.path(), format!("{prefix}{}", entry.file_name().display())));
         names
             .flat_map(
                 |(path, name)| if path.is_dir() { list(&path, &(name + "/")) } else { vec![name] },

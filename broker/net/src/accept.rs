@@ -89,9 +89,9 @@ pub async fn tls<H, F>(
 }
 
 /// The session of a connection.
-type Session = Pin<Box<dyn Future<Output = ()>>>;
+type ConnectionTask = Pin<Box<dyn Future<Output = ()>>>;
 /// Starts the session of an admitted connection.
-type Handler = Rc<dyn Fn(TcpStream, Peer) -> Session>;
+type Handler = Rc<dyn Fn(TcpStream, Peer) -> ConnectionTask>;
 
 fn plain_handler<H, F>(handle: H) -> Handler
 where
@@ -181,7 +181,7 @@ async fn verify_chain(
 /// A running connection and its slot. This is not an async block, because that would store the session twice: as a
 /// captured variable and as the awaited future.
 struct Connection {
-    session: Session,
+    session: ConnectionTask,
     slot: Slot,
     socket: RawSocket,
 }

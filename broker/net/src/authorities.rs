@@ -134,7 +134,9 @@ fn verify_version_1<'a>(
         if !(validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&seconds) {
             return Err("a certificate of the client is not valid at this time".into());
         }
-        if let Some((thumbprint, _)) = usable.iter().find(|(_, it)| is_issued_by(current, it)) {
+        if let Some((thumbprint, _)) =
+            usable.iter().find(|(_, issuer)| is_issued_by(current, issuer))
+        {
             if path.windows(2).rev().all(|pair| is_issued_by(&pair[0], &pair[1])) {
                 return Ok((*thumbprint).clone());
             }
@@ -154,8 +156,8 @@ fn verify_version_1<'a>(
 fn may_certify(certificate: &X509Certificate<'_>, below: u32) -> bool {
     x509::may_sign(certificate)
         && certificate.extensions().iter().all(|extension| match extension.parsed_extension() {
-            ParsedExtension::BasicConstraints(it) => {
-                it.path_len_constraint.is_none_or(|max| below <= max)
+            ParsedExtension::BasicConstraints(constraints) => {
+                constraints.path_len_constraint.is_none_or(|max| below <= max)
             }
             ParsedExtension::ExtendedKeyUsage(usage) => usage.client_auth,
             ParsedExtension::KeyUsage(_) => true,
@@ -179,10 +181,14 @@ fn is_signed_by(certificate: &X509Certificate<'_>, key: &[u8]) -> bool {
     algorithms
         .iter()
         // An algorithm identifier begins with tag and length of the object identifier.
-        .filter(|it| {
-            it.signature_alg_id().as_ref().get(2..).is_some_and(|id| id.starts_with(algorithm))
+        .filter(|supported| {
+            supported
+                .signature_alg_id()
+                .as_ref()
+                .get(2..)
+                .is_some_and(|id| id.starts_with(algorithm))
         })
-        .any(|it| key.verify_signature(*it, message, signature).is_ok())
+        .any(|supported| key.verify_signature(*supported, message, signature).is_ok())
 }
 
 fn refusal(error: webpki::Error) -> String {

@@ -116,7 +116,7 @@ pub fn is_damaged_key(name: &str, content: &[u8]) -> bool {
 
 /// The certificates in a PEM file.
 fn authorities(pem: &str) -> impl Iterator<Item = &str> {
-    pem.split_inclusive(CERTIFICATE_END).filter(|it| it.contains(CERTIFICATE_END))
+    pem.split_inclusive(CERTIFICATE_END).filter(|part| part.contains(CERTIFICATE_END))
 }
 
 fn time(now: UnixMs) -> anyhow::Result<OffsetDateTime> {
@@ -157,7 +157,7 @@ impl Family {
         let certificate = loaded.and_then(|pair| pair.cert.first().cloned());
         // After a switch to other authorities, the certificate is still that of the former one.
         let issuer = known.and_then(authority::name);
-        let certificate = certificate.filter(|it| x509::issuer(it) == issuer);
+        let certificate = certificate.filter(|der| x509::issuer(der) == issuer);
         let until = certificate.as_ref().and_then(x509::validity);
         if let Some(authority) = known
             && is_current

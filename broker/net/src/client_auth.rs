@@ -73,7 +73,9 @@ impl ClientCertVerifier for AnyClient {
             .ok_or(CertificateError::BadSignature)?;
         algorithms
             .iter()
-            .any(|it| key.verify_signature(*it, message, signature.signature()).is_ok())
+            .any(|algorithm| {
+                key.verify_signature(*algorithm, message, signature.signature()).is_ok()
+            })
             .then(HandshakeSignatureValid::assertion)
             .ok_or_else(|| CertificateError::BadSignature.into())
     }

@@ -12,7 +12,7 @@ use rustls::server::{Accepted, Acceptor};
 use rustls::{AlertDescription, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::tls_stream::{RECORD_OVERHEAD, Session, TlsStream};
+use super::tls_stream::{RECORD_OVERHEAD, TlsState, TlsStream};
 
 /// Longest ClientHello for which the buffer does not grow.
 const HELLO_BYTES: usize = 2048;
@@ -51,11 +51,14 @@ where
     let (accepted, received) = read_hello(&mut stream).await?;
     let needs = Needs::of(&received);
     let special = by_name.filter(|(name, _)| {
-        accepted.client_hello().server_name().is_some_and(|it| it.eq_ignore_ascii_case(name))
+        accepted
+            .client_hello()
+            .server_name()
+            .is_some_and(|requested| requested.eq_ignore_ascii_case(name))
     });
     let config = needs.adapt(special.map_or(config, |(_, config)| config));
     drop(accepted);
-    TlsStream::accept(stream, source, Session::new(config, received)?, needs.record_data).await
+    TlsStream::accept(stream, source, TlsState::new(config, received)?, needs.record_data).await
 }
 
 /// Whether the client refused the server certificate. TLS libraries use different alerts for it. Some only close the

@@ -69,13 +69,13 @@ fn to_cipher(key: &TicketKey) -> Option<LessSafeKey> {
 }
 
 /// The sessions of one listener.
-pub(super) struct Sessions {
+pub(super) struct TlsSessionCache {
     certificates: Arc<Certificates>,
     keys: Arc<TicketKeys>,
     stored: Arc<dyn StoresServerSessions>,
 }
 
-impl Sessions {
+impl TlsSessionCache {
     /// Lets clients of this listener resume their sessions.
     pub(super) fn install(
         certificates: Arc<Certificates>,
@@ -94,14 +94,14 @@ impl Sessions {
     }
 }
 
-impl fmt::Debug for Sessions {
+impl fmt::Debug for TlsSessionCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Sessions")
     }
 }
 
 /// A ticket is a random nonce, followed by the encrypted session. It is valid only with the same certificates.
-impl ProducesTickets for Sessions {
+impl ProducesTickets for TlsSessionCache {
     fn enabled(&self) -> bool {
         true
     }
@@ -131,7 +131,7 @@ impl ProducesTickets for Sessions {
     }
 }
 
-impl StoresServerSessions for Sessions {
+impl StoresServerSessions for TlsSessionCache {
     fn put(&self, id: Vec<u8>, value: Vec<u8>) -> bool {
         self.stored.put(self.bind(&id), value)
     }

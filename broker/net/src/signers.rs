@@ -72,7 +72,7 @@ impl Waiting {
             // In an overload, old sources get no turn that would remove them.
             if jobs.is_empty() {
                 self.jobs.remove(&source);
-                if let Some(place) = self.sources.iter().position(|it| *it == source) {
+                if let Some(place) = self.sources.iter().position(|known| *known == source) {
                     self.sources.remove(place);
                 }
             }

@@ -88,7 +88,7 @@ pub fn sign_version_1(name: &str, by: &TestCertificate) -> TestCertificate {
     let (_, parsed) = x509_parser::parse_x509_certificate(&made.der).unwrap();
     let body = parsed.tbs_certificate.as_ref();
     let key = parsed.public_key().raw;
-    let find = |part: &[u8]| body.windows(part.len()).position(|it| it == part).unwrap();
+    let find = |part: &[u8]| body.windows(part.len()).position(|window| window == part).unwrap();
     let body = element(0x30, &body[find(&VERSION_3) + VERSION_3.len()..find(key) + key.len()]);
     let signature = rcgen::SigningKey::sign(&by.key, &body).unwrap();
     let signature = element(3, &[&[0], &signature[..]].concat());

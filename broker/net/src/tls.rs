@@ -20,7 +20,7 @@ use tokio::signal::unix::Signal;
 
 use super::certificates::ServerCertificate;
 use super::client_auth::AnyClient;
-use super::sessions::Sessions;
+use super::sessions::TlsSessionCache;
 pub use super::sessions::{TicketKey, TicketKeys};
 use super::{metrics, x509};
 
@@ -140,12 +140,13 @@ impl ResolvesServerCert for Certificates {
 /// Returns whether the client offers a cipher suite and a signature scheme for this key.
 fn suits(key: &CertifiedKey, hello: &ClientHello<'_>) -> bool {
     let Some(signer) = key.key.choose_scheme(hello.signature_schemes()) else { return false };
-    crypto::ALL_CIPHER_SUITES.iter().filter(|it| hello.cipher_suites().contains(&it.suite())).any(
-        |suite| match suite {
+    crypto::ALL_CIPHER_SUITES
+        .iter()
+        .filter(|suite| hello.cipher_suites().contains(&suite.suite()))
+        .any(|suite| match suite {
             SupportedCipherSuite::Tls12(suite) => suite.sign.contains(&signer.scheme()),
             SupportedCipherSuite::Tls13(_) => true,
-        },
-    )
+        })
 }
 
 fn report(keys: &[Arc<CertifiedKey>], hostname: &str) {
@@ -225,7 +226,7 @@ fn create_config(
         .with_client_cert_verifier(clients)
         .with_cert_resolver(certificates.clone());
     config.max_fragment_size = Some(HANDSHAKE_RECORD_MAX);
-    Sessions::install(certificates, tickets, &mut config);
+    TlsSessionCache::install(certificates, tickets, &mut config);
     // One ticket is enough to resume a connection. A second one would only cost bytes, and memory in each idle session.
     config.send_tls13_tickets = 1;
     config.alpn_protocols = alpn.iter().map(|p| p.to_vec()).collect();

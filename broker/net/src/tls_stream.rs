@@ -29,7 +29,7 @@ pub(crate) const RECORD_OVERHEAD: usize = 29;
 type Traffic<'a> = WriteTraffic<'a, ServerConnectionData>;
 
 /// The state of a connection without its socket.
-pub(crate) struct Session {
+pub(crate) struct TlsState {
     tls: UnbufferedServerConnection,
     /// Received bytes that rustls cannot use yet.
     incoming: Vec<u8>,
@@ -42,7 +42,7 @@ pub(crate) struct Session {
     failure: Option<Box<rustls::Error>>,
 }
 
-impl Session {
+impl TlsState {
     /// `received` has the first bytes of the client.
     pub(crate) fn new(config: Arc<ServerConfig>, received: Vec<u8>) -> io::Result<Self> {
         Ok(Self {
@@ -140,7 +140,7 @@ fn append_encrypted(
 /// clients need longer records.
 pub struct TlsStream<S> {
     socket: S,
-    session: Session,
+    session: TlsState,
     record_data: usize,
 }
 
@@ -156,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
     pub(crate) async fn accept(
         socket: S,
         source: u64,
-        session: Session,
+        session: TlsState,
         record_data: usize,
     ) -> io::Result<Self> {
         let session = session.process_on_signer(source).await?;
@@ -182,7 +182,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
 
     #[cfg(test)]
     pub(crate) fn buffer_bytes(&self) -> usize {
-        let Session { incoming, data, outgoing, .. } = &self.session;
+        let TlsState { incoming, data, outgoing, .. } = &self.session;
         incoming.capacity() + data.capacity() + outgoing.capacity()
     }
 

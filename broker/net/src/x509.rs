@@ -63,7 +63,8 @@ fn issuers<'a, 'd>(
     let mut found = Vec::new();
     while subjects.len() < CHAIN_MAX
         && !subjects.contains(&issuer)
-        && let Some((der, next)) = others.iter().find(|(_, it)| it.subject().as_raw() == issuer)
+        && let Some((der, next)) =
+            others.iter().find(|(_, candidate)| candidate.subject().as_raw() == issuer)
     {
         subjects.push(issuer);
         found.push(*der);

@@ -69,7 +69,10 @@ impl Folder for BucketFolder {
         let listed =
             self.runtime.block_on(self.bucket.objects.list_with_delimiter(Some(&self.prefix)));
         let objects = listed.map_err(explain)?.objects;
-        Ok(objects.iter().filter_map(|it| it.location.filename().map(str::to_owned)).collect())
+        Ok(objects
+            .iter()
+            .filter_map(|object| object.location.filename().map(str::to_owned))
+            .collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read>> {

@@ -109,7 +109,8 @@ pub(super) fn new_name(hub: &str, now: UnixMs, is_encrypted: bool) -> String {
 fn hub_of(name: &str) -> Option<&str> {
     let stem = name.strip_suffix(".age").unwrap_or(name).strip_suffix("Z.backup")?;
     let (hub, time) = stem.strip_prefix("ironhub-")?.rsplit_once('-')?;
-    (time.len() == 15 && time.bytes().all(|it| it.is_ascii_digit() || it == b'T')).then_some(hub)
+    (time.len() == 15 && time.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T'))
+        .then_some(hub)
 }
 
 fn find_newest(names: &[String]) -> Vec<String> {
@@ -167,7 +168,7 @@ impl Folder for Directory {
         }
         let path = self.path().join(name);
         // The rename at the end would replace a device or a named pipe.
-        if fs::metadata(&path).is_ok_and(|it| !it.is_file()) {
+        if fs::metadata(&path).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(io::Error::other("this is not a regular file; use - for standard output"));
         }
         if path.exists() && !envelope::may_be_backup(File::open(&path)?)? {

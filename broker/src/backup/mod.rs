@@ -140,8 +140,13 @@ pub fn run(args: &BackupArgs) -> ExitCode {
 
 /// The names and the content of backups come from others, who must not control the terminal.
 fn escape(text: &str) -> String {
-    let escape_one =
-        |it: char| if it.is_control() { it.escape_default().to_string() } else { it.to_string() };
+    let escape_one = |character: char| {
+        if character.is_control() {
+            character.escape_default().to_string()
+        } else {
+            character.to_string()
+        }
+    };
     text.chars().map(escape_one).collect()
 }
 

@@ -62,7 +62,7 @@ impl<'a> Verifier<'a> {
         let summary = &mut self.summary;
         match &entry {
             BackupEntry::Files { parts } => {
-                summary.bytes += parts.iter().map(|it| it.content.len() as u64).sum::<u64>();
+                summary.bytes += parts.iter().map(|part| part.content.len() as u64).sum::<u64>();
             }
             BackupEntry::Records { rows } | BackupEntry::Events { rows } => {
                 let sizes = rows.iter().map(|(key, value)| (key.len() + value.len()) as u64);

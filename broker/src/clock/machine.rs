@@ -35,5 +35,7 @@ pub(super) fn has_battery_clock() -> bool {
 pub(super) fn uptime() -> Duration {
     let text = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
     let seconds = text.split(' ').next().and_then(|text| text.parse().ok());
-    Duration::from_secs_f64(seconds.filter(|it: &f64| *it >= 0.0 && *it < 1e10).unwrap_or(1e10))
+    Duration::from_secs_f64(
+        seconds.filter(|seconds: &f64| *seconds >= 0.0 && *seconds < 1e10).unwrap_or(1e10),
+    )
 }

@@ -110,7 +110,8 @@ pub(crate) fn of_this_node() -> NodeClock {
     let time = wall();
     NodeClock {
         time,
-        is_synchronized: machine::synchronized_clock().is_some_and(|it| is_near(it, time)),
+        is_synchronized: machine::synchronized_clock()
+            .is_some_and(|synchronized| is_near(synchronized, time)),
     }
 }
 

@@ -79,7 +79,7 @@ pub(super) fn merge(
     let listen = args.console_listen.or(file_listen).or(default);
     let listen = listen.filter(|text| !text.eq_ignore_ascii_case("off"));
     let listen = listen.as_deref().map(parse_address).transpose();
-    let secret = args.console_oidc_client_secret.or(file.oidc.and_then(|it| it.client_secret));
+    let secret = args.console_oidc_client_secret.or(file.oidc.and_then(|oidc| oidc.client_secret));
     Ok(ConsoleConfig {
         listen: listen.map_err(|error| ConfigError(format!("listen.console: {error}")))?,
         hostname: args.console_hostname.or(file.hostname).filter(|name| !name.is_empty()),

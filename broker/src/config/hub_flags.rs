@@ -34,7 +34,7 @@ impl clap::Args for HubArgs {
         ]);
         flags.sort_by_key(|flag| {
             let section = flag.get_id().as_str().split('.').next();
-            SECTIONS.iter().position(|it| Some(*it) == section).unwrap_or(SECTIONS.len())
+            SECTIONS.iter().position(|known| Some(*known) == section).unwrap_or(SECTIONS.len())
         });
         command.args(flags)
     }

@@ -32,7 +32,7 @@ async fn count(state: Arc<HubState>, gate: Arc<Gate>, figures: Arc<Figures>) {
     loop {
         figures.connections.store(gate.open(), Ordering::Relaxed);
         metrics::connections::open(gate.open());
-        metrics::device::active(state.directories().iter().map(|it| it.len()).sum());
+        metrics::device::active(state.directories().iter().map(|directory| directory.len()).sum());
         crate::clock::sleep_aligned(FIGURES_EVERY).await;
     }
 }

@@ -58,7 +58,7 @@ async fn lead_system(
     let leader = router.leader();
     let load_files = || {
         if let Some(Err(error)) =
-            leader.state().services.load().as_ref().map(|it| it.load_shared_files())
+            leader.state().services.load().as_ref().map(|services| services.load_shared_files())
         {
             tracing::error!(%error, "this node may use old keys");
         }
@@ -76,7 +76,8 @@ async fn lead_system(
         tokio::time::sleep(RETRY_AFTER).await;
     }
     load_files();
-    let Ok(Some(started)) = started.wait_for(Option::is_some).await.map(|it| it.clone()) else {
+    let Ok(Some(started)) = started.wait_for(Option::is_some).await.map(|started| started.clone())
+    else {
         return;
     };
     let tasks = async {

@@ -109,7 +109,7 @@ impl LinkEntry {
         let Some(server) = self.0.load_full() else { return };
         let lane = Lane::from_label(incoming.label);
         let workers = server.threads.len() - 1;
-        let thread = usize::from(lane.number).checked_sub(1).map_or(0, |it| 1 + it % workers);
+        let thread = usize::from(lane.number).checked_sub(1).map_or(0, |index| 1 + index % workers);
         server.threads[thread].clone().spawn_fn(move || {
             let node = incoming.from.0;
             match incoming.adopt() {

@@ -174,14 +174,16 @@ impl Parts {
         let began = Instant::now();
         loop {
             let missing = environment.partitions.iter();
-            let missing: Vec<_> =
-                missing.filter(|it| state.links.leaders.get(it.group().0).is_none()).collect();
+            let missing: Vec<_> = missing
+                .filter(|partition| state.links.leaders.get(partition.group().0).is_none())
+                .collect();
             // A new leader applies the log first, which can take long.
             let node = Some(NodeId(environment.network.node()));
-            let is_coming = missing.iter().any(|it| it.leadership().borrow().leader == node);
+            let is_coming =
+                missing.iter().any(|partition| partition.leadership().borrow().leader == node);
             let is_late = began.elapsed() >= GATHER_TIME && !is_coming;
             if self.router.leader().has_facts() && (missing.is_empty() || is_late) {
-                for partition in missing.iter().map(|it| it.group().0) {
+                for partition in missing.iter().map(|partition| partition.group().0) {
                     tracing::error!(
                         partition,
                         "the hub starts without this partition: it has no leader"
@@ -223,7 +225,9 @@ impl Parts {
                 let system = self.environment.partitions[0].clone();
                 // The leader of the system partition renews them for all nodes.
                 Box::new(move || match certificates::list(&dir) {
-                    all if system.led_term().is_none() && all.iter().all(|it| it.cert.exists()) => {
+                    all if system.led_term().is_none()
+                        && all.iter().all(|files| files.cert.exists()) =>
+                    {
                         Ok(all)
                     }
                     _ => certificates::ensure(&dir, &hostname, clock::now()),

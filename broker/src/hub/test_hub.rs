@@ -134,7 +134,8 @@ impl TestHub {
         let machines = (0..=PARTITIONS).map(machine).collect();
         let node = Node::start(config, Arc::new(log), store.clone(), machines, network.clone());
         let node = Arc::new(node.unwrap());
-        let partitions = (0..=PARTITIONS).map(|it| Partition::new(node.partition(GroupId(it))));
+        let partitions =
+            (0..=PARTITIONS).map(|group| Partition::new(node.partition(GroupId(group))));
         let store: Arc<dyn StateStore> = GuardedStore::new(store, move |group| lost != Some(group));
         let policies = PolicySet::defaults(|| POLICY_KEY.to_owned());
         let facts = NodeFacts::new(
@@ -290,7 +291,7 @@ fn verify(known: &[Authority], certificate: &PeerCertificate, _: UnixMs) -> Verd
         |authority: &&Authority| authority.verified && issuer == Some(&authority.certificate);
     let certifier = known.iter().find(vouches);
     certifier
-        .map(|it| it.thumbprint.clone())
+        .map(|authority| authority.thumbprint.clone())
         .ok_or_else(|| "no certificate authority signed it".into())
 }
 

@@ -28,7 +28,7 @@ impl Lane {
 
     /// Whether the requests of a partition use this lane.
     pub(crate) fn carries(self, group: u32) -> bool {
-        let lane = group.checked_sub(1).map_or(0, |it| 1 + it % u32::from(self.count - 1));
+        let lane = group.checked_sub(1).map_or(0, |index| 1 + index % u32::from(self.count - 1));
         lane == u32::from(self.number)
     }
 }

@@ -175,7 +175,9 @@ async fn read<F: Member>(
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             bytes => meters::count_received(bytes),
         }
-        while let Some(length) = buffer.first_chunk().map(|it| u32::from_be_bytes(*it) as usize) {
+        while let Some(length) =
+            buffer.first_chunk().map(|length| u32::from_be_bytes(*length) as usize)
+        {
             if length > BYTES_MAX {
                 return Err(io::Error::other(format!("a frame of {length} bytes")));
             }
@@ -209,7 +211,7 @@ mod tests {
             assert!(outbox.send(&Bytes::from_static(b"session")) && !outbox.is_closed());
             let mut batch = Vec::new();
             assert!(outbox.buffer.lock().as_mut().unwrap().take_batch(&mut batch));
-            assert!(batch[..16].windows(7).any(|it| it == b"session"));
+            assert!(batch[..16].windows(7).any(|window| window == b"session"));
             assert!(!outbox.withdraw(expected - 1) && outbox.withdraw(expected));
             assert!(write(tokio::io::sink(), &outbox).now_or_never().is_none());
             assert!(!outbox.withdraw(999));

@@ -51,7 +51,7 @@ pub(crate) struct Cluster {
     members: MemberList,
     keys: Arc<Keyring>,
     files: Arc<Files>,
-    backups: backup::Sessions,
+    backups: backup::RunningBackups,
     monitor: NodeMonitor,
     hub: HubHandles,
     /// The state of the cluster, as the leader knows it.
@@ -101,7 +101,7 @@ impl Cluster {
             members,
             keys,
             files,
-            backups: backup::Sessions::new(),
+            backups: backup::RunningBackups::new(),
             monitor: NodeMonitor::new(metrics),
             hub,
             status,
@@ -137,7 +137,7 @@ impl Cluster {
         &self.files
     }
 
-    pub(super) fn backups(&self) -> &backup::Sessions {
+    pub(super) fn backups(&self) -> &backup::RunningBackups {
         &self.backups
     }
 
@@ -268,7 +268,7 @@ impl Cluster {
             loses_large_packets: lossy.into_iter().map(|node| node.0).collect(),
             leads: statuses
                 .iter()
-                .filter_map(|(group, it)| status::report_lead(*group, it))
+                .filter_map(|(group, replica)| status::report_lead(*group, replica))
                 .collect(),
             lease_clock: self.hub.lease_clock.now().map(|time| time.0),
         }

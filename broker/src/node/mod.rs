@@ -32,9 +32,9 @@ use crate::hub::shutdown;
 use crate::metrics;
 use admin::Admin;
 pub use members::recover::recover;
-pub use process::logging;
 #[cfg(test)]
 pub(crate) use peers::calls::describe_calls;
+pub use process::logging;
 
 /// Maximum time for sessions to close when the node stops.
 const DRAIN_MAX: Duration = Duration::from_secs(5);

@@ -58,8 +58,8 @@ impl Runner {
                 ended = hub.join() => {
                     // A hub that starts also fails when the node loses the lead, or its replica.
                     let mut leadership = system.leadership();
-                    let changed = leadership.wait_for(|it| {
-                        it.term != term || it.leader.is_none() || !it.is_complete
+                    let changed = leadership.wait_for(|leadership| {
+                        leadership.term != term || leadership.leader.is_none() || !leadership.is_complete
                     });
                     if timeout(LEADERSHIP_LAG_MAX, changed).await.is_err() {
                         return ended;
@@ -114,7 +114,11 @@ impl Runner {
             || cluster.replicas().leader().is_some_and(|leader| leader != cluster.node());
         let handed_over = async {
             while !another_leads()
-                || self.environment.partitions.iter().any(|it| it.led_term().is_some())
+                || self
+                    .environment
+                    .partitions
+                    .iter()
+                    .any(|partition| partition.led_term().is_some())
             {
                 sleep(CHECK).await;
             }

@@ -98,7 +98,7 @@ fn is_unknown(cluster: &Cluster, name: &NodeName) -> bool {
     is_only_voter
         && stored.is_some_and(|(stored, _)| {
             // The node may have connected before this one knew that it admitted it.
-            stored.members().nodes.values().all(|it| it.incarnation < name.incarnation)
+            stored.members().nodes.values().all(|member| member.incarnation < name.incarnation)
         })
 }
 
@@ -137,9 +137,9 @@ pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions)
             cluster.replicas().leader().is_some_and(|leader| leader != cluster.node());
         let statuses = cluster.replicas().statuses();
         if is_led_elsewhere
-            && statuses
-                .first()
-                .is_some_and(|(_, it)| it.failure.is_none() && status::has_caught_up(it))
+            && statuses.first().is_some_and(|(_, system)| {
+                system.failure.is_none() && status::has_caught_up(system)
+            })
             && let Err(error) = stored_settings::compare(&**cluster.replicas().store(), &options)
         {
             return tracing::error!(
@@ -182,7 +182,7 @@ async fn collect_reports(cluster: &Cluster, membership: &Membership) -> BTreeMap
     cluster
         .hub()
         .lease_clock
-        .advance(reports.values().filter_map(|it| it.lease_clock).max().map(UnixMs));
+        .advance(reports.values().filter_map(|report| report.lease_clock).max().map(UnixMs));
     reports
 }
 
@@ -226,9 +226,10 @@ async fn follow_versions(
 }
 
 fn follow_clocks(membership: &Membership, reports: &BTreeMap<u64, Report>) {
-    let clocks = reports
-        .values()
-        .map(|it| NodeClock { time: UnixMs(it.clock), is_synchronized: it.has_synchronized_clock });
+    let clocks = reports.values().map(|report| NodeClock {
+        time: UnixMs(report.clock),
+        is_synchronized: report.has_synchronized_clock,
+    });
     let clocks: Vec<_> = clocks.collect();
     // Without a majority, the only clock could be the wrong one.
     if clocks.len() > membership.nodes.len() / 2 {

@@ -77,8 +77,9 @@ impl Partition {
     /// Waits until [`Partition::has_lead`] is false.
     pub async fn wait_for_end(&self) {
         let mut leadership = self.leadership();
-        let is_over =
-            |it: &Leadership| !it.leading || self.term.is_some_and(|term| term != it.term);
+        let is_over = |leadership: &Leadership| {
+            !leadership.leading || self.term.is_some_and(|term| term != leadership.term)
+        };
         // Fails when the node stops, which is an end, too.
         let _ = leadership.wait_for(is_over).await;
     }

@@ -1,4 +1,4 @@
-//! A session on the node that has its connection. Its frontend, its [`Route`] and its leader share it.
+//! A session on the node that has its connection. Its frontend, its [`PartitionSessions`] and its leader share it.
 //!
 //! While it has no leader, its requests and controls wait here. The frontend notices nothing but a pause.
 
@@ -18,7 +18,7 @@ use super::method_calls::MethodCalls;
 use super::port::Port;
 use super::request::SessionSink;
 use super::requests::{Recipient, Requests};
-use super::route::Route;
+use super::route::PartitionSessions;
 use super::state::SessionState;
 use crate::leader::context::{Admission, counted_bytes};
 use crate::links::{Attach, Target};
@@ -27,7 +27,7 @@ use crate::links::{Attach, Target};
 const FREE_BATCH_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct LiveSession {
-    pub(super) route: Arc<Route>,
+    pub(super) route: Arc<PartitionSessions>,
     /// Never called while `inner` is locked.
     pub(super) sink: Arc<dyn SessionSink>,
     /// At a shutdown, AMQP ends its sessions itself, together with their connection.
@@ -70,12 +70,16 @@ impl Inner {
 
     /// The attachment, unless requests must wait.
     fn sender(&mut self) -> Option<&mut Attachment> {
-        self.attachment.as_mut().filter(|it| self.target.is_some() && it.is_open())
+        self.attachment.as_mut().filter(|attachment| self.target.is_some() && attachment.is_open())
     }
 }
 
 impl LiveSession {
-    pub(super) fn new(route: Arc<Route>, sink: Arc<dyn SessionSink>, is_amqp: bool) -> Arc<Self> {
+    pub(super) fn new(
+        route: Arc<PartitionSessions>,
+        sink: Arc<dyn SessionSink>,
+        is_amqp: bool,
+    ) -> Arc<Self> {
         let inner = Inner {
             state: None,
             requests: Requests::default(),
@@ -102,7 +106,7 @@ impl LiveSession {
             Port::start_attempt(self, &mut inner, target)
         };
         let attach = Attach::Open(Box::new(request.clone()));
-        let Route { leader, group, .. } = &*self.route;
+        let PartitionSessions { leader, group, .. } = &*self.route;
         let (attachment, reply) = Attachment::create(leader, *group, target, attach, port).await?;
         let SessionReply::Opened { connected, epoch, absence } = reply else {
             return Err(HubError::Internal(format!("unexpected reply to a login: {reply:?}")));
@@ -153,7 +157,7 @@ impl LiveSession {
             let request = Attach::Resume(Box::new(state.resume.clone()));
             (request, Port::start_attempt(self, &mut inner, target))
         };
-        let Route { leader, group, .. } = &*self.route;
+        let PartitionSessions { leader, group, .. } = &*self.route;
         match Attachment::create(leader, *group, target, request, port).await {
             Ok((Some(attachment), _)) => self.continue_with(attachment, target),
             Ok((None, SessionReply::Closed(reason))) => self.close(reason),

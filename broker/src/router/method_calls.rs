@@ -93,7 +93,7 @@ impl MethodCalls {
         let is_full = self.calls.len() >= CALLS_MAX;
         let expired = self.calls.iter().position(|call| call.expires <= now);
         expired.or_else(|| {
-            is_full.then(|| self.calls.iter().position(|it| it.is_answered).unwrap_or(0))
+            is_full.then(|| self.calls.iter().position(|call| call.is_answered).unwrap_or(0))
         })
     }
 

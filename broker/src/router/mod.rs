@@ -37,7 +37,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use tokio::sync::watch;
 
 use self::request::{ConnectRequest, EdgeDeviceLogin};
-use self::route::Route;
+use self::route::PartitionSessions;
 use self::waiting_room::WaitingRoom;
 use crate::config::LiveSettings;
 use crate::device_log::Report;
@@ -53,7 +53,7 @@ pub use session::DeviceSession;
 pub struct Router {
     leader: Leader,
     /// One for each device partition.
-    routes: Arc<Vec<Arc<Route>>>,
+    routes: Arc<Vec<Arc<PartitionSessions>>>,
     waiting_room: Arc<WaitingRoom>,
     #[cfg(test)]
     pub(crate) probe: Option<probe::Probe>,
@@ -64,7 +64,7 @@ impl Router {
     pub fn start(state: Arc<HubState>, patience: Duration) -> Self {
         let leader = Leader::new(state);
         let routes = (0..leader.partitions()).map(|partition| {
-            let route = Route::new(leader.clone(), partition + 1, patience);
+            let route = PartitionSessions::new(leader.clone(), partition + 1, patience);
             leader.state().worker(partition).spawn(route.clone().run());
             route
         });
@@ -132,7 +132,7 @@ impl Router {
             .await
     }
 
-    fn route(&self, identity: &IdentityId) -> &Arc<Route> {
+    fn route(&self, identity: &IdentityId) -> &Arc<PartitionSessions> {
         &self.routes[self.leader.state().partition_of(&identity.device) as usize]
     }
 

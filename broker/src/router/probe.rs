@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::DeviceSession;
 use super::request::{ConnectRequest, D2cReply, SessionSink};
-use super::route::Route;
+use super::route::PartitionSessions;
 
 /// How telemetry is handled.
 #[derive(Clone, Default, PartialEq)]
@@ -90,7 +90,7 @@ impl Probe {
 
     pub(super) async fn connect(
         &self,
-        route: &Arc<Route>,
+        route: &Arc<PartitionSessions>,
         request: ConnectRequest,
     ) -> Result<DeviceSession, HubError> {
         let identity = request.identity.to_string();

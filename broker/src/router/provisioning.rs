@@ -124,7 +124,8 @@ impl Router {
         }
         let guess = self.leader.guess_enrollment(id);
         let is_search = guess.is_none() && credentials.token.is_some();
-        let source = credentials.client.filter(|_| is_search).map(|it| Source::of(it.address.ip()));
+        let source =
+            credentials.client.filter(|_| is_search).map(|client| Source::of(client.address.ip()));
         if let Some(source) = source {
             self.wait_for_search(source).await?;
         }
@@ -135,7 +136,8 @@ impl Router {
         if result.is_ok() && !must_be_current {
             return result;
         }
-        let compare = CompareEnrollment { id: id.clone(), etag: guess.map(|it| it.etag) };
+        let compare =
+            CompareEnrollment { id: id.clone(), etag: guess.map(|enrollment| enrollment.etag) };
         let partition = self.leader.state().partition_of(id.key());
         let lookups = &self.waiting_room.lookups[partition as usize];
         let why = "too many requests without valid credentials wait for the leader";
@@ -209,7 +211,7 @@ impl Router {
 
     /// Whether the hub's authority for devices is the issuer that a certificate names.
     pub(crate) fn has_issued(&self, certificate: &PeerCertificate) -> bool {
-        self.leader.device_issuer().is_some_and(|it| it.find_expiry(certificate).is_some())
+        self.leader.device_issuer().is_some_and(|issuer| issuer.find_expiry(certificate).is_some())
     }
 
     /// Issues the next certificate of a device that is connected with `certificate`. Returns its chain in DER.

@@ -125,7 +125,7 @@ impl Requests {
     pub(super) fn are_settlements(&self) -> bool {
         let mut requests = self.open.iter().map(|open| &open.request).peekable();
         requests.peek().is_some()
-            && requests.all(|it| matches!(it, Some(SessionRequest::SettleC2d { .. })))
+            && requests.all(|request| matches!(request, Some(SessionRequest::SettleC2d { .. })))
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -28,7 +28,7 @@ const RESUMES_MAX: usize = 64;
 /// Interval between checks whether the former leader has replied.
 const REPLY_CHECK: Duration = Duration::from_millis(2);
 
-pub(super) struct Route {
+pub(super) struct PartitionSessions {
     pub(super) leader: Leader,
     pub(super) group: u32,
     /// Limits the telemetry that waits for a leader, or for a reply from another node.
@@ -40,7 +40,7 @@ pub(super) struct Route {
     wake: Notify,
 }
 
-impl Route {
+impl PartitionSessions {
     pub(super) fn new(leader: Leader, group: u32, patience: Duration) -> Arc<Self> {
         let sessions = Mutex::default();
         Arc::new(Self {
@@ -106,13 +106,16 @@ impl Route {
         loop {
             let Some(target) = leaders.find(self.group, self.patience).await else {
                 self.give_up(&self.sessions());
-                let _ =
-                    timeout(self.patience, leaders.wait_for(self.group, |it| it.is_some())).await;
+                let _ = timeout(
+                    self.patience,
+                    leaders.wait_for(self.group, |current| current.is_some()),
+                )
+                .await;
                 continue;
             };
             tokio::select! {
                 biased;
-                () = leaders.wait_for(self.group, |it| it != Some(&target)) => {}
+                () = leaders.wait_for(self.group, |current| current != Some(&target)) => {}
                 never = self.follow(&target) => match never {},
             }
         }

@@ -25,7 +25,7 @@ use super::request::{
     Pending,
 };
 use super::requests::Recipient;
-use super::route::Route;
+use super::route::PartitionSessions;
 use crate::clock;
 use crate::metrics::device as meters;
 
@@ -57,7 +57,7 @@ impl Drop for DeviceSession {
 
 impl DeviceSession {
     pub(super) async fn open(
-        route: &Arc<Route>,
+        route: &Arc<PartitionSessions>,
         request: ConnectRequest,
         adapter: Option<EdgeDeviceLogin>,
     ) -> Result<Self, HubError> {
@@ -212,7 +212,7 @@ impl DeviceSession {
     /// Stores the will message, even if a newer session has taken over, and ends the session.
     pub async fn publish_will(self, message: D2cMessage) -> D2cReply {
         let session = &self.live.0;
-        let resume = session.inner.lock().state.as_ref().map(|it| it.resume.clone());
+        let resume = session.inner.lock().state.as_ref().map(|state| state.resume.clone());
         let ResumeSession { identity, auth, model_id, .. } =
             resume.ok_or(HubError::SessionFenced)?;
         let will =

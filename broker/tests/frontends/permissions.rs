@@ -201,7 +201,8 @@ fn documented(hub: &HubProcess) -> Vec<String> {
         serde_json::from_str(answer.lines().last().expect("a body")).expect("JSON");
     let mut operations = Vec::new();
     for (path, item) in document["paths"].as_object().expect("paths") {
-        let segments = path.split('/').map(|it| if it.starts_with('{') { "{}" } else { it });
+        let segments =
+            path.split('/').map(|segment| if segment.starts_with('{') { "{}" } else { segment });
         let path = segments.collect::<Vec<_>>().join("/");
         let methods = item.as_object().expect("operations").keys();
         operations.extend(methods.map(|method| format!("{} {path}", method.to_uppercase())));
@@ -265,7 +266,7 @@ fn every_operation_requires_its_permission() {
         create_identities(&hub);
         // In this order, the requests that delete identities come last.
         for (operation, permitted) in operations.iter().rev() {
-            let expected = permitted.split(' ').any(|it| it == sender);
+            let expected = permitted.split(' ').any(|name| name == sender);
             if is_permitted(&hub, operation, permitted, &authorization) != expected {
                 wrong.push(format!("{operation} by {sender}: should be permitted: {expected}"));
             }

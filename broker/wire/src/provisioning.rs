@@ -87,7 +87,7 @@ mod tests {
             ("PUT/other/?$rid=1", None),
         ] {
             let topic = format!("$dps/registrations/{topic}");
-            let parsed = RequestTopic::parse(&topic).map(|it| (it.rid, it.operation));
+            let parsed = RequestTopic::parse(&topic).map(|topic| (topic.rid, topic.operation));
             assert_eq!(parsed, expected, "{topic}");
         }
     }

@@ -116,7 +116,7 @@ impl Peers {
     pub fn list_lossy(&self) -> Vec<NodeId> {
         let peers = self.0.peers.read();
         let lossy =
-            peers.iter().filter(|(_, it)| it.route.loses_large_packets.load(Ordering::Relaxed));
+            peers.iter().filter(|(_, peer)| peer.route.loses_large_packets.load(Ordering::Relaxed));
         let mut nodes: Vec<NodeId> = lossy.map(|(node, _)| *node).collect();
         nodes.sort_unstable();
         nodes

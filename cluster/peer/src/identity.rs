@@ -115,8 +115,9 @@ impl NodeCertificates {
 
     /// The newest certificate whose issuer the other node trusts. If it names no known issuer, the oldest certificate.
     fn select(&self, is_trusted: impl Fn(&[u8]) -> bool) -> Option<Arc<CertifiedKey>> {
-        let trusted = self.0.iter().find(|it| is_trusted(it.issuer_name.as_ref()));
-        trusted.or(self.0.last()).map(|it| it.current(SystemTime::now()))
+        let trusted =
+            self.0.iter().find(|certificate| is_trusted(certificate.issuer_name.as_ref()));
+        trusted.or(self.0.last()).map(|certificate| certificate.current(SystemTime::now()))
     }
 }
 

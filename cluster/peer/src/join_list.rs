@@ -32,17 +32,22 @@ pub(crate) struct JoinList(Mutex<BTreeMap<String, Finding>>);
 
 impl JoinList {
     pub(crate) fn new(addresses: &[String]) -> Self {
-        Self(Mutex::new(addresses.iter().map(|it| (it.clone(), Finding::Pending)).collect()))
+        Self(Mutex::new(
+            addresses.iter().map(|address| (address.clone(), Finding::Pending)).collect(),
+        ))
     }
 
     /// See [`Peers::find_hub_conflict`]. Of two hubs with the same list, at most one has its majority.
     pub(crate) fn find_conflict(&self) -> Option<String> {
         let findings = self.0.lock();
-        if findings.values().filter(|it| **it == Finding::SameHub).count() > findings.len() / 2 {
+        if findings.values().filter(|finding| **finding == Finding::SameHub).count()
+            > findings.len() / 2
+        {
             return None;
         }
-        let find =
-            |wanted| findings.iter().find(|(_, it)| **it == wanted).map(|(address, _)| address);
+        let find = |wanted| {
+            findings.iter().find(|(_, finding)| **finding == wanted).map(|(address, _)| address)
+        };
         match (find(Finding::OtherHub), find(Finding::Pending)) {
             (Some(address), _) => {
                 Some(format!("{address} is in the join list, but {}", LinkError::OtherHub))
@@ -97,7 +102,8 @@ mod tests {
             (&[SameHub, Nobody, OtherHub], true),
             (&[SameHub, OtherHub], true),
         ] {
-            let addresses = findings.iter().enumerate().map(|(at, it)| (at.to_string(), *it));
+            let addresses =
+                findings.iter().enumerate().map(|(at, finding)| (at.to_string(), *finding));
             let list = JoinList(Mutex::new(addresses.collect()));
             assert_eq!(list.find_conflict().is_some(), has_conflict, "{findings:?}");
         }

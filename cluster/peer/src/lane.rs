@@ -62,13 +62,13 @@ pub(crate) struct Peer {
     pub(crate) snapshot: Arc<Outbox>,
     pub(crate) calls: Calls,
     pub(crate) bulk: Calls,
-    pub(crate) route: Arc<Route>,
+    pub(crate) route: Arc<PeerPath>,
     _tasks: JoinSet<()>,
 }
 
 /// The facts that all connections to a peer share.
 #[derive(Default)]
-pub(crate) struct Route {
+pub(crate) struct PeerPath {
     /// The address that the peer has told this node, or else the one in the list of members. That list can change only
     /// while a majority is connected.
     pub(crate) address: RwLock<String>,
@@ -105,7 +105,7 @@ impl Peer {
         member: Member,
     ) -> Self {
         let address = RwLock::new(member.address.clone());
-        let route = Arc::new(Route { address, ..Route::default() });
+        let route = Arc::new(PeerPath { address, ..PeerPath::default() });
         let mut tasks = JoinSet::new();
         let connector = Connector {
             shared: Arc::clone(shared),
@@ -182,7 +182,7 @@ struct Connector {
     node: NodeId,
     incarnation: u64,
     lane: Lane,
-    route: Arc<Route>,
+    route: Arc<PeerPath>,
     /// The end of the last connection, or the start of this task.
     lost_at: Instant,
 }

@@ -247,7 +247,7 @@ fn explain_refusal(status: tonic::Status) -> LinkError {
     while let Some(error) = source {
         if let Some(error) = error.downcast_ref::<io::Error>()
             && let Some(rustls::Error::AlertReceived(alert)) =
-                error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>())
+                error.get_ref().and_then(|source| source.downcast_ref::<rustls::Error>())
         {
             match alert {
                 AlertDescription::CertificateRevoked => return LinkError::NotMember,

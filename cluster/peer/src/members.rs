@@ -39,8 +39,11 @@ impl Members {
     pub(crate) fn from_proto(members: Vec<proto::JoinMember>) -> Self {
         let members = members.into_iter();
         members
-            .map(|it| {
-                (NodeId(it.node), Member { address: it.address, incarnation: it.incarnation })
+            .map(|member| {
+                (
+                    NodeId(member.node),
+                    Member { address: member.address, incarnation: member.incarnation },
+                )
             })
             .collect()
     }

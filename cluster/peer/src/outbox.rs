@@ -98,7 +98,11 @@ impl Outbox {
         loop {
             {
                 let mut waiting = self.waiting.lock();
-                if !waiting.connection.as_ref().is_some_and(|it| Arc::ptr_eq(it, connection)) {
+                if !waiting
+                    .connection
+                    .as_ref()
+                    .is_some_and(|current| Arc::ptr_eq(current, connection))
+                {
                     return None;
                 }
                 if let (Some(sender), false) = (waiting.sender, waiting.messages.is_empty()) {

@@ -158,7 +158,7 @@ impl Shared {
             Ok(tls) => *self.tls.write() = tls,
             Err(error) => return tracing::error!(%error, "the renewed secrets cannot be used"),
         }
-        if !former.authorities.iter().all(|it| secrets.authorities.contains(it)) {
+        if !former.authorities.iter().all(|authority| secrets.authorities.contains(authority)) {
             self.peers.write().clear();
             self.update_peers(runtime);
         }
@@ -168,7 +168,8 @@ impl Shared {
     fn update_peers(self: &Arc<Self>, runtime: &Handle) {
         let members = Arc::clone(&self.members.borrow());
         let mut peers = self.peers.write();
-        peers.retain(|node, peer| members.nodes.get(node).is_some_and(|it| peer.follow(it)));
+        peers
+            .retain(|node, peer| members.nodes.get(node).is_some_and(|member| peer.follow(member)));
         for (node, member) in &members.nodes {
             if *node != self.name.node && !peers.contains_key(node) {
                 peers.insert(*node, Peer::start(self, runtime, *node, member.clone()));

@@ -63,8 +63,8 @@ pub(crate) async fn serve(
         }
     };
     let untrusted = async {
-        let retired =
-            secrets.wait_for(|secrets| !issuer.as_ref().is_some_and(|it| secrets.trusts(it)));
+        let retired = secrets
+            .wait_for(|secrets| !issuer.as_ref().is_some_and(|issuer| secrets.trusts(issuer)));
         if retired.await.is_err() {
             pending::<()>().await;
         }

@@ -71,7 +71,7 @@ impl Peers {
             TlsConnector::from(Arc::new(config)).connect(server_name(), socket).await
         };
         let mut stream = timeout(CONNECT_TIME, connect).await??;
-        let other = client_peer(stream.get_ref().1).map(|it| (it.node, it.incarnation));
+        let other = client_peer(stream.get_ref().1).map(|name| (name.node, name.incarnation));
         if other != Some((node, member.incarnation)) {
             return Err(io::Error::other("another node has the address of this member"));
         }

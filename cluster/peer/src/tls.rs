@@ -150,7 +150,7 @@ fn name_of(certificate: &CertificateDer<'_>) -> Result<NodeName, IdentityError> 
 /// The subject of the authority that signed the certificate of a member, in DER without the outer SEQUENCE.
 pub(crate) fn issuer(connection: &ServerConnection) -> Option<Vec<u8>> {
     let certificate = connection.peer_certificates()?.first()?;
-    EndEntityCert::try_from(certificate).ok().map(|it| it.issuer().to_vec())
+    EndEntityCert::try_from(certificate).ok().map(|parsed| parsed.issuer().to_vec())
 }
 
 /// The methods for handshake signatures, which are the same in rustls's traits for client and server certificates.

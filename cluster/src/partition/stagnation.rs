@@ -17,7 +17,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
     /// The sum of the indexes that the followers have acknowledged to this replica.
     pub(super) fn sum_acknowledged(&self) -> u64 {
         let progress = self.raft.raft.prs().iter().filter(|(id, _)| **id != self.replica.0);
-        progress.fold(0, |sum, (_, it)| sum.wrapping_add(it.matched))
+        progress.fold(0, |sum, (_, follower)| sum.wrapping_add(follower.matched))
     }
 
     /// Called with each tick. Steps down if this leader has been unable to commit for some seconds, and returns whether
@@ -46,7 +46,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
     /// disks are full, and this one can at least serve reads.
     fn can_others_commit(&self, peers: &Peers) -> bool {
         let voters = &self.members.voters;
-        let fit = voters.iter().filter(|it| **it != self.replica && self.is_fit(**it, peers));
+        let fit =
+            voters.iter().filter(|voter| **voter != self.replica && self.is_fit(**voter, peers));
         fit.count() > voters.len() / 2
     }
 
@@ -55,6 +56,11 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         let start = self.raft.store().start().index;
         self.activity.is_active(follower.0, self.ticks)
             && !peers.report(follower.node()).reluctant
-            && self.raft.raft.prs().get(follower.0).is_some_and(|it| it.next_idx > start)
+            && self
+                .raft
+                .raft
+                .prs()
+                .get(follower.0)
+                .is_some_and(|progress| progress.next_idx > start)
     }
 }

@@ -106,7 +106,7 @@ struct Plan<'a> {
 
 impl Plan<'_> {
     fn condition(&self, node: NodeId) -> Option<&NodeCondition> {
-        self.nodes.iter().find(|it| it.node == node)
+        self.nodes.iter().find(|condition| condition.node == node)
     }
 
     fn load(&self, node: NodeId) -> usize {
@@ -115,7 +115,8 @@ impl Plan<'_> {
 
     /// Why a node must not lead this partition.
     fn find_obstacle(&self, node: &NodeCondition, lead: &Lead) -> Option<MoveReason> {
-        let is_running = |other: &NodeId| self.nodes.iter().any(|it| it.reachable.contains(other));
+        let is_running =
+            |other: &NodeId| self.nodes.iter().any(|condition| condition.reachable.contains(other));
         if !node.can_lead || lead.group == GroupId(0) && !node.has_all_replicas {
             Some(MoveReason::Unfit)
         } else if node.unreachable.iter().any(is_running) {
@@ -132,8 +133,10 @@ impl Plan<'_> {
         is_wanted: impl Fn(&NodeCondition) -> bool,
     ) -> Option<NodeId> {
         let successors = lead.successors.iter().filter_map(|node| self.condition(*node));
-        let fit = successors.filter(|it| self.find_obstacle(it, lead).is_none() && is_wanted(it));
-        fit.map(|it| it.node).min_by_key(|node| (self.load(*node), *node))
+        let fit = successors.filter(|condition| {
+            self.find_obstacle(condition, lead).is_none() && is_wanted(condition)
+        });
+        fit.map(|condition| condition.node).min_by_key(|node| (self.load(*node), *node))
     }
 
     /// The move that reduces the largest difference. Group 0 stays, because its move restarts jobs.
@@ -142,7 +145,7 @@ impl Plan<'_> {
             lead.group != GroupId(0)
                 && lead.pin != Some(lead.leader)
                 && self.condition(lead.leader).is_some()
-                && self.moves.iter().all(|it| it.group != lead.group)
+                && self.moves.iter().all(|planned| planned.group != lead.group)
         });
         let moves = movable.filter_map(|lead| {
             let to = self.choose_successor(lead, |node| node.is_steady)?;

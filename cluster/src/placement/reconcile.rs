@@ -118,7 +118,7 @@ impl Group<'_> {
     fn is_lost(&self, member: ReplicaId) -> bool {
         self.nodes.iter().any(|node| {
             node.node == member.node()
-                && node.replica.is_none_or(|it| it.id != member || it.is_damaged)
+                && node.replica.is_none_or(|replica| replica.id != member || replica.is_damaged)
         })
     }
 
@@ -145,7 +145,7 @@ impl Group<'_> {
     /// Whether a voter has no damage, and leads or has caught up.
     fn is_intact(&self, voter: ReplicaId) -> bool {
         let mut replicas = self.nodes.iter().filter_map(|node| node.replica);
-        !replicas.any(|it| it.id == voter && it.is_partly_damaged)
+        !replicas.any(|replica| replica.id == voter && replica.is_partly_damaged)
             && (self.status.replica == Some(voter) || self.has_caught_up(voter))
     }
 

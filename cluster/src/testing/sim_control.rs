@@ -47,8 +47,9 @@ impl<W: Workload> Sim<W> {
         self.nodes[node_index(node)].config.orphaned = self.groups().collect();
         self.start(node_index(node))?;
         let is_recovered = self.run_until(10_000_000, |sim| {
-            sim.groups()
-                .all(|group| sim.status(node, group).is_some_and(|it| it.leadership.leading))
+            sim.groups().all(|group| {
+                sim.status(node, group).is_some_and(|status| status.leadership.leading)
+            })
         })?;
         self.crash(node, CrashKind::Kill);
         self.nodes[node_index(node)].config.orphaned.clear();

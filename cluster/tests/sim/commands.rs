@@ -181,8 +181,11 @@ fn groups_take_turns_when_their_commands_exceed_one_write() {
             engine.propose(*group, command.clone(), None, ());
         }
         engine.poll().unwrap();
-        let has_command = |write: &GroupWrite| write.entries.iter().any(|it| it.data.len() > 1000);
-        written.extend(request.write.groups.iter().filter(|it| has_command(&it.1)).map(|it| it.0));
+        let has_command =
+            |write: &GroupWrite| write.entries.iter().any(|entry| entry.data.len() > 1000);
+        written.extend(
+            request.write.groups.iter().filter(|write| has_command(&write.1)).map(|write| write.0),
+        );
         log.write(&request.write).unwrap();
         engine.on_persisted(request.token);
     }

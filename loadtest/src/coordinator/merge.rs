@@ -112,8 +112,12 @@ impl<'a> Merger<'a> {
         for sample in &samples {
             self.lag.add_pairs(&sample.lag);
         }
-        self.times
-            .push(samples.iter().map(|it| (it.share, it.cpu_seconds, it.wait_seconds)).collect());
+        self.times.push(
+            samples
+                .iter()
+                .map(|sample| (sample.share, sample.cpu_seconds, sample.wait_seconds))
+                .collect(),
+        );
     }
 
     fn progress(&self, second: u32) -> String {
@@ -139,7 +143,8 @@ impl<'a> Merger<'a> {
         if consumers.load.scenario != Scenario::Consumers {
             return 0;
         }
-        let senders = self.loads.iter().filter(|(it, _)| it.load.scenario == Scenario::Telemetry);
+        let senders =
+            self.loads.iter().filter(|(result, _)| result.load.scenario == Scenario::Telemetry);
         let sent: u64 = senders.map(|(result, _)| result.succeeded).sum();
         (sent * consumers.load.devices as u64).saturating_sub(consumers.succeeded)
     }
@@ -180,7 +185,8 @@ impl<'a> Merger<'a> {
             result.per_second = completed as f64 / points.len().max(1) as f64;
             result.latency_ms = latencies.summary();
             if result.latency_ms.is_some() {
-                let percentiles = PERCENTILES.map(|it| (it, latencies.quantile_ms(it / 100.0)));
+                let percentiles = PERCENTILES
+                    .map(|percentile| (percentile, latencies.quantile_ms(percentile / 100.0)));
                 result.percentiles_ms = percentiles.to_vec();
             }
             results.push(result);
@@ -226,7 +232,11 @@ impl<'a> Merger<'a> {
             lag_ms,
             limited: !limits.is_empty(),
             limits,
-            cores: self.times.iter().map(|threads| threads.iter().map(|it| it.1).sum()).collect(),
+            cores: self
+                .times
+                .iter()
+                .map(|threads| threads.iter().map(|thread| thread.1).sum())
+                .collect(),
         }
     }
 }

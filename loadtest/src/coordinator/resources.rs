@@ -62,8 +62,10 @@ impl Monitor {
         let mut ticks = interval_at(epoch.into(), Duration::from_secs(1));
         loop {
             ticks.tick().await;
-            let all =
-                self.0.iter().map(async |it| timeout(READ_TIMEOUT, it.read()).await.ok()?.ok());
+            let all = self
+                .0
+                .iter()
+                .map(async |source| timeout(READ_TIMEOUT, source.read()).await.ok()?.ok());
             let all = join_all(all).await;
             readings.borrow_mut().push(all);
         }
@@ -82,7 +84,8 @@ impl Source {
                 let request =
                     http::Request::get("/metrics").header("host", host).body(Bytes::new())?;
                 let response = client.send(request).await;
-                let reading = response.and_then(|it| parse(&String::from_utf8_lossy(it.body())));
+                let reading =
+                    response.and_then(|body| parse(&String::from_utf8_lossy(body.body())));
                 reading.with_context(|| {
                     format!("cannot read http://{host}/metrics; check --admin-listen of the hub")
                 })

@@ -78,7 +78,10 @@ impl Client {
             .value(body.to_owned());
         check(sender.send(request.build()).await?)?;
         let answer = receiver.recv::<Body<Value>>().await?.into_message();
-        let status = answer.application_properties.as_ref().and_then(|it| it.get("status-code"));
+        let status = answer
+            .application_properties
+            .as_ref()
+            .and_then(|properties| properties.get("status-code"));
         let Some(SimpleValue::Int(status)) = status else { bail!("answer without status") };
         ensure!((200..300).contains(status), "status {status}");
         let (sender, receiver) = tokio::join!(sender.close(), receiver.close());
@@ -170,7 +173,8 @@ async fn receive(
         return Ok(());
     }
     receiver.accept(delivery).await?;
-    let correlation_id = message.properties.as_ref().and_then(|it| it.correlation_id.clone());
+    let correlation_id =
+        message.properties.as_ref().and_then(|properties| properties.correlation_id.clone());
     match (responder, correlation_id) {
         (Some(responder), correlation_id) => {
             let mut answer = data_message(body(&message).to_vec());

@@ -95,7 +95,9 @@ impl Chart {
         if !self.is_logarithmic {
             let high = if high > 0.0 { high } else { 1.0 };
             let step = step(high / 4.0);
-            return (0..=(high / step).ceil() as i32).map(|it| f64::from(it) * step).collect();
+            return (0..=(high / step).ceil() as i32)
+                .map(|index| f64::from(index) * step)
+                .collect();
         }
         let low = low.max(0.001).log10().floor() as i32;
         let high = (high.max(0.001).log10().ceil() as i32).max(low + 1);
@@ -111,7 +113,7 @@ impl Chart {
             values = range(self.lines.iter().flat_map(|line| &line.points).map(|(x, _)| *x));
             values.0 -= 1.0;
             let step = step((values.1 / 7.0).max(1.0));
-            let ticks = (0..=(values.1 / step) as i32).map(|it| f64::from(it) * step);
+            let ticks = (0..=(values.1 / step) as i32).map(|index| f64::from(index) * step);
             x_ticks = ticks.map(|x| (x, label(x))).collect();
         }
         let x = Scale { values, pixels: (LEFT, RIGHT), is_logarithmic: false };
@@ -215,7 +217,11 @@ fn range(values: impl Iterator<Item = f64>) -> (f64, f64) {
 /// Rounds up to 1, 2 or 5 times a power of ten.
 fn step(minimum: f64) -> f64 {
     let unit = 10f64.powf(minimum.log10().floor());
-    [1.0, 2.0, 5.0].map(|it| it * unit).into_iter().find(|it| *it >= minimum).unwrap_or(10.0 * unit)
+    [1.0, 2.0, 5.0]
+        .map(|factor| factor * unit)
+        .into_iter()
+        .find(|step| *step >= minimum)
+        .unwrap_or(10.0 * unit)
 }
 
 fn label(value: f64) -> String {

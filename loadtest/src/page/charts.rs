@@ -19,7 +19,8 @@ fn dashes(label: &str, color: &'static str, points: Points) -> Line {
 }
 
 fn time_chart(title: &str, runs: &[Run]) -> Chart {
-    let marks = runs.iter().flat_map(|run| &run.commands).map(|it| it.at.into()).collect();
+    let marks =
+        runs.iter().flat_map(|run| &run.commands).map(|command| command.at.into()).collect();
     Chart { title: title.to_owned(), x_label: "seconds".to_owned(), marks, ..Chart::default() }
 }
 
@@ -31,7 +32,8 @@ fn over_time(run: &Run, load: &LoadResult, value: impl Fn(&LoadPoint) -> Option<
         let usual = if point.second == end + 1 { load.per_second / 2.0 } else { 0.0 };
         point.second <= end || point.errors > 0 || point.completed as f64 > usual
     });
-    let points = load.timeline.iter().filter(|it| it.second <= last.map_or(end, |it| it.second));
+    let points =
+        load.timeline.iter().filter(|point| point.second <= last.map_or(end, |last| last.second));
     points.map(|point| (point.second as f64, value(point))).collect()
 }
 
@@ -49,31 +51,42 @@ pub fn load_charts(runs: &[Run], name: &str) -> Vec<Chart> {
     let mut distribution = Chart {
         title: "Latency in ms, by percentile".to_owned(),
         x_label: "percentile".to_owned(),
-        x_ticks: ticks.map(|it| (nines(it), it.to_string())).to_vec(),
+        x_ticks: ticks.map(|percentile| (nines(percentile), percentile.to_string())).to_vec(),
         is_logarithmic: true,
         ..Chart::default()
     };
     for (number, run) in runs.iter().enumerate() {
-        let Some(load) = run.loads.iter().find(|it| it.load.name == name) else { continue };
+        let Some(load) = run.loads.iter().find(|result| result.load.name == name) else { continue };
         let completed = over_time(run, load, |point| Some(point.completed as f64));
         let errors =
             over_time(run, load, |point| (point.errors > 0).then_some(point.errors as f64));
         let has_errors = errors.iter().any(|(_, count)| count.is_some());
-        let percentiles =
-            load.percentiles_ms.iter().map(|(it, ms)| (nines(*it), Some(*ms))).collect();
+        let percentiles = load
+            .percentiles_ms
+            .iter()
+            .map(|(percentile, ms)| (nines(*percentile), Some(*ms)))
+            .collect();
         if runs.len() == 1 {
             throughput.lines.push(solid("succeeded", color(0), completed));
             throughput.lines.extend(has_errors.then(|| solid("errors", ERROR_COLOR, errors)));
-            latencies.lines.push(solid("p50", color(0), latency(run, load, |it| it.p50)));
-            latencies.lines.push(solid("p99", color(1), latency(run, load, |it| it.p99)));
-            latencies.lines.push(dashes("max", GUIDE_COLOR, latency(run, load, |it| it.max)));
+            latencies.lines.push(solid("p50", color(0), latency(run, load, |latency| latency.p50)));
+            latencies.lines.push(solid("p99", color(1), latency(run, load, |latency| latency.p99)));
+            latencies.lines.push(dashes(
+                "max",
+                GUIDE_COLOR,
+                latency(run, load, |latency| latency.max),
+            ));
             distribution.lines.push(solid("", color(0), percentiles));
         } else {
             let color = color(number);
             throughput.lines.push(solid(&run.name, color, completed));
             throughput.lines.extend(has_errors.then(|| dashes("its errors", color, errors)));
-            latencies.lines.push(solid(&run.name, color, latency(run, load, |it| it.p99)));
-            latencies.lines.push(dashes("", color, latency(run, load, |it| it.p50)));
+            latencies.lines.push(solid(
+                &run.name,
+                color,
+                latency(run, load, |latency| latency.p99),
+            ));
+            latencies.lines.push(dashes("", color, latency(run, load, |latency| latency.p50)));
             distribution.lines.push(solid(&run.name, color, percentiles));
         }
     }
@@ -99,10 +112,10 @@ pub fn resource_charts(runs: &[Run]) -> Vec<Chart> {
     for (number, run) in runs.iter().enumerate() {
         let label = if runs.len() == 1 { "broker" } else { &run.name };
         let timeline = run.hub.as_ref().map_or(&[][..], |hub| &hub.timeline);
-        let first = timeline.iter().find(|it| !it.is_partial);
+        let first = timeline.iter().find(|point| !point.is_partial);
         for (chart, (_, value)) in charts.iter_mut().zip(values) {
             let read = |point: &HubPoint| value(point, first?).filter(|_| !point.is_partial);
-            let points = timeline.iter().map(|it| (it.second as f64, read(it)));
+            let points = timeline.iter().map(|point| (point.second as f64, read(point)));
             let points: Points = points.collect();
             if points.iter().any(|(_, value)| value.is_some()) {
                 chart.lines.push(solid(label, color(number), points));
@@ -110,7 +123,7 @@ pub fn resource_charts(runs: &[Run]) -> Vec<Chart> {
         }
         let seconds = 1 - i64::from(run.warmup_seconds)..=run.measured_seconds.into();
         let cores =
-            seconds.zip(&run.generator.cores).map(|(second, it)| (second as f64, Some(*it)));
+            seconds.zip(&run.generator.cores).map(|(second, cores)| (second as f64, Some(*cores)));
         let label = if runs.len() == 1 { "generator" } else { "" };
         charts[0].lines.push(dashes(label, color(number), cores.collect()));
     }
@@ -126,7 +139,8 @@ pub fn sweep_charts(runs: &[Run]) -> Vec<Chart> {
             return Vec::new();
         };
         let marks = [(run.generator.limited, "*"), (!run.is_success(), "†")];
-        let marks: String = marks.iter().filter(|(is_set, _)| *is_set).map(|it| it.1).collect();
+        let marks: String =
+            marks.iter().filter(|(is_set, _)| *is_set).map(|option| option.1).collect();
         x_ticks.push((x_ticks.len() as f64, format!("{value}{marks}")));
     }
     let mut x_label = key.clone();

@@ -113,7 +113,7 @@ fn format_value(value: f64) -> String {
 }
 
 fn count_errors(reports: &[D2cReport]) -> u64 {
-    reports.iter().map(|it| it.errors.total()).sum()
+    reports.iter().map(|report| report.errors.total()).sum()
 }
 
 #[cfg(test)]

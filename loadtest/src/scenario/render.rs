@@ -46,7 +46,8 @@ impl OutputArgs {
     /// Finds mistakes before a run, so that its results are not lost.
     pub fn check(&self) -> anyhow::Result<()> {
         for path in [&self.output, &self.html, &self.svg].into_iter().flatten() {
-            let folder = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
+            let folder =
+                path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
             ensure!(folder.is_dir(), "cannot write {}: its folder does not exist", path.display());
         }
         Ok(())

@@ -31,12 +31,12 @@ message!(ConnectionPage { 1 connections, 2 last });
 request! {
     /// Lists the connections of at most `max` devices of a partition, with those of their modules.
     130 ListConnections { 1 partition: u32, 2 after: Option<DeviceId>, 3 max: usize } -> ConnectionPage,
-    Read at |it| Place::Partition(it.partition);
+    Read at |request| Place::Partition(request.partition);
 
     /// Returns the connections of a device and its modules.
     131 GetConnections { 1 device: DeviceId } -> Vec<ConnectionView>,
-    Read at |it| Place::Device(&it.device);
+    Read at |request| Place::Device(&request.device);
 
     /// Closes the session of an identity. Returns whether it had one.
-    132 Disconnect { 1 identity: IdentityId } -> bool, Change at |it| Place::Device(&it.identity.device);
+    132 Disconnect { 1 identity: IdentityId } -> bool, Change at |request| Place::Device(&request.identity.device);
 }

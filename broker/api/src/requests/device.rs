@@ -11,11 +11,11 @@ use crate::views::{Connected, Credentials};
 request! {
     /// Verifies the credentials of an identity.
     30 Authenticate { 1 identity: IdentityId, 2 credentials: Credentials } -> Connected,
-    Repeatable at |it| Place::Device(&it.identity.device);
+    Repeatable at |request| Place::Device(&request.identity.device);
 
     /// Like [`Authenticate`], for protocols in which gateways connect the devices and modules below them.
     31 AuthenticateClient { 1 identity: IdentityId, 2 credentials: Credentials } -> Connected,
-    Repeatable at |it| Place::Device(&it.identity.device);
+    Repeatable at |request| Place::Device(&request.identity.device);
 
     /// Stores all messages or none, and returns when they are durable.
     32 SendD2c {
@@ -25,23 +25,23 @@ request! {
         2 auth: AuthMethod,
         /// At least one.
         3 messages: Vec<D2cMessage>,
-    } -> (), Change at |it| Place::Device(&it.identity.device);
+    } -> (), Change at |request| Place::Device(&request.identity.device);
 
     /// Locks the oldest available message.
     33 ReceiveC2d { 1 identity: IdentityId } -> Option<Delivery>,
-    Change at |it| Place::Device(&it.identity.device);
+    Change at |request| Place::Device(&request.identity.device);
 
     /// Settles a delivery, even if another request or session received it.
     34 SettleC2d { 1 identity: IdentityId, 2 lock: LockToken, 3 settlement: Settlement } -> (),
-    Change at |it| Place::Device(&it.identity.device);
+    Change at |request| Place::Device(&request.identity.device);
 
     /// Stores the ticket of a new upload.
     35 OpenUpload { 1 device: DeviceId, 2 ticket: UploadTicket } -> (),
-    Change at |it| Place::Device(&it.device);
+    Change at |request| Place::Device(&request.device);
 
     /// Returns an open upload.
     36 GetUpload { 1 device: DeviceId, 2 correlation_id: String } -> UploadTicket,
-    Read at |it| Place::Device(&it.device);
+    Read at |request| Place::Device(&request.device);
 
     /// Completes an upload.
     37 CloseUpload {
@@ -53,9 +53,9 @@ request! {
         3 result: UploadResult,
         /// Whether services receive a notification.
         4 notify: bool,
-    } -> (), Change at |it| Place::Device(&it.device);
+    } -> (), Change at |request| Place::Device(&request.device);
 
     /// Counts a change of the registry that the device itself requests. Returns `Busy` if disk space is scarce and the
     /// device has used up its share.
-    38 CountOwnChange { 1 device: DeviceId } -> (), Repeatable at |it| Place::Device(&it.device);
+    38 CountOwnChange { 1 device: DeviceId } -> (), Repeatable at |request| Place::Device(&request.device);
 }

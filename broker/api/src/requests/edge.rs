@@ -42,5 +42,5 @@ request! {
     /// Verifies that the credentials are those of an edge device. The token of a shared access policy is refused, because
     /// it does not prove an identity.
     84 LogInEdgeDevice { 1 device: DeviceId, 2 credentials: Credentials } -> EdgeDeviceLogin,
-    Repeatable at |it| Place::Device(&it.device);
+    Repeatable at |request| Place::Device(&request.device);
 }

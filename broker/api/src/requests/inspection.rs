@@ -101,24 +101,24 @@ request! {
         2 after: Option<(u32, u64)>,
         /// Only telemetry that contains this text. It can be empty.
         3 word: String,
-    } -> Value, Repeatable at |it| Place::Device(&it.device);
+    } -> Value, Repeatable at |request| Place::Device(&request.device);
 
     /// Reads all event logs of a partition backward, for about a second at most.
     176 FindMessages { 1 partition: u32, 2 search: Search } -> SearchResult,
-        Read at |it| Place::Partition(it.partition);
+        Read at |request| Place::Partition(request.partition);
 
     /// Returns a message with the results of its routes and deliveries, or null if the hub does not have it.
     177 TraceMessage { 1 device: DeviceId, 2 key: MessageKey } -> Value,
-        Read at |it| Place::Device(&it.device);
+        Read at |request| Place::Device(&request.device);
 
     /// Returns the cloud-to-device messages in the queue of a device, without locking them.
-    178 ListC2d { 1 device: DeviceId } -> Value, Read at |it| Place::Device(&it.device);
+    178 ListC2d { 1 device: DeviceId } -> Value, Read at |request| Place::Device(&request.device);
 
     /// Returns the positions of the receivers and deliveries of a node, in one partition or in all.
     179 GetPositions { 1 node: u64, 2 partition: Option<u32> } -> Vec<Position>,
-        Repeatable at |it| Place::Node(it.node);
+        Repeatable at |request| Place::Node(request.node);
 
     /// Returns what a node remembers about the deliveries of a message.
     180 GetReceipts { 1 node: u64, 2 key: MessageKey } -> Vec<Receipt>,
-        Repeatable at |it| Place::Node(it.node);
+        Repeatable at |request| Place::Node(request.node);
 }

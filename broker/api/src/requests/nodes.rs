@@ -80,15 +80,15 @@ request! {
     160 RenewFacts { 1 node: u64 } -> FactsVersion, Read at |_| Place::Hub;
 
     /// Returns when this version of the facts, or a later one, is in force on a node.
-    161 LoadFacts { 1 node: u64, 2 version: FactsVersion } -> (), Repeatable at |it| Place::Node(it.node);
+    161 LoadFacts { 1 node: u64, 2 version: FactsVersion } -> (), Repeatable at |request| Place::Node(request.node);
 
     /// Returns the counters of the deliveries to an endpoint.
     162 GetEndpointHealth { 1 node: u64, 2 endpoint: String } -> EndpointHealth,
-        Repeatable at |it| Place::Node(it.node);
+        Repeatable at |request| Place::Node(request.node);
 
     /// Returns which clients use old and new keys.
     163 GetKeyUse { 1 node: u64, 2 devices: Vec<String> } -> KeyUse,
-        Repeatable at |it| Place::Node(it.node);
+        Repeatable at |request| Place::Node(request.node);
 
     /// Executes an operation of the REST API that needs the files or the memory of the system partition's leader.
     164 Administer {

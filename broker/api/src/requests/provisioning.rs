@@ -53,7 +53,7 @@ pub fn select_attempts<T>(
     let is_proved = |entry: &T| {
         !attempt(entry).result.as_ref().is_err_and(|refusal| !refusal.cause.is_authenticated())
     };
-    let proved = entries.iter().filter(|it| is_proved(it)).count();
+    let proved = entries.iter().filter(|entry| is_proved(entry)).count();
     let mut places = 0..max.saturating_sub(proved).max(max.div_ceil(5));
     entries.sort_by_key(|entry| Reverse(attempt(entry).time));
     entries.retain(|entry| is_proved(entry) || places.next().is_some());
@@ -96,16 +96,16 @@ request! {
     /// Returns whether the individual enrollment with this id still has the ETag, or still does not exist, and otherwise
     /// the current one.
     230 CompareEnrollment { 1 id: RegistrationId, 2 etag: Option<String> } -> (bool, Option<Enrollment>),
-        Repeatable at |it| Place::Device(it.id.key());
+        Repeatable at |request| Place::Device(request.id.key());
 
     /// Registers a device. Returns the id of the operation, and a description of the assignment.
     231 RegisterDevice { 1 applicant: Applicant, 2 request: RegisterRequest } -> Result<(String, String), Refusal>,
-        Repeatable at |it| Place::Device(it.applicant.id.key());
+        Repeatable at |request| Place::Device(request.applicant.id.key());
 
     /// Returns the registration state for a device, with the certificate that the operation has issued. It needs no
     /// quorum, so that polls cannot fill the queue of reads of a partition.
     232 GetAssignment { 1 applicant: Applicant, 2 operation: Option<String> } -> Result<JsonText, Refusal>,
-        Repeatable at |it| Place::Device(it.applicant.id.key());
+        Repeatable at |request| Place::Device(request.applicant.id.key());
 
     /// Issues the next certificate of a connected device. Returns the chain in DER, with the device's certificate first.
     233 RenewCertificate {
@@ -116,17 +116,17 @@ request! {
         3 sha256: String,
         /// The certificate request in DER.
         4 csr: Bytes,
-    } -> Result<Vec<Bytes>, Refusal>, Repeatable at |it| Place::Device(it.id.key());
+    } -> Result<Vec<Bytes>, Refusal>, Repeatable at |request| Place::Device(request.id.key());
 
     /// Reads an enrollment or a group.
-    202 GetEnrollment { 1 id: EnrollmentId } -> EnrollmentView, Read at |it| place_of(&it.id);
+    202 GetEnrollment { 1 id: EnrollmentId } -> EnrollmentView, Read at |request| place_of(&request.id);
 
     /// Creates or replaces an enrollment or a group, as [`Enrollment::complete`] describes.
     203 PutEnrollment { 1 enrollment: Enrollment, 2 mode: PutMode } -> EnrollmentView,
-        Change at |it| place_of(&it.enrollment.id);
+        Change at |request| place_of(&request.enrollment.id);
 
     /// Deletes an enrollment or a group. Its registrations and their identities stay.
-    204 DeleteEnrollment { 1 id: EnrollmentId, 2 if_match: IfMatch } -> (), Change at |it| place_of(&it.id);
+    204 DeleteEnrollment { 1 id: EnrollmentId, 2 if_match: IfMatch } -> (), Change at |request| place_of(&request.id);
 
     /// Lists up to `max` enrollments of a partition, and returns the key after which more may follow.
     205 ListEnrollments {
@@ -134,21 +134,21 @@ request! {
         1 partition: Option<u32>,
         2 after: Option<String>,
         3 max: usize,
-    } -> (Vec<EnrollmentView>, Option<String>), Read at |it| it.partition.map_or(Place::Hub, Place::Partition);
+    } -> (Vec<EnrollmentView>, Option<String>), Read at |request| request.partition.map_or(Place::Hub, Place::Partition);
 
     /// Reads a registration.
-    206 GetRegistration { 1 id: RegistrationId } -> Registration, Read at |it| Place::Device(it.id.key());
+    206 GetRegistration { 1 id: RegistrationId } -> Registration, Read at |request| Place::Device(request.id.key());
 
     /// Deletes a registration, and revokes its certificates. Its identity stays.
-    207 DeleteRegistration { 1 id: RegistrationId, 2 if_match: IfMatch } -> (), Change at |it| Place::Device(it.id.key());
+    207 DeleteRegistration { 1 id: RegistrationId, 2 if_match: IfMatch } -> (), Change at |request| Place::Device(request.id.key());
 
     /// Like [`ListEnrollments`], for all registrations or those of a group. A page can be empty although more follow.
     208 ListRegistrations { 1 partition: u32, 2 group: Option<RegistrationId>, 3 after: Option<String>, 4 max: usize }
-        -> (Vec<Registration>, Option<String>), Read at |it| Place::Partition(it.partition);
+        -> (Vec<Registration>, Option<String>), Read at |request| Place::Partition(request.partition);
 
     /// Revokes the issued certificate with this serial number, or all, and closes the connections that use them.
     209 RevokeCertificates { 1 id: RegistrationId, 2 serial: Option<String> } -> Registration,
-        Repeatable at |it| Place::Device(it.id.key());
+        Repeatable at |request| Place::Device(request.id.key());
 
     /// Links a hub, after it has accepted a request with the key.
     210 PutLinkedHub { 1 hub: LinkedHub } -> (), Change at |_| Place::Hub;
@@ -164,7 +164,7 @@ request! {
 
     /// Returns the newest `max` entries of a node's log of registrations, or those with one id.
     214 ListAttempts { 1 node: u64, 2 id: Option<RegistrationId>, 3 max: usize } -> Vec<RegistrationAttempt>,
-        Repeatable at |it| Place::Node(it.node);
+        Repeatable at |request| Place::Node(request.node);
 }
 
 fn place_of(id: &EnrollmentId) -> Place<'_> {

@@ -57,22 +57,22 @@ pub type Admission = (u64, u64);
 request! {
     /// Admits a new receiver and evicts those that it replaces. [`HoldReceiver`] must follow at once.
     170 AdmitReceiver { 1 key: ReceiverKey, 2 claim: Claim } -> Result<Admission, ReceiverError>,
-        Change at |it| Place::Partition(it.key.partition);
+        Change at |request| Place::Partition(request.key.partition);
 
     /// Keeps the place of a receiver while the caller waits. Returns when the receiver is evicted. A new leader learns of
     /// the receiver when the request is repeated.
     171 HoldReceiver { 1 key: ReceiverKey, 2 claim: Claim, 3 admission: Admission } -> ReceiverError,
-        Repeatable at |it| Place::Partition(it.key.partition);
+        Repeatable at |request| Place::Partition(request.key.partition);
 
     /// Returns the counters of an event log.
     172 GetEventLog { 1 partition: u32, 2 stream: Stream } -> EventLog,
-        Read at |it| Place::Partition(it.partition);
+        Read at |request| Place::Partition(request.partition);
 
     /// Returns the sequence number of the first event for a receiver with this start position.
     173 FindPosition { 1 partition: u32, 2 stream: Stream, 3 position: StartPosition } -> u64,
-        Read at |it| Place::Partition(it.partition);
+        Read at |request| Place::Partition(request.partition);
 
     /// Reads events from `sequence` on, about `bytes_max` bytes. At the end of the log, waits up to a second.
     174 ReadEvents { 1 partition: u32, 2 stream: Stream, 3 sequence: u64, 4 bytes_max: usize } -> Vec<Event>,
-        Repeatable at |it| Place::Partition(it.partition);
+        Repeatable at |request| Place::Partition(request.partition);
 }

@@ -12,15 +12,15 @@ use crate::views::{DeviceView, ModuleView, QueryPage, RegistryCounts};
 
 request! {
     /// Reads a device.
-    1 GetDevice { 1 device: DeviceId } -> DeviceView, Read at |it| Place::Device(&it.device);
+    1 GetDevice { 1 device: DeviceId } -> DeviceView, Read at |request| Place::Device(&request.device);
 
     /// Creates or updates a device. Keys that the request omits do not change, or are generated if the device has none.
     2 PutDevice { 1 mode: PutMode, 2 request: DeviceRequest } -> DeviceView,
-    Change at |it| place_of_put(&it.request);
+    Change at |request| place_of_put(&request.request);
 
     /// Deletes a device with its modules, and closes its sessions.
     3 DeleteDevice { 1 device: DeviceId, 2 if_match: Option<IfMatch> } -> (),
-    Change at |it| Place::Device(&it.device);
+    Change at |request| Place::Device(&request.device);
 
     /// Returns the first devices in the order of their ids.
     4 ListDevices {
@@ -32,18 +32,18 @@ request! {
 
     /// Reads a module.
     5 GetModule { 1 device: DeviceId, 2 module: ModuleId } -> ModuleView,
-    Read at |it| Place::Device(&it.device);
+    Read at |request| Place::Device(&request.device);
 
     /// Returns the modules of a device, in the order of their ids.
-    6 ListModules { 1 device: DeviceId } -> Vec<ModuleView>, Read at |it| Place::Device(&it.device);
+    6 ListModules { 1 device: DeviceId } -> Vec<ModuleView>, Read at |request| Place::Device(&request.device);
 
     /// Creates or updates a module.
     7 PutModule { 1 mode: PutMode, 2 request: ModuleRequest } -> ModuleView,
-    Change at |it| Place::Device(&it.request.device);
+    Change at |request| Place::Device(&request.request.device);
 
     /// Deletes a module and closes its session.
     8 DeleteModule { 1 device: DeviceId, 2 module: ModuleId, 3 if_match: Option<IfMatch> } -> (),
-    Change at |it| Place::Device(&it.device);
+    Change at |request| Place::Device(&request.device);
 
     /// Executes operations on many identities and returns the errors, in the order of the items. All items without an
     /// error are durable.

@@ -19,28 +19,28 @@ use crate::views::{Connected, Credentials, DeviceView};
 request! {
     /// Returns the log index that includes all acknowledged changes of a partition. Group 0 is the system partition.
     140 GetAppliedIndex { 1 group: u32 } -> u64,
-        Read at |it| it.group.checked_sub(1).map_or(Place::Hub, Place::Partition);
+        Read at |request| request.group.checked_sub(1).map_or(Place::Hub, Place::Partition);
 
     /// Creates or updates a device whose parent the caller has checked.
     141 StoreDevice { 1 mode: PutMode, 2 request: DeviceRequest } -> DeviceView,
-        Change at |it| Place::Device(&it.request.id);
+        Change at |request| Place::Device(&request.request.id);
 
     /// Executes an operation of an import whose parent the caller has checked.
     142 StoreOperation { 1 operation: RegistryOperation } -> (),
-        Change at |it| Place::Device(it.operation.device());
+        Change at |request| Place::Device(request.operation.device());
 
     /// Verifies the credentials of an identity. Unlike a login, it reveals why they are refused.
     143 VerifyCredentials { 1 identity: IdentityId, 2 credentials: Credentials } -> Connected,
-        Repeatable at |it| Place::Device(&it.identity.device);
+        Repeatable at |request| Place::Device(&request.identity.device);
 
     /// Whether a verified credential is still valid.
     144 CheckCredential { 1 identity: IdentityId, 2 credential: CredentialMark } -> bool,
-        Read at |it| Place::Device(&it.identity.device);
+        Read at |request| Place::Device(&request.identity.device);
 
     /// Closes the sessions of the children of an edge device in one partition whose gateway may no longer connect them.
     /// Returns the scopes of the children that are edge devices.
     145 ReviewChildren { 1 partition: u32, 2 scope: String } -> Vec<String>,
-        Repeatable at |it| Place::Partition(it.partition);
+        Repeatable at |request| Place::Partition(request.partition);
 
     /// Sends a method call to the live session, and waits for the response.
     146 DispatchMethod {
@@ -52,33 +52,33 @@ request! {
         3 id: u64,
         /// The time since the first attempt, if that may have reached the session.
         4 repeated_after: Option<Duration>,
-    } -> MethodAnswer, Change at |it| Place::Device(&it.identity.device);
+    } -> MethodAnswer, Change at |request| Place::Device(&request.identity.device);
 
     /// Applies the configurations to a twin.
     147 ConfigureTwin { 1 identity: IdentityId } -> (),
-        Repeatable at |it| Place::Device(&it.identity.device);
+        Repeatable at |request| Place::Device(&request.identity.device);
 
     /// Adds or updates rows of a job. Returns the last row if more follow.
     148 ChangeJobRows { 1 partition: u32, 2 command: JobCommand } -> Option<IdentityId>,
-        Repeatable at |it| Place::Partition(it.partition);
+        Repeatable at |request| Place::Partition(request.partition);
 
     /// Stores the lifecycle event of a job in the partition of `key`.
     149 StoreJobEvent { 1 key: DeviceId, 2 job: Job, 3 correlation_id: String } -> (),
-        Change at |it| Place::Device(&it.key);
+        Change at |request| Place::Device(&request.key);
 
     /// Deletes feedback or file upload notifications.
     150 DropNotices { 1 partition: u32, 2 kind: NoticeKind, 3 sequences: Vec<u64> } -> (),
-        Repeatable at |it| Place::Partition(it.partition);
+        Repeatable at |request| Place::Partition(request.partition);
 
     /// Deletes the event log of a deleted endpoint.
     151 DeleteEventLog { 1 partition: u32, 2 stream: Stream } -> (),
-        Repeatable at |it| Place::Partition(it.partition);
+        Repeatable at |request| Place::Partition(request.partition);
 
     /// Changes a container or a blob.
     152 ChangeBlob { 1 partition: u32, 2 command: BlobCommand } -> Result<BlobOutcome, BlobRefusal>,
-        Change at |it| Place::Partition(it.partition);
+        Change at |request| Place::Partition(request.partition);
 
     /// Returns the last activity of those of the identities whose records do not have it yet.
     153 GetRecentActivity { 1 partition: u32, 2 identities: Vec<IdentityId> } -> Vec<(IdentityId, UnixMs)>,
-        Repeatable at |it| Place::Partition(it.partition);
+        Repeatable at |request| Place::Partition(request.partition);
 }

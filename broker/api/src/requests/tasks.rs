@@ -64,15 +64,15 @@ request! {
         3 after: Option<IdentityId>,
         /// The maximum number of identities.
         4 max: usize,
-    } -> (Vec<IdentityId>, Option<IdentityId>), Read at |it| Place::Partition(it.partition);
+    } -> (Vec<IdentityId>, Option<IdentityId>), Read at |request| Place::Partition(request.partition);
 
     /// Updates the result of a job for one identity. Returns whether the record changed.
     100 UpdateDeviceJob { 1 job: JobId, 2 identity: IdentityId, 3 update: DeviceJobUpdate } -> bool,
-    Change at |it| Place::Device(&it.identity.device);
+    Change at |request| Place::Device(&request.identity.device);
 
     /// Updates the twin of a target, unless the job has already done so, and stores the result.
     101 UpdateTwinOfJob { 1 job: JobId, 2 identity: IdentityId, 3 twin: TwinJob } -> (),
-    Change at |it| Place::Device(&it.identity.device);
+    Change at |request| Place::Device(&request.identity.device);
 
     /// Calls a method on a target of a job.
     102 CallMethodOfJob { 1 identity: IdentityId, 2 call: MethodCall } -> MethodAnswer,
@@ -87,13 +87,13 @@ request! {
         1 partition: u32,
         /// Starts after this device.
         2 after: Option<DeviceId>,
-    } -> RegistryEntries, Read at |it| Place::Partition(it.partition);
+    } -> RegistryEntries, Read at |request| Place::Partition(request.partition);
 
     /// Executes an operation of an import. An identity and its twin are changed together or not at all.
-    112 ImportIdentity { 1 operation: RegistryOperation } -> (), Change at |it| place_of_import(&it.operation);
+    112 ImportIdentity { 1 operation: RegistryOperation } -> (), Change at |request| place_of_import(&request.operation);
 
     /// Whether the registry already contains the result of an operation.
-    113 IsImported { 1 operation: RegistryOperation } -> bool, Read at |it| Place::Device(it.operation.device());
+    113 IsImported { 1 operation: RegistryOperation } -> bool, Read at |request| Place::Device(request.operation.device());
 
     /// Whether an imported device has a parent that does not exist, or does not exist yet.
     114 IsOrphaned { 1 operation: RegistryOperation } -> bool, Read at |_| Place::Here;
@@ -103,7 +103,7 @@ request! {
     115 RemoveParent { 1 operation: RegistryOperation } -> Option<HubError>, Change at |_| Place::Here;
 
     /// Tells the hub that no more requests for this device will follow soon.
-    116 ReleaseDevice { 1 device: DeviceId } -> (), Repeatable at |it| Place::Device(&it.device);
+    116 ReleaseDevice { 1 device: DeviceId } -> (), Repeatable at |request| Place::Device(&request.device);
 
     /// Imports a configuration: creates it, or updates it if the precondition of the line is met.
     117 ImportConfiguration { 1 item: ConfigurationItem } -> (), Change at |_| Place::Hub;

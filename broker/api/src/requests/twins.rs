@@ -11,18 +11,18 @@ use crate::views::TwinView;
 
 request! {
     /// Reads a twin with all acknowledged changes.
-    20 GetTwin { 1 identity: IdentityId } -> TwinView, Read at |it| Place::Device(&it.identity.device);
+    20 GetTwin { 1 identity: IdentityId } -> TwinView, Read at |request| Place::Device(&request.identity.device);
 
     /// Updates tags and desired properties, and notifies the device if it is connected.
     21 UpdateTwin { 1 identity: IdentityId, 2 update: TwinUpdate, 3 if_match: IfMatch } -> TwinView,
-    Change at |it| Place::Device(&it.identity.device);
+    Change at |request| Place::Device(&request.identity.device);
 
     /// Adds a message to the C2D queue of the identity. Returns its sequence number when it is durable.
     22 SendC2d { 1 identity: IdentityId, 2 message: C2dMessage } -> u64,
-    OrderedChange at |it| Place::Device(&it.identity.device);
+    OrderedChange at |request| Place::Device(&request.identity.device);
 
     /// Deletes all messages in the C2D queue of the identity and returns their number.
-    23 PurgeC2d { 1 identity: IdentityId } -> u32, Change at |it| Place::Device(&it.identity.device);
+    23 PurgeC2d { 1 identity: IdentityId } -> u32, Change at |request| Place::Device(&request.identity.device);
 
     /// Calls a direct method and waits for the response, within the timeouts of the call.
     24 InvokeMethod { 1 identity: IdentityId, 2 call: MethodCall } -> MethodAnswer,

@@ -18,8 +18,8 @@ through!(Permissions, u32, |permissions| permissions.bits().into(), |bits| {
     Ok(Permissions::from_bits(bits as u8))
 });
 message!(Policy { 1 name, 2 keys, 3 permissions });
-through!(message PolicySet, Policies, |set| Policies { policies: set.iter().cloned().collect() }, |it| {
-    Ok(PolicySet::new(it.policies))
+through!(message PolicySet, Policies, |set| Policies { policies: set.iter().cloned().collect() }, |list| {
+    Ok(PolicySet::new(list.policies))
 });
 
 struct Policies {

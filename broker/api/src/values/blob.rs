@@ -21,7 +21,7 @@ message!(Blob {
     1 etag, 2 created, 3 modified, 4 md5, 5 headers, 6 lease, 7 bytes, 8 content_tag,
     10 segments
 });
-through!(FileId, [u8; 20], |it| it.0, |bytes| Ok(FileId(bytes)));
+through!(FileId, [u8; 20], |id| id.0, |bytes| Ok(FileId(bytes)));
 message!(FileRecord { 1 bytes, 2 owner });
 message!(Segment { 1 file, 2 bytes, 3 block, 4 is_superseded });
 message!(StagedBlock { 1 segment as Required, 2 expires });

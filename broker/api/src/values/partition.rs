@@ -19,8 +19,8 @@ struct GapList {
     gaps: Vec<Gap>,
 }
 message!(GapList { 1 gaps });
-through!(message Gaps, GapList, |it| GapList { gaps: it.iter().copied().collect() }, |it| {
-    Ok(it.gaps.into_iter().collect())
+through!(message Gaps, GapList, |gaps| GapList { gaps: gaps.iter().copied().collect() }, |list| {
+    Ok(list.gaps.into_iter().collect())
 });
 
 // The same number as in the keys of records.

@@ -77,8 +77,8 @@ through!(
     Put,
     |mode| match mode.clone() {
         PutMode::Create => Put { kind: PutKind::Create, if_match: None },
-        PutMode::Update(it) => Put { kind: PutKind::Update, if_match: Some(it) },
-        PutMode::CreateOrUpdate(it) => Put { kind: PutKind::CreateOrUpdate, if_match: Some(it) },
+        PutMode::Update(tags) => Put { kind: PutKind::Update, if_match: Some(tags) },
+        PutMode::CreateOrUpdate(tags) => Put { kind: PutKind::CreateOrUpdate, if_match: Some(tags) },
     },
     |put| {
         let if_match = put.if_match.unwrap_or(IfMatch::Tags(Vec::new()));

@@ -135,7 +135,9 @@ pub struct Packed;
 impl Format<Vec<u64>> for Packed {
     fn put(values: &Vec<u64>, number: u32, out: &mut Vec<u8>) {
         if !values.is_empty() {
-            write_message(number, out, |out| values.iter().for_each(|it| write_varint(*it, out)));
+            write_message(number, out, |out| {
+                values.iter().for_each(|value| write_varint(*value, out))
+            });
         }
     }
 

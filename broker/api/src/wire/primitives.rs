@@ -45,9 +45,12 @@ macro_rules! scalar {
     };
 }
 
-scalar!(String, "string", |text, number, out| write_bytes(number, text.as_bytes(), out), |it| {
-    it.text().map(str::to_owned)
-});
+scalar!(
+    String,
+    "string",
+    |text, number, out| write_bytes(number, text.as_bytes(), out),
+    |payload| { payload.text().map(str::to_owned) }
+);
 
 impl Delimited for String {
     fn write_content(&self, out: &mut Vec<u8>) {
@@ -55,7 +58,8 @@ impl Delimited for String {
     }
 }
 
-scalar!(Bytes, "bytes", |bytes, number, out| write_payload(number, bytes, out), |it| it.bytes());
+scalar!(Bytes, "bytes", |bytes, number, out| write_payload(number, bytes, out), |payload| payload
+    .bytes());
 
 fn write_payload(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
     // With room for the following fields, the buffer does not grow again and copy the payload.
@@ -68,8 +72,8 @@ fn write_payload(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
 macro_rules! numbers {
     ($($type:ty: $name:literal),*) => {$(
         // All of these types fit, and a negative number is encoded as in two's complement.
-        scalar!($type, $name, |value, number, out| write_number(number, *value as u64, out), |it| {
-            let number = it.number()?;
+        scalar!($type, $name, |value, number, out| write_number(number, *value as u64, out), |payload| {
+            let number = payload.number()?;
             let value = number as $type;
             if value as u64 == number { Ok(value) } else { Err(Malformed::new("number out of range")) }
         });
@@ -78,13 +82,16 @@ macro_rules! numbers {
 
 numbers!(u8: "uint8", u32: "uint32", u64: "uint64", usize: "uint64", i32: "int32", i64: "int64");
 
-scalar!(bool, "bool", |value, number, out| write_number(number, (*value).into(), out), |it| {
-    Ok(it.number()? != 0)
+scalar!(bool, "bool", |value, number, out| write_number(number, (*value).into(), out), |payload| {
+    Ok(payload.number()? != 0)
 });
 
-through!(Duration, u64, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX), |millis| {
-    Ok(Duration::from_millis(millis))
-});
+through!(
+    Duration,
+    u64,
+    |duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
+    |millis| { Ok(Duration::from_millis(millis)) }
+);
 
 impl Value for () {
     fn write(&self, number: u32, out: &mut Vec<u8>) {

@@ -83,7 +83,8 @@ impl Container {
                 stored => stored.unwrap_or_default(),
             };
             let committed = content.segments.into_iter().filter_map(BlockId::of_segment);
-            let uncommitted = staged.into_iter().filter_map(|it| BlockId::of_segment(it.segment));
+            let uncommitted =
+                staged.into_iter().filter_map(|block| BlockId::of_segment(block.segment));
             Ok((committed.collect(), uncommitted.collect()))
         })
         .await

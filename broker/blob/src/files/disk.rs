@@ -273,8 +273,10 @@ impl Disk {
     /// Creates a folder and its parents durably.
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         let _creating = self.creating.lock();
-        let missing: Vec<&Path> =
-            dir.ancestors().take_while(|it| it.starts_with(&self.dir) && !it.exists()).collect();
+        let missing: Vec<&Path> = dir
+            .ancestors()
+            .take_while(|ancestor| ancestor.starts_with(&self.dir) && !ancestor.exists())
+            .collect();
         for new in missing.into_iter().rev() {
             fs::create_dir(new)?;
             self.sync(&File::open(new.join(".."))?)?;

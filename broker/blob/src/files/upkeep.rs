@@ -137,10 +137,10 @@ impl Upkeep {
     /// `is_complete` says whether all missing copies are known.
     fn update_report(&mut self, is_complete: bool) -> FilesReport {
         let mut progress = self.needs.values().map(|need| need.progress);
-        let lost = progress.clone().filter(|it| *it == Progress::Lost).count() as u64;
+        let lost = progress.clone().filter(|progress| *progress == Progress::Lost).count() as u64;
         // A node with a full disk would never catch up, and nobody could restart the others.
-        self.has_caught_up |=
-            is_complete && progress.all(|it| matches!(it, Progress::Lost | Progress::NoRoom));
+        self.has_caught_up |= is_complete
+            && progress.all(|progress| matches!(progress, Progress::Lost | Progress::NoRoom));
         *self.report.insert(FilesReport {
             is_catching_up: !self.has_caught_up,
             missing: self.needs.len() as u64 - lost + self.overflow,

@@ -111,7 +111,9 @@ pub(crate) async fn replace_twin(rest: &RestClient, target: Target<'_>, body: &V
     let sections = [("/tags", "tags"), ("/properties/desired", "desired")];
     let [before, after] = [&twin, body].map(|document| {
         let mut names = BTreeSet::new();
-        for (pointer, name) in sections.iter().filter(|(it, _)| body.pointer(it).is_some()) {
+        for (pointer, name) in
+            sections.iter().filter(|(pointer, _)| body.pointer(pointer).is_some())
+        {
             let values = document.pointer(pointer).map(members).unwrap_or_default();
             for (key, value) in values.iter().filter(|(key, _)| !key.starts_with('$')) {
                 add_leaves(&format!(".{name}.{key}"), value, &mut names);
@@ -152,9 +154,11 @@ fn list_properties(configuration: &Value) -> BTreeSet<String> {
 }
 
 fn add_leaves(path: &str, value: &Value, names: &mut BTreeSet<String>) {
-    match value.as_object().filter(|it| !it.is_empty()) {
+    match value.as_object().filter(|object| !object.is_empty()) {
         Some(object) => {
-            object.iter().for_each(|(name, it)| add_leaves(&format!("{path}.{name}"), it, names));
+            object
+                .iter()
+                .for_each(|(name, member)| add_leaves(&format!("{path}.{name}"), member, names));
         }
         None => names.extend(path.strip_prefix('.').map(str::to_owned)),
     }

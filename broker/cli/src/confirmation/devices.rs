@@ -115,7 +115,12 @@ pub(crate) async fn purge(rest: &RestClient, id: &str) -> Effect {
 
 /// The hub does not store which authority has issued the certificate of a device.
 pub(crate) async fn end_authority(rest: &RestClient, name: &str, verb: &str) -> Effect {
-    if !rest.certificates().await?.iter().any(|it| text(&it["name"]).eq_ignore_ascii_case(name)) {
+    if !rest
+        .certificates()
+        .await?
+        .iter()
+        .any(|authority| text(&authority["name"]).eq_ignore_ascii_case(name))
+    {
         return Ok(None);
     }
     let users = count_rows(rest, "devices", "authenticationType = 'certificateAuthority'").await?;
@@ -211,10 +216,10 @@ pub(crate) async fn delete_registration(rest: &RestClient, id: &str, with_device
 
 pub(crate) async fn revoke(rest: &RestClient, id: &str, serial: Option<&str>) -> Effect {
     let state = rest.provisioning_record(Collection::Registrations, id).await?;
-    let valid = list(&state, "issuedCertificates").iter().filter(|it| {
-        let is_chosen =
-            serial.is_none_or(|serial| text(&it["serialNumber"]).eq_ignore_ascii_case(serial));
-        is_chosen && (it["status"] == "active" || it["status"] == "replaced")
+    let valid = list(&state, "issuedCertificates").iter().filter(|certificate| {
+        let is_chosen = serial
+            .is_none_or(|serial| text(&certificate["serialNumber"]).eq_ignore_ascii_case(serial));
+        is_chosen && (certificate["status"] == "active" || certificate["status"] == "replaced")
     });
     let valid = valid.count() as u64;
     Ok((valid > 0).then(|| {

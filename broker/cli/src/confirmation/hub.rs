@@ -25,7 +25,7 @@ pub(crate) async fn change_rights(rest: &RestClient, name: &str, rights: &str) -
     let before = text(&rest.policy(name).await?["rights"]);
     let kept = rights.to_lowercase();
     let lost: Vec<&str> =
-        before.split(", ").filter(|it| !kept.contains(&it.to_lowercase())).collect();
+        before.split(", ").filter(|right| !kept.contains(&right.to_lowercase())).collect();
     let lost = lost.join(", ");
     let devices = describe_devices(rest, &lost).await?.unwrap_or_default();
     Ok((!lost.is_empty())
@@ -117,8 +117,9 @@ pub(crate) async fn end_route(rest: &RestClient, name: &str) -> Effect {
     let (routing, _) = rest.routing().await?;
     let fallback = &routing["fallbackRoute"];
     let mut routes = list(&routing, "routes").iter().chain([fallback]);
-    let route =
-        routes.find(|it| text(&it["name"]).eq_ignore_ascii_case(name) && it["isEnabled"] == true);
+    let route = routes.find(|route| {
+        text(&route["name"]).eq_ignore_ascii_case(name) && route["isEnabled"] == true
+    });
     Ok(route.map(|route| {
         let endpoints: Vec<String> = list(route, "endpointNames").iter().map(text).collect();
         let is_caught = route != fallback
@@ -217,7 +218,9 @@ pub(crate) async fn change_settings(
 
 pub(crate) async fn renew_storage_key(rest: &RestClient) -> Effect {
     let configurations = rest.configurations().await?;
-    let with_url = configurations.iter().filter(|it| it["content"].to_string().contains("sig="));
+    let with_url = configurations
+        .iter()
+        .filter(|configuration| configuration["content"].to_string().contains("sig="));
     Ok(Some(format!(
         "This ends the connection string of the storage and all its signed URLs. Such a URL is in {}.",
         count(with_url.count() as u64, "configuration")
@@ -242,13 +245,16 @@ pub(crate) async fn delete_container(container: &mut BlobContainer, name: &str) 
 
 pub(crate) async fn delete_blob(container: &mut BlobContainer, name: &str) -> Effect {
     let (entries, _) = container.list(name, "").await?;
-    let bytes = entries.iter().find(|it| it.name == name).and_then(|it| it.bytes);
+    let bytes = entries.iter().find(|entry| entry.name == name).and_then(|entry| entry.bytes);
     Ok(bytes.map(|bytes| format!("This deletes the blob {name} with {}.", count(bytes, "byte"))))
 }
 
 pub(crate) async fn unlink(rest: &RestClient, host: &str) -> Effect {
-    let is_linked =
-        rest.linked_hubs().await?.iter().any(|it| text(&it["hostName"]).eq_ignore_ascii_case(host));
+    let is_linked = rest
+        .linked_hubs()
+        .await?
+        .iter()
+        .any(|linked| text(&linked["hostName"]).eq_ignore_ascii_case(host));
     if !is_linked {
         return Ok(None);
     }

@@ -224,7 +224,8 @@ impl Gateway {
 fn find_folder() -> Option<String> {
     let program = std::env::current_exe().ok()?;
     let paths = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&paths).find_map(|it| it.join("ironhub").canonicalize().ok());
+    let found =
+        std::env::split_paths(&paths).find_map(|folder| folder.join("ironhub").canonicalize().ok());
     if found.as_ref() == Some(&program) {
         None
     } else {
@@ -236,7 +237,7 @@ fn find_folder() -> Option<String> {
 fn is_loopback(head: &Parts) -> bool {
     let host = ironhub_console::host(head).unwrap_or_default();
     host.starts_with("localhost:")
-        || host.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+        || host.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
 }
 
 fn is_valid((secret, end): &(String, Instant), presented: &str) -> bool {

@@ -74,7 +74,9 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), CommandError> {
         }
         after = Some(last);
         page.retain(|device| !args.edge || !is_edge(device).is_empty());
-        page.retain(|device| scope.as_ref().is_none_or(|it| device["parentScopes"][0] == *it));
+        page.retain(|device| {
+            scope.as_ref().is_none_or(|scope| device["parentScopes"][0] == *scope)
+        });
         page.truncate(left);
         left -= page.len();
         output.add(&page)?;

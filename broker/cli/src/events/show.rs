@@ -41,9 +41,9 @@ impl ReceivedEvent {
         let module = self.annotations.text("iothub-connection-module-id");
         let mut senders = senders.iter().map(String::as_str);
         senders.len() == 0
-            || senders.any(|it| {
-                Some(it) == device
-                    || it.split_once('/').is_some_and(|ids| Some(ids) == device.zip(module))
+            || senders.any(|sender| {
+                Some(sender) == device
+                    || sender.split_once('/').is_some_and(|ids| Some(ids) == device.zip(module))
             })
     }
 

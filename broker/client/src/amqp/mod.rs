@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use self::frames::FRAME_BYTES_MAX;
 pub use self::frames::Frames;
-use self::session::Session;
+use self::session::ClientSession;
 use crate::{ClientError, Stream};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,7 +59,7 @@ pub struct Delivery {
 /// An open connection. Sessions are identified by their channel, and links by their channel and handle.
 pub struct Client {
     frames: Frames<Box<dyn Stream>>,
-    sessions: BTreeMap<u16, Session>,
+    sessions: BTreeMap<u16, ClientSession>,
     /// The frame that [`Client::wait`] has read.
     arrived: Option<(u16, Performative, Bytes)>,
     /// Maximum payload of a frame that the client sends.
@@ -131,7 +131,7 @@ impl Client {
 
     /// Begins another session. Links can be attached immediately.
     pub async fn begin(&mut self, channel: u16) -> Result<(), ClientError> {
-        let begin = Performative::Begin(Box::new(Session::begin_frame()));
+        let begin = Performative::Begin(Box::new(ClientSession::begin_frame()));
         self.frames.send(channel, &begin, b"").await
     }
 
@@ -151,7 +151,7 @@ impl Client {
 
     /// Whether the hub has answered all requests for links.
     pub fn is_attached(&self) -> bool {
-        self.sessions.values().all(Session::is_attached)
+        self.sessions.values().all(ClientSession::is_attached)
     }
 
     /// Sends a message as soon as there is credit for it. Returns its delivery id.
@@ -254,7 +254,7 @@ impl Client {
         let _ = timeout(Duration::from_secs(1), self.frames.into_stream().shutdown()).await;
     }
 
-    fn session(&mut self, channel: u16) -> &mut Session {
+    fn session(&mut self, channel: u16) -> &mut ClientSession {
         self.sessions.entry(channel).or_default()
     }
 

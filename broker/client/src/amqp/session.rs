@@ -27,7 +27,7 @@ struct Link {
 }
 
 #[derive(Default)]
-pub(super) struct Session {
+pub(super) struct ClientSession {
     /// Links by the handle of the client.
     links: HashMap<u32, Link>,
     /// For each attached link: the handle of the client by that of the hub.
@@ -41,7 +41,7 @@ pub(super) struct Session {
     window: u32,
 }
 
-impl Session {
+impl ClientSession {
     pub(super) fn begin_frame() -> Begin {
         let handle_max = Some(255);
         Begin { incoming_window: WINDOW, outgoing_window: WINDOW, handle_max, ..Begin::default() }
@@ -101,7 +101,8 @@ impl Session {
         // The delivery id is required only in the first frame of a message.
         self.last_received = transfer.delivery_id.unwrap_or(self.last_received);
         let handle = self.handles.get(&transfer.handle).copied();
-        let Some((handle, link)) = handle.and_then(|it| Some((it, self.links.get_mut(&it)?)))
+        let Some((handle, link)) =
+            handle.and_then(|handle| Some((handle, self.links.get_mut(&handle)?)))
         else {
             return Err(ClientError::Amqp("the hub used an unknown link".into()));
         };

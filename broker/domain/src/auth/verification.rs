@@ -36,7 +36,7 @@ impl Verification {
     ) -> Verdict {
         // The lock is not held during the verification, because other requests on this connection would block their
         // thread.
-        if let Some(latest) = self.latest().iter().find(|it| it.authorities == authorities)
+        if let Some(latest) = self.latest().iter().find(|cached| cached.authorities == authorities)
             && now < latest.until
         {
             return latest.outcome.clone();
@@ -44,7 +44,7 @@ impl Verification {
         let outcome = verify();
         let until = UnixMs(now.0.saturating_add(OUTCOME_MS));
         let mut latest = self.latest();
-        latest.retain(|it| it.authorities != authorities);
+        latest.retain(|cached| cached.authorities != authorities);
         latest.truncate(OUTCOMES_MAX - 1);
         latest.reserve_exact(1);
         latest.insert(0, Latest { authorities, until, outcome: outcome.clone() });

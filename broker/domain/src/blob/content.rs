@@ -47,7 +47,10 @@ impl<R: BlobRecords + ?Sized> BlobEntry<'_, R> {
             modified: stamp.now,
             md5: new.md5,
             headers: new.headers,
-            lease: lease::after_write(existing.and_then(|it| it.lease.as_ref()), stamp.lease_clock),
+            lease: lease::after_write(
+                existing.and_then(|blob| blob.lease.as_ref()),
+                stamp.lease_clock,
+            ),
             bytes: content.inline.len() as u64 + sizes.sum::<u64>(),
             content_tag: new.etag.clone(),
             etag: new.etag,
@@ -146,7 +149,9 @@ impl<R: BlobRecords + ?Sized> BlobEntry<'_, R> {
         if let Some(blob) = &self.existing
             && segments.iter().any(|segment| dropped.contains(&segment.block))
         {
-            segments.iter_mut().for_each(|it| it.is_superseded |= dropped.contains(&it.block));
+            segments
+                .iter_mut()
+                .for_each(|segment| segment.is_superseded |= dropped.contains(&segment.block));
             let content = Content { inline: Bytes::new(), segments };
             self.records.put_blob(self.container, self.name, blob, Some(content));
         }
@@ -210,14 +215,18 @@ fn find_blocks(
     committed: &[Segment],
     staged: &[StagedBlock],
 ) -> Option<Vec<Segment>> {
-    let committed: HashMap<_, _> = committed.iter().map(|it| (&it.block, it)).collect();
-    let staged: HashMap<_, _> = staged.iter().map(|it| (&it.segment.block, &it.segment)).collect();
+    let committed: HashMap<_, _> =
+        committed.iter().map(|segment| (&segment.block, segment)).collect();
+    let staged: HashMap<_, _> =
+        staged.iter().map(|staged| (&staged.segment.block, &staged.segment)).collect();
     let found = list.iter().map(|(origin, id)| match origin {
         BlockOrigin::Latest => {
-            staged.get(id).or_else(|| committed.get(id).filter(|it| !it.is_superseded))
+            staged.get(id).or_else(|| committed.get(id).filter(|segment| !segment.is_superseded))
         }
         BlockOrigin::Uncommitted => staged.get(id),
         BlockOrigin::Committed => committed.get(id),
     });
-    found.map(|found| found.map(|it| Segment { is_superseded: false, ..(*it).clone() })).collect()
+    found
+        .map(|found| found.map(|segment| Segment { is_superseded: false, ..(*segment).clone() }))
+        .collect()
 }

@@ -125,7 +125,9 @@ mod tests {
         for key in 0..1000 {
             let before = rank_nodes(key, vec![4, 3, 2, 1]);
             let after = rank_nodes(key, vec![1, 2, 3, 4, 5]);
-            assert!(after[..COPIES].iter().all(|it| *it == 5 || before[..COPIES].contains(it)));
+            assert!(
+                after[..COPIES].iter().all(|node| *node == 5 || before[..COPIES].contains(node))
+            );
             moved += usize::from(after[..COPIES].contains(&5));
         }
         assert!((550..650).contains(&moved), "{moved}");

@@ -6,7 +6,7 @@ mod tests;
 
 use crate::auth::Permissions;
 
-pub use session::{Person, SESSION_COOKIE, SESSION_MS, Session};
+pub use session::{ConsoleSession, Person, SESSION_COOKIE, SESSION_MS};
 
 /// The rights of a person in the console. Each role includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,7 +94,8 @@ impl OidcSettings {
     pub fn role_of(&self, groups: &[&str]) -> Option<Role> {
         let members = [&self.owners, &self.operators, &self.viewers];
         let mut roles = Role::ALL.into_iter().zip(members);
-        let found = roles.find(|(_, names)| names.iter().any(|it| groups.contains(&it.as_str())));
+        let found =
+            roles.find(|(_, names)| names.iter().any(|name| groups.contains(&name.as_str())));
         found.map(|(role, _)| role)
     }
 }

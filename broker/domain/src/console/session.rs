@@ -29,10 +29,10 @@ pub struct Person {
 
 /// A person who has signed in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Session {
+pub struct ConsoleSession {
     /// The shared access policy whose key signs the session.
     pub policy: String,
-    /// [`Session::open`] lowers it to the role of the policy.
+    /// [`ConsoleSession::open`] lowers it to the role of the policy.
     pub role: Role,
     /// Known from OpenID Connect. Only sessions of [`Policy::OWNER`] can have one, because the holder of any key could
     /// sign a name.
@@ -41,10 +41,10 @@ pub struct Session {
     pub expires: UnixMs,
 }
 
-impl Session {
+impl ConsoleSession {
     /// Returns the value of the cookie. The session of a person ends when `oidc` changes, because that may change the role.
     pub fn seal(&self, key: &str, oidc: &OidcSettings) -> String {
-        let person = self.person.as_ref().map(|it| [&it.subject, &it.name]);
+        let person = self.person.as_ref().map(|person| [&person.subject, &person.name]);
         let claims = json!([self.policy, self.role.as_str(), person, self.expires.0]);
         let claims = BASE64.encode(claims.to_string());
         format!("{claims}.{}", self.sign(&claims, key, oidc))

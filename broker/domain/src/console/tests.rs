@@ -15,12 +15,12 @@ fn policies() -> PolicySet {
 fn seal(policy: &str, role: Role, person: Option<&str>) -> String {
     let key = policies().get(policy).unwrap().keys.secondary.clone();
     let person = person.map(|name| Person { subject: "u1".into(), name: name.into() });
-    Session { policy: policy.into(), role, person, expires: END }
+    ConsoleSession { policy: policy.into(), role, person, expires: END }
         .seal(&key, &OidcSettings::default())
 }
 
 fn role(cookie: &str, policies: &PolicySet, oidc: &OidcSettings, now: u64) -> Option<Role> {
-    Session::open(cookie, policies, oidc, UnixMs(now)).ok().map(|(session, _)| session.role)
+    ConsoleSession::open(cookie, policies, oidc, UnixMs(now)).ok().map(|(session, _)| session.role)
 }
 
 #[test]

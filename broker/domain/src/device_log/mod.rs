@@ -127,7 +127,8 @@ impl Report {
             && self.device() == other.device()
             && (self.identity == other.identity || self.cause == Cause::UnknownModule)
             && self.address() == other.address()
-            && self.client.map(|it| it.protocol) == other.client.map(|it| it.protocol)
+            && self.client.map(|client| client.protocol)
+                == other.client.map(|client| client.protocol)
     }
 }
 

@@ -28,10 +28,14 @@ impl MessageKey {
     /// The key of a message that the hub received at `time`. Enrichments of `routing` do not count, because they differ
     /// between the copies.
     pub fn new(origin: &Origin, message: &D2cMessage, time: UnixMs, routing: &Routing) -> Self {
-        let is_enrichment = |name: &str| routing.enrichments.iter().any(|it| it.key == name);
-        let properties = message.properties.iter().filter(|it| !is_enrichment(&it.name));
+        let is_enrichment =
+            |name: &str| routing.enrichments.iter().any(|enrichment| enrichment.key == name);
+        let properties =
+            message.properties.iter().filter(|property| !is_enrichment(&property.name));
         let digest = properties
-            .flat_map(|it| [&it.name, "=", it.value.as_deref().unwrap_or_default(), "&"])
+            .flat_map(|property| {
+                [&property.name, "=", property.value.as_deref().unwrap_or_default(), "&"]
+            })
             .fold(Sha256::new(), Sha256::chain_update)
             .chain_update(origin.device.as_str())
             .chain_update(origin.module.as_ref().map_or("", |module| module.as_str()))

@@ -65,9 +65,13 @@ impl D2cMessage {
     /// The application properties for consumers and routes. As in Azure IoT Hub, the creation time is one of them.
     pub fn delivered_properties(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         const CREATION_TIME: &str = "iothub-creation-time-utc";
-        let own = self.properties.iter().map(|it| (it.name.as_str(), it.value.as_deref()));
+        let own = self
+            .properties
+            .iter()
+            .map(|property| (property.name.as_str(), property.value.as_deref()));
         let created = self.system.creation_time.as_deref();
-        let created = created.filter(|_| self.properties.iter().all(|it| it.name != CREATION_TIME));
+        let created = created
+            .filter(|_| self.properties.iter().all(|property| property.name != CREATION_TIME));
         own.chain(created.map(|time| (CREATION_TIME, Some(time))))
     }
 }

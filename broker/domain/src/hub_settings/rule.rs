@@ -92,7 +92,7 @@ impl Rule {
 fn read_list(value: &Value) -> Option<Vec<&str>> {
     match value {
         Value::String(text) => {
-            Some(text.split(',').map(str::trim).filter(|it| !it.is_empty()).collect())
+            Some(text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect())
         }
         Value::Array(texts) => texts.iter().map(Value::as_str).collect(),
         _ => None,

@@ -21,7 +21,9 @@ pub fn value_bytes(value: &Value) -> usize {
     match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => 0,
         Value::String(text) => text.len(),
-        Value::Array(elements) => elements.iter().map(|it| ELEMENT_BYTES + value_bytes(it)).sum(),
+        Value::Array(elements) => {
+            elements.iter().map(|element| ELEMENT_BYTES + value_bytes(element)).sum()
+        }
         Value::Object(members) => object_bytes(members),
     }
 }

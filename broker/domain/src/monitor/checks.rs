@@ -41,66 +41,81 @@ pub(super) const CHECKS: &[Check] = &[
     warning(
         "NodeDown",
         "Start it, or repair its network. The hub stops if another node fails.",
-        |it| {
-            let states = it.now.sums_by("ironhub_cluster_nodes", "state");
+        |window| {
+            let states = window.now.sums_by("ironhub_cluster_nodes", "state");
             when(states.get("down") > Some(&0.0), "A node is down".into())
         },
     ),
-    warning("NodesShareHost", "Move a node to another machine.", |it| {
-        above(it, "ironhub_cluster_nodes_sharing_host", 1.0, "{} nodes run on the same host")
+    warning("NodesShareHost", "Move a node to another machine.", |window| {
+        above(window, "ironhub_cluster_nodes_sharing_host", 1.0, "{} nodes run on the same host")
     }),
     warning(
         "NoLeader",
         "Start the nodes that are down, and check the network between them.",
-        |it| above(it, "ironhub_partitions_leaderless", 0.0, "Partitions without a leader: {}"),
+        |window| {
+            above(window, "ironhub_partitions_leaderless", 0.0, "Partitions without a leader: {}")
+        },
     )
     .after(3),
-    warning("ReplicaBehind", "Do not stop another node until it has caught up.", |it| {
-        above(it, "ironhub_raft_lag_entries", 10_000.0, "A node is {} log entries behind")
+    warning("ReplicaBehind", "Do not stop another node until it has caught up.", |window| {
+        above(window, "ironhub_raft_lag_entries", 10_000.0, "A node is {} log entries behind")
     })
     .after(30),
     warning(
         "ReplicaFailed",
         "Read the log of the node. Without other nodes, restore a backup.",
-        |it| above(it, "ironhub_partitions_failed", 0.0, "Replicas that failed or are damaged: {}"),
+        |window| {
+            above(
+                window,
+                "ironhub_partitions_failed",
+                0.0,
+                "Replicas that failed or are damaged: {}",
+            )
+        },
     ),
-    warning("ReplicasDiffer", "Run `ironhub cluster verify`, and check the disks.", |it| {
-        when(it.increase("ironhub_partitions_differing_total") > 0.0, "Replicas differed".into())
+    warning("ReplicasDiffer", "Run `ironhub cluster verify`, and check the disks.", |window| {
+        when(
+            window.increase("ironhub_partitions_differing_total") > 0.0,
+            "Replicas differed".into(),
+        )
     })
     .keep(86_400),
-    warning("DiskAlmostFull", "Enlarge the disk, or lower `events.retention_hours`.", |it| {
-        let free = it.now.sum("ironhub_disk_free_bytes") / it.now.sum("ironhub_disk_size_bytes");
+    warning("DiskAlmostFull", "Enlarge the disk, or lower `events.retention_hours`.", |window| {
+        let free =
+            window.now.sum("ironhub_disk_free_bytes") / window.now.sum("ironhub_disk_size_bytes");
         when(free < 0.15, format!("The disk has {:.0} % free space", free * 100.0))
     }),
-    warning("WritesRefused", "Enlarge the disk, or lower `events.retention_hours`.", |it| {
-        let kinds = it.now.sums_by("ironhub_disk_writes_refused", "writes");
+    warning("WritesRefused", "Enlarge the disk, or lower `events.retention_hours`.", |window| {
+        let kinds = window.now.sums_by("ironhub_disk_writes_refused", "writes");
         each(kinds, |kind, is_refused| {
             (is_refused > 0.0).then(|| format!("The disk is too full for {kind} writes"))
         })
     }),
-    warning("DiskSlow", "Use a faster disk, or one that nothing else uses.", |it| {
-        let seconds = it.write_seconds().unwrap_or_default();
+    warning("DiskSlow", "Use a faster disk, or one that nothing else uses.", |window| {
+        let seconds = window.write_seconds().unwrap_or_default();
         when(seconds > 0.1, format!("A synced write takes {:.0} ms", seconds * 1000.0))
     })
     .after(60),
-    warning("ClockUnconfirmed", "Synchronize the clocks of all nodes with a time server.", |it| {
-        above(it, "ironhub_clock_unconfirmed", 0.0, "The clock may be wrong")
-    })
+    warning(
+        "ClockUnconfirmed",
+        "Synchronize the clocks of all nodes with a time server.",
+        |window| above(window, "ironhub_clock_unconfirmed", 0.0, "The clock may be wrong"),
+    )
     .after(60),
     warning(
         "MemoryHigh",
         "Give the node more memory. At its limit it refuses connections.",
-        |it| {
-            let limit = it.now.sum("ironhub_memory_limit_bytes");
-            let used = it.now.sum("process_resident_memory_bytes") / limit;
+        |window| {
+            let limit = window.now.sum("ironhub_memory_limit_bytes");
+            let used = window.now.sum("process_resident_memory_bytes") / limit;
             when(limit > 0.0 && used > 0.9, format!("{:.0} % of the memory is used", used * 100.0))
         },
     ),
-    warning("CertificateExpires", "Replace the files of `tls.cert` and `tls.key`.", |it| {
-        let starts = it.now.sums_by("ironhub_tls_certificate_start_timestamp_seconds", "key");
-        let ends = it.now.sums_by("ironhub_tls_certificate_expiry_timestamp_seconds", "key");
+    warning("CertificateExpires", "Replace the files of `tls.cert` and `tls.key`.", |window| {
+        let starts = window.now.sums_by("ironhub_tls_certificate_start_timestamp_seconds", "key");
+        let ends = window.now.sums_by("ironhub_tls_certificate_expiry_timestamp_seconds", "key");
         each(ends, |key, end| {
-            let left = -age(it, end);
+            let left = -age(window, end);
             (left < ((end - starts.get(key)?) / 5.0).min(14.0 * DAY))
                 .then(|| format!("The {key} certificate is valid for {} more days", days(left)))
         })
@@ -108,11 +123,11 @@ pub(super) const CHECKS: &[Check] = &[
     warning(
         "AuthorityExpires",
         "Run `ironhub key renew`, and give clients the new ca.pem.",
-        |it| {
+        |window| {
             each(
-                it.now.sums_by("ironhub_tls_authority_expiry_timestamp_seconds", "key"),
+                window.now.sums_by("ironhub_tls_authority_expiry_timestamp_seconds", "key"),
                 |key, end| {
-                    let left = -age(it, end);
+                    let left = -age(window, end);
                     (left < 365.0 * DAY).then(|| {
                         format!("The {key} authority is valid for {} more days", days(left))
                     })
@@ -120,72 +135,103 @@ pub(super) const CHECKS: &[Check] = &[
             )
         },
     ),
-    warning("OldKeyValid", "Complete the renewal; `ironhub key list` shows the next step.", |it| {
-        each(it.now.sums_by("ironhub_keys_renewal_start_timestamp_seconds", "key"), |key, start| {
-            (start > 0.0 && age(it, start) > 30.0 * DAY)
-                .then(|| format!("The old {key} is still valid after its renewal"))
-        })
+    warning(
+        "OldKeyValid",
+        "Complete the renewal; `ironhub key list` shows the next step.",
+        |window| {
+            each(
+                window.now.sums_by("ironhub_keys_renewal_start_timestamp_seconds", "key"),
+                |key, start| {
+                    (start > 0.0 && age(window, start) > 30.0 * DAY)
+                        .then(|| format!("The old {key} is still valid after its renewal"))
+                },
+            )
+        },
+    ),
+    warning("BackupOld", "Check the job that runs `ironhub backup create`.", |window| {
+        let latest = window.now.sum("ironhub_backups_latest_timestamp_seconds");
+        let summary = format!("The newest backup is {} days old", days(age(window, latest)));
+        when(latest > 0.0 && age(window, latest) > 2.0 * DAY, summary)
     }),
-    warning("BackupOld", "Check the job that runs `ironhub backup create`.", |it| {
-        let latest = it.now.sum("ironhub_backups_latest_timestamp_seconds");
-        let summary = format!("The newest backup is {} days old", days(age(it, latest)));
-        when(latest > 0.0 && age(it, latest) > 2.0 * DAY, summary)
-    }),
-    warning("FilesLost", "Start the nodes that are down, or restore a backup.", |it| {
-        above(it, "ironhub_files_lost", 0.0, "Files without an intact copy: {}")
+    warning("FilesLost", "Start the nodes that are down, or restore a backup.", |window| {
+        above(window, "ironhub_files_lost", 0.0, "Files without an intact copy: {}")
     })
     .after(30),
-    warning("FilesMissing", "Do not stop another node until it has fetched them.", |it| {
-        above(it, "ironhub_files_missing", 0.0, "Files that a node has yet to fetch: {}")
+    warning("FilesMissing", "Do not stop another node until it has fetched them.", |window| {
+        above(window, "ironhub_files_missing", 0.0, "Files that a node has yet to fetch: {}")
     })
     .after(60),
     warning(
         "FilesDamaged",
         "Check the disk. The node fetches intact copies if others have them.",
-        |it| when(it.increase("ironhub_files_damaged_total") > 0.0, "Files were damaged".into()),
+        |window| {
+            when(window.increase("ironhub_files_damaged_total") > 0.0, "Files were damaged".into())
+        },
     )
     .keep(3600),
     warning(
         "ConnectionsRefused",
         "Raise the limit, or find the client with `ironhub device log`.",
-        |it| {
-            each(it.increases_by("ironhub_connections_refused_total", "reason"), |reason, count| {
-                (reason != "stopping" && count > it.seconds())
-                    .then(|| format!("Connections are refused at the limit `{reason}`"))
-            })
+        |window| {
+            each(
+                window.increases_by("ironhub_connections_refused_total", "reason"),
+                |reason, count| {
+                    (reason != "stopping" && count > window.seconds())
+                        .then(|| format!("Connections are refused at the limit `{reason}`"))
+                },
+            )
         },
     )
     .after(30),
-    warning("LoginsRefused", "`ironhub device log` shows the clients and the causes.", |it| {
-        let accepted = it.increases_by("ironhub_connects_total", "protocol");
-        each(it.increases_by("ironhub_connects_refused_total", "protocol"), |protocol, count| {
-            let share = count / (count + accepted.get(protocol).unwrap_or(&0.0));
-            (count >= 10.0 && share > 0.2)
-                .then(|| format!("{:.0} % of the logins over {protocol} fail", share * 100.0))
-        })
+    warning("LoginsRefused", "`ironhub device log` shows the clients and the causes.", |window| {
+        let accepted = window.increases_by("ironhub_connects_total", "protocol");
+        each(
+            window.increases_by("ironhub_connects_refused_total", "protocol"),
+            |protocol, count| {
+                let share = count / (count + accepted.get(protocol).unwrap_or(&0.0));
+                (count >= 10.0 && share > 0.2)
+                    .then(|| format!("{:.0} % of the logins over {protocol} fail", share * 100.0))
+            },
+        )
     }),
-    warning("TelemetryRefused", "`ironhub device log` shows the devices and the causes.", |it| {
-        let accepted = it.increase("ironhub_d2c_accepted_total");
-        each(it.increases_by("ironhub_d2c_refused_total", "error"), |error, count| {
-            (count / (count + accepted) > 0.01).then(|| format!("Messages are refused: `{error}`"))
-        })
-    })
+    warning(
+        "TelemetryRefused",
+        "`ironhub device log` shows the devices and the causes.",
+        |window| {
+            let accepted = window.increase("ironhub_d2c_accepted_total");
+            each(window.increases_by("ironhub_d2c_refused_total", "error"), |error, count| {
+                (count / (count + accepted) > 0.01)
+                    .then(|| format!("Messages are refused: `{error}`"))
+            })
+        },
+    )
     .after(70),
-    warning("MessagesDropped", "Repair the endpoint, and give it a dead-letter endpoint.", |it| {
-        each(it.increases_by("ironhub_routing_dropped_total", "endpoint"), |endpoint, _| {
-            Some(format!("Messages for the endpoint `{endpoint}` were dropped"))
-        })
-    })
+    warning(
+        "MessagesDropped",
+        "Repair the endpoint, and give it a dead-letter endpoint.",
+        |window| {
+            each(window.increases_by("ironhub_routing_dropped_total", "endpoint"), |endpoint, _| {
+                Some(format!("Messages for the endpoint `{endpoint}` were dropped"))
+            })
+        },
+    )
     .keep(600),
-    warning("ProvisioningFailing", "`ironhub enrollment log` shows the cause and its fix.", |it| {
-        // Strangers can cause the other results.
-        let causes =
-            "webhook_refused no_hub linked_hub_refused server_unreachable registration_limit";
-        each(it.increases_by("ironhub_provisioning_requests_total", "result"), |result, count| {
-            let is_problem = count > 0.0 && causes.split(' ').any(|cause| cause == result);
-            is_problem.then(|| format!("Devices cannot register (`{result}`)"))
-        })
-    })
+    warning(
+        "ProvisioningFailing",
+        "`ironhub enrollment log` shows the cause and its fix.",
+        |window| {
+            // Strangers can cause the other results.
+            let causes =
+                "webhook_refused no_hub linked_hub_refused server_unreachable registration_limit";
+            each(
+                window.increases_by("ironhub_provisioning_requests_total", "result"),
+                |result, count| {
+                    let is_problem = count > 0.0 && causes.split(' ').any(|cause| cause == result);
+                    is_problem.then(|| format!("Devices cannot register (`{result}`)"))
+                },
+            )
+        },
+    )
     .keep(600),
 ];
 

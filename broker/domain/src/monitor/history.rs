@@ -65,7 +65,7 @@ impl History {
         let steps = self.steps[span as usize].iter();
         steps
             .map(|(time, (sums, count))| {
-                (*time, sums.map(|it| (it / count * 100.0).round() / 100.0))
+                (*time, sums.map(|sum| (sum / count * 100.0).round() / 100.0))
             })
             .collect()
     }

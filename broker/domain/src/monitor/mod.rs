@@ -181,7 +181,8 @@ impl Monitor {
 
     fn recent_window(&self) -> Window<'_> {
         let now = &self.latest;
-        let before = self.earlier.iter().rfind(|it| it.time.0 + RATE_MS_MIN <= now.time.0);
+        let before =
+            self.earlier.iter().rfind(|samples| samples.time.0 + RATE_MS_MIN <= now.time.0);
         Window { before: before.or(self.earlier.front()).unwrap_or(now), now }
     }
 }

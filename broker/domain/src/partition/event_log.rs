@@ -167,7 +167,8 @@ impl EventLog {
 
     /// Moves the end of a range of sequence numbers back to the start of the gap that precedes it, if there is one.
     pub fn skip_gap_before(&self, end: u64) -> u64 {
-        let gap = self.gaps.iter().find(|it| (it.start_sequence..=it.end_sequence).contains(&end));
+        let gap =
+            self.gaps.iter().find(|gap| (gap.start_sequence..=gap.end_sequence).contains(&end));
         gap.map_or(end, |gap| gap.start_sequence)
     }
 
@@ -177,9 +178,9 @@ impl EventLog {
         self.gaps.push(Gap {
             start_sequence: self.next_sequence,
             end_sequence: time
-                .raise_sequence(open.map_or(self.next_sequence, |it| it.end_sequence)),
+                .raise_sequence(open.map_or(self.next_sequence, |gap| gap.end_sequence)),
             start_offset: self.next_offset,
-            end_offset: time.raise_offset(open.map_or(self.next_offset, |it| it.end_offset)),
+            end_offset: time.raise_offset(open.map_or(self.next_offset, |gap| gap.end_offset)),
         });
     }
 

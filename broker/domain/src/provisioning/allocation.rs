@@ -107,7 +107,8 @@ impl<'a> Hubs<'a> {
         }
         let names = enrollment.hub_names();
         if names.is_empty() {
-            let linked = self.linked.iter().map(|it| (HubName::Linked(it.host.clone()), it.weight));
+            let linked =
+                self.linked.iter().map(|hub| (HubName::Linked(hub.host.clone()), hub.weight));
             return Ok([(HubName::Own, DEFAULT_WEIGHT)].into_iter().chain(linked).collect());
         }
         let named = names.iter().filter_map(|name| {

@@ -63,7 +63,7 @@ impl Attested<'_> {
             }
             (Credential::Key(key), Attestation::Keys(keys)) => [&keys.primary, &keys.secondary]
                 .into_iter()
-                .any(|it| derive_key(it, id.key().as_str()).as_ref() == Some(key))
+                .any(|group_key| derive_key(group_key, id.key().as_str()).as_ref() == Some(key))
                 .then(|| id.key().clone()),
             (Credential::Key(_), _) => None,
         }
@@ -197,8 +197,9 @@ fn check_certificate<'a>(
     now: UnixMs,
 ) -> Option<Attested<'a>> {
     let enrolled: Vec<_> = enrollment.attestation.certificates().collect();
-    enrolled.iter().find(|it| {
-        it.sha256 == certificate.sha256 && (it.not_before..=it.not_after).contains(&now)
+    enrolled.iter().find(|enrolled| {
+        enrolled.sha256 == certificate.sha256
+            && (enrolled.not_before..=enrolled.not_after).contains(&now)
     })?;
     let authentication = thumbprints(&enrolled.first()?.sha256, &enrolled.last()?.sha256);
     Some(Attested { enrollment, credential: Credential::Certificate(certificate), authentication })
@@ -254,18 +255,22 @@ fn list_issuers(
     authorities: &[Authority],
     now: UnixMs,
 ) -> Vec<Bytes> {
-    let authorities = authorities.iter().filter(|it| it.verified && now < it.expires);
+    let authorities =
+        authorities.iter().filter(|authority| authority.verified && now < authority.expires);
     if let Attestation::Authorities { primary, secondary } = &group.attestation {
         let names = primary.iter().chain(secondary);
-        let named = authorities.filter(|it| names.clone().any(|name| it.is_named(name)));
+        let named =
+            authorities.filter(|authority| names.clone().any(|name| authority.is_named(name)));
         return named.map(|authority| authority.certificate.clone()).collect();
     }
-    let enrolled = group.attestation.certificates().filter(|it| now <= it.not_after);
+    let enrolled = group.attestation.certificates().filter(|enrolled| now <= enrolled.not_after);
     let found = enrolled.filter_map(|enrolled| {
         let own = Some(&enrolled.der).filter(|der| !der.is_empty());
         let sent = sent.iter().find(|(sha256, _)| *sha256 == enrolled.sha256);
-        let authority = authorities.clone().find(|it| it.thumbprint == enrolled.sha1);
-        own.or(sent.map(|(_, der)| *der)).or(authority.map(|it| &it.certificate)).cloned()
+        let authority = authorities.clone().find(|authority| authority.thumbprint == enrolled.sha1);
+        own.or(sent.map(|(_, der)| *der))
+            .or(authority.map(|authority| &authority.certificate))
+            .cloned()
     });
     found.collect()
 }
@@ -275,16 +280,17 @@ fn list_copies<'a>(
     certificate: &PeerCertificate,
     enrollments: Enrollments<'a>,
 ) -> Vec<(&'a Enrollment, EnrolledCertificate)> {
-    let mut enrolled = enrollments.groups.iter().flat_map(|it| it.attestation.certificates());
-    if enrolled.all(|it| !it.der.is_empty()) {
+    let mut enrolled = enrollments.groups.iter().flat_map(|group| group.attestation.certificates());
+    if enrolled.all(|certificate| !certificate.der.is_empty()) {
         return Vec::new();
     }
     let sent = certificate.chain.iter().skip(1).filter_map(|der| (enrollments.describe)(der));
     let mut copies = Vec::new();
     for sent in sent {
         let groups = enrollments.groups.iter().filter(|group| {
-            let mut imported = group.attestation.certificates().filter(|it| it.der.is_empty());
-            imported.any(|it| it.sha256 != sent.sha256 && it.has_same_origin(&sent))
+            let mut imported =
+                group.attestation.certificates().filter(|certificate| certificate.der.is_empty());
+            imported.any(|known| known.sha256 != sent.sha256 && known.has_same_origin(&sent))
         });
         copies.extend(groups.map(|group| (group, sent.clone())));
     }

@@ -70,7 +70,8 @@ impl RegisterRequest {
 
     /// The size of the content.
     pub fn bytes(&self) -> usize {
-        self.payload.as_ref().map_or(0, |it| it.0.len()) + self.csr.as_ref().map_or(0, Bytes::len)
+        self.payload.as_ref().map_or(0, |payload| payload.0.len())
+            + self.csr.as_ref().map_or(0, Bytes::len)
     }
 }
 
@@ -124,8 +125,8 @@ impl Registration {
             "registrationId": self.id.as_str(),
             "status": if assignment.is_some() { "assigned" } else { "assigning" },
             "substatus": substatus,
-            "assignedHub": assignment.map(|it| hubs.host(&it.placement.hub)),
-            "deviceId": assignment.map(|it| it.placement.device.as_str()),
+            "assignedHub": assignment.map(|assignment| hubs.host(&assignment.placement.hub)),
+            "deviceId": assignment.map(|assignment| assignment.placement.device.as_str()),
             "etag": self.etag,
             "createdDateTimeUtc": self.created.iso8601(),
             "lastUpdatedDateTimeUtc": self.updated.iso8601(),

@@ -137,13 +137,17 @@ impl EnrolledCertificate {
     pub(super) fn has_same_origin(&self, other: &Self) -> bool {
         fn common_name(name: &str) -> String {
             let name = name.split_once("CN=").map_or("", |(_, rest)| rest);
-            name.chars().take_while(|it| *it != ',').filter(|it| it.is_alphanumeric()).collect()
+            name.chars()
+                .take_while(|character| *character != ',')
+                .filter(|character| character.is_alphanumeric())
+                .collect()
         }
         if self.serial.is_empty() || self.issuer.is_empty() {
             let name = common_name(&self.subject);
             return !name.is_empty() && name == common_name(&other.subject);
         }
-        let [own, others] = [self, other].map(|it| it.serial.trim_start_matches('0'));
+        let [own, others] =
+            [self, other].map(|certificate| certificate.serial.trim_start_matches('0'));
         own.eq_ignore_ascii_case(others) && common_name(&self.issuer) == common_name(&other.issuer)
     }
 }

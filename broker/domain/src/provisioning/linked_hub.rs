@@ -53,7 +53,8 @@ pub fn read_link(body: &[u8]) -> Result<(String, u32), HubError> {
     crate::json::check_members("the body", &json, &["connectionString", "weight", "hostName"])?;
     let root = Field::root(&json);
     let member = root.get("weight")?;
-    let weight = u32::try_from(member.number()?.unwrap_or(0)).ok().filter(|it| *it <= WEIGHT_MAX);
+    let weight =
+        u32::try_from(member.number()?.unwrap_or(0)).ok().filter(|weight| *weight <= WEIGHT_MAX);
     let weight = weight.ok_or_else(|| member.error(&format!("between 0 and {WEIGHT_MAX}")))?;
     Ok((root.get("connectionString")?.required_text()?.to_owned(), weight))
 }

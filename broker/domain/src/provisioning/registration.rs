@@ -218,7 +218,8 @@ impl Registration {
     /// Refuses a device that asks for certificates in a loop.
     pub fn check_issue_rate(&self, now: UnixMs) -> Result<(), Refusal> {
         let period = u64::from(ISSUE_PERIOD_SECONDS) * 1000;
-        let recent = self.certificates.iter().filter(|it| it.issued.0.abs_diff(now.0) < period);
+        let recent =
+            self.certificates.iter().filter(|issued| issued.issued.0.abs_diff(now.0) < period);
         if recent.count() < ISSUE_RATE_MAX {
             return Ok(());
         }
@@ -236,10 +237,10 @@ impl Registration {
         in_use: Option<&str>,
     ) -> AuthenticationRequest {
         let current = current.map(list_thumbprints).unwrap_or_default();
-        let kept = self.certificates.iter().find(|it| {
-            it.status != CertificateStatus::Revoked
-                && current.contains(&it.sha256.as_str())
-                && in_use.is_none_or(|in_use| it.sha256 == in_use)
+        let kept = self.certificates.iter().find(|issued| {
+            issued.status != CertificateStatus::Revoked
+                && current.contains(&issued.sha256.as_str())
+                && in_use.is_none_or(|in_use| issued.sha256 == in_use)
         });
         let kept = kept.unwrap_or(&new).sha256.clone();
         for old in &mut self.certificates {
@@ -252,8 +253,10 @@ impl Registration {
         }
         // The identity has the current ones until it is updated, which may fail.
         if self.certificates.len() >= CERTIFICATES_MAX
-            && let Some(oldest) =
-                self.certificates.iter().rposition(|it| !current.contains(&it.sha256.as_str()))
+            && let Some(oldest) = self
+                .certificates
+                .iter()
+                .rposition(|issued| !current.contains(&issued.sha256.as_str()))
         {
             self.certificates.remove(oldest);
         }
@@ -277,31 +280,36 @@ impl Registration {
     /// Revokes the certificate with this serial number, or all. Returns the number of certificates that match.
     pub fn revoke(&mut self, serial: Option<&str>) -> usize {
         let matching = self.certificates.iter_mut();
-        let matching = matching
-            .filter(|it| serial.is_none_or(|serial| it.serial.eq_ignore_ascii_case(serial)));
-        matching.map(|it| it.status = CertificateStatus::Revoked).count()
+        let matching = matching.filter(|issued| {
+            serial.is_none_or(|serial| issued.serial.eq_ignore_ascii_case(serial))
+        });
+        matching.map(|issued| issued.status = CertificateStatus::Revoked).count()
     }
 
     /// The credentials without the revoked certificates, or `None` if they contain none.
     pub fn remove_revoked(&self, current: &AuthenticationRequest) -> Option<AuthenticationRequest> {
         let (revoked, valid): (Vec<&str>, Vec<&str>) = (list_thumbprints(current).into_iter())
-            .partition(|it| self.find_status(it) == Some(CertificateStatus::Revoked));
-        let rest = valid.first().map_or(AuthenticationRequest::None, |it| thumbprints(it, it));
+            .partition(|thumbprint| {
+                self.find_status(thumbprint) == Some(CertificateStatus::Revoked)
+            });
+        let rest = valid
+            .first()
+            .map_or(AuthenticationRequest::None, |thumbprint| thumbprints(thumbprint, thumbprint));
         (!revoked.is_empty()).then_some(rest)
     }
 
     fn find_status(&self, sha256: &str) -> Option<CertificateStatus> {
-        self.certificates.iter().find(|it| it.sha256 == sha256).map(|it| it.status)
+        self.certificates.iter().find(|issued| issued.sha256 == sha256).map(|issued| issued.status)
     }
 
     /// Whether these credentials are certificates of this registration, or their replacement after a revocation.
     fn has_issued(&self, authentication: &AuthenticationRequest) -> bool {
         match authentication {
-            AuthenticationRequest::SelfSigned(_) => {
-                list_thumbprints(authentication).iter().all(|it| self.find_status(it).is_some())
-            }
+            AuthenticationRequest::SelfSigned(_) => list_thumbprints(authentication)
+                .iter()
+                .all(|thumbprint| self.find_status(thumbprint).is_some()),
             AuthenticationRequest::None => {
-                self.certificates.iter().any(|it| it.status == CertificateStatus::Revoked)
+                self.certificates.iter().any(|issued| issued.status == CertificateStatus::Revoked)
             }
             AuthenticationRequest::Sas(_) | AuthenticationRequest::CertificateAuthority => false,
         }
@@ -318,12 +326,12 @@ fn accepts(
         (AuthenticationRequest::Sas(keys), Credential::Key(key)) => {
             // Padding is optional.
             let key = key.trim_end_matches('=');
-            [&keys.primary, &keys.secondary].iter().any(|it| it.trim_end_matches('=') == key)
+            [&keys.primary, &keys.secondary].iter().any(|known| known.trim_end_matches('=') == key)
         }
         (AuthenticationRequest::SelfSigned(_), Credential::Certificate(certificate)) => {
-            list_thumbprints(current).iter().any(|it| {
-                it.eq_ignore_ascii_case(&certificate.sha256)
-                    || it.eq_ignore_ascii_case(&certificate.sha1)
+            list_thumbprints(current).iter().any(|thumbprint| {
+                thumbprint.eq_ignore_ascii_case(&certificate.sha256)
+                    || thumbprint.eq_ignore_ascii_case(&certificate.sha1)
             })
         }
         (AuthenticationRequest::CertificateAuthority, Credential::Certificate(_)) => has_authority,

@@ -124,7 +124,9 @@ impl Registration {
     /// The state for services, with the group and the issued certificates, which Azure does not show.
     pub fn service_json(&self, hubs: Hubs<'_>, now: UnixMs) -> Value {
         let mut state = self.state_json(hubs);
-        if let Some(Ok(payload)) = self.payload().map(|it| serde_json::from_str::<Value>(&it.0)) {
+        if let Some(Ok(payload)) =
+            self.payload().map(|payload| serde_json::from_str::<Value>(&payload.0))
+        {
             state["payload"] = payload;
         }
         if let Some(group) = self.enrollment.group() {

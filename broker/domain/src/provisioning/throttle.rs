@@ -30,7 +30,8 @@ impl Throttle {
     /// devices return at the permitted rate, so that they do not refuse each other again.
     pub fn admit(&mut self, share: &str, now: Duration, per_second: u32) -> Result<Duration, u32> {
         self.queues.retain(|_, queue| queue.next_turn.max(queue.last_retry) > now);
-        let others = self.queues.iter().filter(|(name, it)| *name != share && it.next_turn > now);
+        let others =
+            self.queues.iter().filter(|(name, queue)| *name != share && queue.next_turn > now);
         let interval = Duration::from_secs(others.count() as u64 + 1) / per_second.max(1);
         let queue = self.queues.entry(share.to_owned()).or_default();
         let turn = queue.next_turn.max(now);

@@ -38,8 +38,8 @@ impl WebhookCall<'_> {
         };
         let context = omit_nulls(json!({
             "registrationId": self.id.as_str(),
-            "currentIotHubHostName": self.current.map(|it| self.hubs.host(&it.hub)),
-            "currentDeviceId": self.current.map(|it| it.device.as_str()),
+            "currentIotHubHostName": self.current.map(|placement| self.hubs.host(&placement.hub)),
+            "currentDeviceId": self.current.map(|placement| placement.device.as_str()),
             kind: details,
         }));
         let hubs: Vec<&str> = self.candidates.iter().map(|(hub, _)| self.hubs.host(hub)).collect();
@@ -55,7 +55,10 @@ impl WebhookCall<'_> {
         let (host, allocation) = read(body, self.attested.enrollment).map_err(|error| {
             RefusalCause::WebhookRefused.because(format!("the response of the webhook: {error}"))
         })?;
-        let hub = self.hubs.find(&host).filter(|hub| self.candidates.iter().any(|it| it.0 == *hub));
+        let hub = self
+            .hubs
+            .find(&host)
+            .filter(|hub| self.candidates.iter().any(|candidate| candidate.0 == *hub));
         let hub = hub.ok_or_else(|| {
             let host = truncate(&host, 253);
             let why = format!("the webhook chose {host:?}, which is not in linkedHubs");

@@ -44,7 +44,7 @@ impl Condition {
         for token in lexer::tokens(text, true).unwrap_or_default() {
             let operator = match &token.kind {
                 Kind::Name(name) => {
-                    ["AND", "OR"].into_iter().find(|it| it.eq_ignore_ascii_case(name))
+                    ["AND", "OR"].into_iter().find(|keyword| keyword.eq_ignore_ascii_case(name))
                 }
                 _ => None,
             };

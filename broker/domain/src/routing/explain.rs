@@ -97,7 +97,7 @@ mod tests {
         let routes = explain("level = 'é AND x' or (level = 'high' AND true) AND $body.t > 1");
         let parts = routes[0]["parts"].as_array().unwrap().iter();
         let found: Vec<_> =
-            parts.map(|it| json!([it["operator"], it["text"], it["result"]])).collect();
+            parts.map(|part| json!([part["operator"], part["text"], part["result"]])).collect();
         let expected = json!([
             ["", "level = 'é AND x'", false],
             ["OR", "(level = 'high' AND true)", true],

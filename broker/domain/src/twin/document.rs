@@ -67,7 +67,8 @@ impl Twin {
     /// Estimates the memory of the tags and properties.
     pub fn memory_bytes(&self) -> usize {
         let sections = [&self.desired, &self.reported].into_iter();
-        let properties = sections.map(|it| object_bytes(&it.values) + it.metadata.memory_bytes());
+        let properties =
+            sections.map(|section| object_bytes(&section.values) + section.metadata.memory_bytes());
         object_bytes(&self.tags) + properties.sum::<usize>()
     }
 

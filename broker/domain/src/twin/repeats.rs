@@ -27,8 +27,10 @@ impl Twin {
     /// The result of a patch that was processed before. Patches are processed in order, so one that is older than the last
     /// applied one, and is not listed, was refused.
     pub fn find_patch(&self, number: PatchNumber) -> Option<Result<u64, HubError>> {
-        let recent = self.recent_patches.as_ref().filter(|it| it.session == number.session)?;
-        let (request, version) = recent.applied.iter().find(|(it, _)| *it >= number.request)?;
+        let recent =
+            self.recent_patches.as_ref().filter(|patches| patches.session == number.session)?;
+        let (request, version) =
+            recent.applied.iter().find(|(request, _)| *request >= number.request)?;
         if *request != number.request {
             let why = "the update was refused; send it again to learn why";
             return Some(Err(HubError::InvalidArgument(why.into())));
@@ -40,8 +42,9 @@ impl Twin {
     pub fn note_patch(&mut self, number: Option<PatchNumber>) {
         let recent = self.recent_patches.take();
         let Some(PatchNumber { session, request, unanswered }) = number else { return };
-        let mut applied = recent.filter(|it| it.session == session).unwrap_or_default().applied;
-        applied.retain(|(it, _)| *it >= unanswered);
+        let mut applied =
+            recent.filter(|patches| patches.session == session).unwrap_or_default().applied;
+        applied.retain(|(request, _)| *request >= unanswered);
         applied.push((request, self.reported.version));
         self.recent_patches = Some(RecentPatches { session, applied });
     }

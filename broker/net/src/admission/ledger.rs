@@ -250,13 +250,14 @@ impl Ledger {
 
     /// The connections of the group that has most of all, if it has at least `least`. The newest is the first.
     pub(super) fn list_large_group(&self, least: usize) -> Vec<Weak<super::Entry>> {
-        let large = self.groups.values().find(|it| it.len() >= least && self.is_large(it.len()));
+        let large =
+            self.groups.values().find(|group| group.len() >= least && self.is_large(group.len()));
         large.into_iter().flat_map(|group| group.values().rev().cloned()).collect()
     }
 
     pub(super) fn change_group(&mut self, entry: &Arc<super::Entry>, new: Option<GroupTag>) {
         let former = std::mem::replace(&mut *entry.group.lock(), new);
-        if let Some(Entry::Occupied(mut held)) = former.map(|it| self.groups.entry(it)) {
+        if let Some(Entry::Occupied(mut held)) = former.map(|group| self.groups.entry(group)) {
             held.get_mut().remove(&entry.number);
             if held.get().is_empty() {
                 held.remove();

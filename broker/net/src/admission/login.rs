@@ -45,7 +45,7 @@ impl Login {
         if !may_replace(former, identity) {
             return Ok(());
         }
-        let has_room = group.is_none_or(|it| ledger.has_room(it, entry.gate.memory.is_low()));
+        let has_room = group.is_none_or(|group| ledger.has_room(group, entry.gate.memory.is_low()));
         if !has_room || !ledger.log_in(entry.number, former, hash) {
             // A device that registers continues with the limits of a pending connection.
             if !is_enrollment(hash) {

@@ -315,7 +315,7 @@ mod tests {
                 slot.login().set_memory(1200 - number);
             }
             assert_eq!((memory.release(usize::MAX), memory.release_group(0.25)), (0, expected));
-            assert_eq!(closed(&slots), (0..1200).map(|it| it < expected).collect::<Vec<_>>());
+            assert_eq!(closed(&slots), (0..1200).map(|index| index < expected).collect::<Vec<_>>());
             assert!(!other.login().must_close());
         }
     }

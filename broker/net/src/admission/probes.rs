@@ -56,7 +56,7 @@ impl ProbeLane {
     {
         let mut start = [0; 16];
         let Ok(length @ 1..) = stream.peek(&mut start).await else { return };
-        if PROBE_STARTS.iter().any(|it| start[..length].starts_with(it)) {
+        if PROBE_STARTS.iter().any(|probe| start[..length].starts_with(probe)) {
             return Box::pin(session(stream, peer)).await;
         }
         let mut slot = match self.others.admit(Some(peer.addr.ip())) {

@@ -235,7 +235,8 @@ async fn enrollments_share_a_quarter_of_the_places_for_a_limited_time() {
     let gate = gate(64, 64, 64);
     let fill = |group| {
         let slots = std::iter::repeat_with(|| admit(&gate, "192.0.2.1").unwrap());
-        let slots = slots.take_while(|it| it.login().complete(Identity::Enrollment(group)).is_ok());
+        let slots =
+            slots.take_while(|slot| slot.login().complete(Identity::Enrollment(group)).is_ok());
         slots.collect::<Vec<_>>()
     };
     let mut slots = ["a", "b", "c", "d", "e", "f"].map(fill);

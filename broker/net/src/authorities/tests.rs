@@ -182,10 +182,10 @@ fn intermediates_above_version_1_follow_the_same_rules_as_others() {
     type Change = fn(&mut rcgen::CertificateParams);
     let changes: [(Change, &str); 5] = [
         (|_| {}, ""),
-        (|it| it.is_ca = IsCa::ExplicitNoCa, REFUSED),
-        (|it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)), REFUSED),
-        (|it| it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth], REFUSED),
-        (|it| it.not_after = at(UnixMs(NOW.0 - 1000)), "not valid at this time"),
+        (|params| params.is_ca = IsCa::ExplicitNoCa, REFUSED),
+        (|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)), REFUSED),
+        (|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth], REFUSED),
+        (|params| params.not_after = at(UnixMs(NOW.0 - 1000)), "not valid at this time"),
     ];
     for (change, why) in changes {
         let mut upper = authority("upper");

@@ -141,7 +141,10 @@ fn read_request(csr: &[u8], order: &CertificateOrder<'_>) -> Result<SubjectPubli
     request.verify_signature().map_err(|_| format!("its signature is not valid; {KEYS}"))?;
     let info = &request.certification_request_info;
     let name = x509::common_name(&info.subject).unwrap_or_default();
-    if ![order.common_name, order.other_name].iter().any(|it| it.eq_ignore_ascii_case(&name)) {
+    if ![order.common_name, order.other_name]
+        .iter()
+        .any(|ordered| ordered.eq_ignore_ascii_case(&name))
+    {
         return Err(format!("its common name must be {:?}", order.common_name));
     }
     SubjectPublicKeyInfo::from_der(info.subject_pki.raw)

@@ -65,7 +65,7 @@ impl Renewal {
     /// The certificates that clients must also trust.
     pub(super) fn others(&self) -> String {
         let others = if self.switched { &self.old } else { &self.new };
-        others.iter().map(|it| it.certificate.as_str()).collect()
+        others.iter().map(|authority| authority.certificate.as_str()).collect()
     }
 
     /// Writes the keys and certificates of the authorities that sign, unless the directory has them.
@@ -77,7 +77,8 @@ impl Renewal {
         {
             return Ok(());
         }
-        let trusted: String = self.signing().iter().map(|it| it.certificate.as_str()).collect();
+        let trusted: String =
+            self.signing().iter().map(|authority| authority.certificate.as_str()).collect();
         write_public(&dir.join("ca.pem"), (trusted + &self.others()).as_bytes())?;
         for (path, authority) in paths.iter().zip(self.signing()) {
             write_secret(path, authority.key.as_bytes())?;

@@ -90,10 +90,10 @@ fn is_accepted(trusted: &str, dir: &Path, now: UnixMs) -> bool {
     let trusted: Vec<_> =
         CertificateDer::pem_slice_iter(trusted.as_bytes()).map(Result::unwrap).collect();
     let anchors: Vec<_> =
-        trusted.iter().map(|it| webpki::anchor_from_trusted_cert(it).unwrap()).collect();
+        trusted.iter().map(|der| webpki::anchor_from_trusted_cert(der).unwrap()).collect();
     let provider = rustls::crypto::ring::default_provider();
     let time = UnixTime::since_unix_epoch(std::time::Duration::from_millis(now.0));
-    trusted.iter().all(|it| x509::validity(it).unwrap().contains(&at))
+    trusted.iter().all(|der| x509::validity(der).unwrap().contains(&at))
         && ["server.pem", "server-rsa.pem"].into_iter().all(|file| {
             let served = CertificateDer::from_pem_file(dir.join(file)).unwrap();
             let algorithms = provider.signature_verification_algorithms.all;
@@ -210,7 +210,7 @@ fn clients_can_connect_during_a_renewal_of_the_authorities() {
     renewal::end(&dir).unwrap();
     check(&both, true, "ended");
     let new = trusted();
-    assert!(authorities(&new).count() == 2 && authorities(&new).all(|it| !old.contains(it)));
+    assert!(authorities(&new).count() == 2 && authorities(&new).all(|der| !old.contains(der)));
     check(&new, true, "ended");
     // Another renewal on the same day.
     renewal::start(&dir, "localhost", UnixMs(now.0 + 60_000)).unwrap();

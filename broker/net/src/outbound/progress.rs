@@ -68,6 +68,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for CountingBody<B> {
 
     fn size_hint(&self) -> SizeHint {
         let bytes = self.body.size_hint().exact();
-        bytes.map_or_else(SizeHint::new, |it| SizeHint::with_exact(it + self.rest.len() as u64))
+        bytes.map_or_else(SizeHint::new, |bytes| {
+            SizeHint::with_exact(bytes + self.rest.len() as u64)
+        })
     }
 }

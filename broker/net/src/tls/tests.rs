@@ -283,7 +283,9 @@ async fn clients_verify_a_changed_certificate_instead_of_resuming() {
 #[tokio::test]
 async fn a_ticket_works_on_another_node_until_its_key_was_renewed_twice() {
     let mut server = Server::new("tickets");
-    for (version, renewals) in VERSIONS.into_iter().flat_map(|it| [0, 1, 2].map(|n| (it, n))) {
+    for (version, renewals) in
+        VERSIONS.into_iter().flat_map(|version| [0, 1, 2].map(|n| (version, n)))
+    {
         let [first, second] = [(); 2].map(|()| Arc::new(TicketKeys::default()));
         let client = Arc::new(server.client(version, None));
         server.config = server_config(server.certificates.clone(), first.clone(), &[]).unwrap();

@@ -44,22 +44,25 @@ impl C2dWindow {
 
     /// The lock of an unsettled message.
     pub(super) fn lock(&self, sequence: u64) -> Option<LockToken> {
-        self.unsettled.iter().find(|it| it.sequence == sequence).map(|it| it.lock)
+        self.unsettled
+            .iter()
+            .find(|message| message.sequence == sequence)
+            .map(|message| message.lock)
     }
 
     /// Removes a message.
     pub(super) fn settle(&mut self, sequence: u64) {
-        self.unsettled.retain(|it| it.sequence != sequence);
+        self.unsettled.retain(|message| message.sequence != sequence);
     }
 
     /// When the next lock expires.
     pub(super) fn next_expiry(&self) -> Option<UnixMs> {
-        self.unsettled.iter().map(|it| it.until).min()
+        self.unsettled.iter().map(|message| message.until).min()
     }
 
     /// Returns the additional credit for the actor. Messages whose lock has expired use none.
     pub(super) fn take_credit(&mut self, now: UnixMs) -> u32 {
-        self.unsettled.retain(|it| now < it.until);
+        self.unsettled.retain(|message| now < message.until);
         let used = self.credit + u32::try_from(self.unsettled.len()).unwrap_or(u32::MAX);
         let more = self.max.saturating_sub(used);
         self.credit += more;

@@ -205,7 +205,10 @@ pub(super) fn message(delivery: Delivery) -> v1::Message {
         body,
         properties: properties
             .into_iter()
-            .map(|it| v1::Property { name: it.name, value: it.value.unwrap_or_default() })
+            .map(|property| v1::Property {
+                name: property.name,
+                value: property.value.unwrap_or_default(),
+            })
             .collect(),
         system: Some(system),
         delivery_count: delivery.delivery_count,
@@ -236,7 +239,7 @@ pub(super) fn detach_reason(reason: CloseReason) -> v1::detached::Reason {
 
 fn message_size(message: &v1::TelemetryMessage) -> usize {
     let properties: usize =
-        message.properties.iter().map(|it| it.name.len() + it.value.len()).sum();
+        message.properties.iter().map(|property| property.name.len() + property.value.len()).sum();
     let system = message.system.as_deref().map_or(0, wire_size);
     size_of::<D2cMessage>() + message.body.len() + properties + system
 }

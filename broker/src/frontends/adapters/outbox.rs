@@ -63,7 +63,8 @@ struct Stall {
 
 /// Writes a report of an adapter to the device log. The adapter has logged in, so it counts like the device.
 pub(super) fn record(report: Report, router: &Router) {
-    let is_registered = report.identity.as_ref().is_some_and(|it| router.is_registered(&it.device));
+    let is_registered =
+        report.identity.as_ref().is_some_and(|identity| router.is_registered(&identity.device));
     device_log::add(report, if is_registered { Standing::LoggedIn } else { Standing::Unknown });
 }
 

@@ -67,7 +67,8 @@ impl Gateway for AdapterService {
     ) -> Result<Response<EventStream>, Status> {
         let login = self.log_in(&request).await?;
         let router = self.context.router.clone();
-        let (outbox, events) = outbox::channel(&self.peer, move |it| outbox::record(it, &router));
+        let (outbox, events) =
+            outbox::channel(&self.peer, move |report| outbox::record(report, &router));
         let connection = self.peer.login.clone();
         let logins = self.logins.clone();
         let stream = AdapterStream::new(self.context.clone(), login, connection, outbox, logins);

@@ -164,7 +164,7 @@ impl AdapterStream {
                 _ = draining.wait_for(|draining| *draining), if !is_draining => is_draining = true,
                 Some(ended) = self.tasks.join_next(), if !self.tasks.is_empty() => {
                     if let Ok(name) = ended
-                        && self.devices.get(&name).is_some_and(|it| it.requests.is_closed())
+                        && self.devices.get(&name).is_some_and(|device| device.requests.is_closed())
                     {
                         self.devices.remove(&name);
                     }

@@ -154,9 +154,10 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
     let mut refused =
         HubError::Unauthorized("token does not identify a device or policy".to_owned());
     // One wrong guess among several is no problem. If all fail, the most likely one is repeated for the device log.
-    let guesses = identities.iter().filter(|_| identities.len() > 1).map(|it| (it, None));
+    let guesses =
+        identities.iter().filter(|_| identities.len() > 1).map(|identity| (identity, None));
     let likely = std::iter::once_with(|| find_likely(&identities, &router)).flatten();
-    for (identity, client) in guesses.chain(likely.map(|it| (it, Some(client)))) {
+    for (identity, client) in guesses.chain(likely.map(|identity| (identity, Some(client)))) {
         let credentials = Credentials { client, ..Credentials::token(token.clone()) };
         match router.call(AuthenticateClient { identity: identity.clone(), credentials }).await {
             Ok(connected) => {
@@ -190,7 +191,7 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
 /// The last reading of an id whose device is registered, or else the last one.
 fn find_likely<'a>(identities: &'a [IdentityId], router: &Router) -> Option<&'a IdentityId> {
     let mut candidates = identities.iter().filter(|_| identities.len() > 1);
-    candidates.rfind(|it| router.is_registered(&it.device)).or(identities.last())
+    candidates.rfind(|identity| router.is_registered(&identity.device)).or(identities.last())
 }
 
 /// The status code for a refused token (device-protocols.md 3.3). An unknown device has the same one as a wrong key. Only

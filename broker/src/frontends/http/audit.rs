@@ -116,7 +116,7 @@ impl Batch {
     pub(super) fn new(mut requested: Vec<String>, mut refused: Vec<String>) -> Self {
         // An id can be requested twice, and succeed once.
         for id in &mut refused {
-            if let Some(place) = requested.iter().position(|it| *it == *id) {
+            if let Some(place) = requested.iter().position(|requested| *requested == *id) {
                 requested.remove(place);
             }
             id.truncate(id.floor_char_boundary(ID_BYTES_MAX));
@@ -132,5 +132,5 @@ impl Batch {
 
 /// The fields `person` and `subject` of a line. Only the second one is proof, because people can choose their names.
 pub(super) fn identify(person: Option<&Person>) -> (Option<&str>, Option<&str>) {
-    person.map(|it| (it.name.as_str(), it.subject.as_str())).unzip()
+    person.map(|person| (person.name.as_str(), person.subject.as_str())).unzip()
 }

@@ -24,7 +24,7 @@ use super::errors::{Cause, connack_code};
 use super::provisioning::{self, Applicant};
 use super::read_buffer::ReadBuffer;
 use super::renewal::Renewer;
-use super::session::Session;
+use super::session::MqttSession;
 use super::write_buffer::WriteBuffer;
 use super::{MqttContext, metrics, reports};
 use crate::clock;
@@ -120,13 +120,14 @@ pub(super) async fn open<S>(
     mut stream: S,
     peer: Peer,
     context: Arc<MqttContext>,
-) -> Result<Option<Box<Session<S>>>, Refusal>
+) -> Result<Option<Box<MqttSession<S>>>, Refusal>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut read_buffer = ReadBuffer::default();
     let first = wait_for_connect(&mut stream, &mut read_buffer, &context).await;
-    if let Some(applicant) = first.as_ref().ok().and_then(|it| Applicant::read(it, &peer, &context))
+    if let Some(applicant) =
+        first.as_ref().ok().and_then(|packet| Applicant::read(packet, &peer, &context))
     {
         // It is a part of the thread's read buffer.
         drop(first);
@@ -144,7 +145,7 @@ where
         Ok(parts) => {
             let mut write_buffer = WriteBuffer::default();
             encode::connack(write_buffer.end(), ConnackCode::Accepted, parts.session_present);
-            Ok(Some(Box::new(Session::new(stream, &peer, read_buffer, write_buffer, parts))))
+            Ok(Some(Box::new(MqttSession::new(stream, &peer, read_buffer, write_buffer, parts))))
         }
         Err(refusal) => {
             send_refusal(stream, &refusal).await;

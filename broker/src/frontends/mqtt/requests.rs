@@ -153,9 +153,10 @@ impl Requests {
     pub(super) fn is_storing(&self) -> bool {
         let mut waiting = self.waiting.iter();
         let mut pending = self.pending.iter();
-        waiting.any(|it| matches!(it, Request::Store { .. } | Request::Ack { .. }))
-            || pending
-                .any(|it| matches!(it, PendingRequest::Store { .. } | PendingRequest::Ack { .. }))
+        waiting.any(|request| matches!(request, Request::Store { .. } | Request::Ack { .. }))
+            || pending.any(|request| {
+                matches!(request, PendingRequest::Store { .. } | PendingRequest::Ack { .. })
+            })
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -53,7 +53,7 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(10);
 const BUSY_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// An open connection. It is boxed by its creator, and has no buffers while idle.
-pub(super) struct Session<S> {
+pub(super) struct MqttSession<S> {
     stream: S,
     socket: RawSocket,
     login: Login,
@@ -89,7 +89,7 @@ struct Closing {
     discards_output: bool,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
     /// `read_buffer` can contain packets after the CONNECT, and `write_buffer` contains the CONNACK.
     pub(super) fn new(
         stream: S,
@@ -381,7 +381,7 @@ mod tests {
     #[test]
     fn an_idle_session_is_small() {
         let timer = size_of::<Sleep>();
-        let session = size_of::<Session<tokio::net::TcpStream>>();
+        let session = size_of::<MqttSession<tokio::net::TcpStream>>();
         assert!(timer + session <= 768, "timer {timer}, session {session}");
     }
 }

@@ -52,9 +52,16 @@ impl TestCluster {
 
     /// Returns when the node answers for the partition. The other nodes may not know it yet.
     pub async fn move_leader(&self, group: u32, to: u64) {
-        while self.node(to).state.links.leaders.get(group).is_none_or(|it| it.link.is_some()) {
+        while self
+            .node(to)
+            .state
+            .links
+            .leaders
+            .get(group)
+            .is_none_or(|target| target.link.is_some())
+        {
             for node in
-                self.nodes.iter().filter(|it| it.state.partition(group).led_term().is_some())
+                self.nodes.iter().filter(|node| node.state.partition(group).led_term().is_some())
             {
                 node.state.partition(group).transfer_leader(NodeId(to)).unwrap();
             }

@@ -67,8 +67,9 @@ impl Wires {
     ) -> io::Result<()> {
         let mut bytes = Vec::new();
         while from.read_buf(&mut bytes).await? > 0 {
-            self.0
-                .send_if_modified(|it| it.held.get_mut(&direction).map(|it| *it = true).is_some());
+            self.0.send_if_modified(|faults| {
+                faults.held.get_mut(&direction).map(|is_held| *is_held = true).is_some()
+            });
             self.wait_for(|faults| !faults.held.contains_key(&direction)).await;
             to.write_all(&std::mem::take(&mut bytes)).await?;
         }
@@ -87,7 +88,7 @@ impl Transport for WireEnd {
     fn send(&mut self, to: NodeId, envelope: Envelope) {
         let node = {
             let faults = self.wires.0.borrow();
-            let is_cut = [self.node, to.0].iter().any(|it| faults.without_raft.contains(it));
+            let is_cut = [self.node, to.0].iter().any(|node| faults.without_raft.contains(node));
             faults.nodes.get(&to.0).filter(|_| !is_cut).and_then(|(node, _)| node.upgrade())
         };
         if let Some(node) = node {
@@ -103,7 +104,7 @@ impl Network for WireEnd {
 
     fn others(&self) -> Arc<Vec<u64>> {
         Arc::new(
-            self.wires.0.borrow().nodes.keys().copied().filter(|it| *it != self.node).collect(),
+            self.wires.0.borrow().nodes.keys().copied().filter(|node| *node != self.node).collect(),
         )
     }
 
@@ -129,7 +130,7 @@ impl Network for WireEnd {
             let (replies, to_leader) = split(far);
             tokio::select! {
                 biased;
-                () = wires.wait_for(|it| it.breaks > breaks || it.without_links.contains(&caller) || it.without_links.contains(&node)) => {}
+                () = wires.wait_for(|faults| faults.breaks > breaks || faults.without_links.contains(&caller) || faults.without_links.contains(&node)) => {}
                 _ = wires.copy(Direction::Requests(caller, node), requests, to_leader) => {}
                 _ = wires.copy(Direction::Replies(node, caller), replies, to_caller) => {}
             }

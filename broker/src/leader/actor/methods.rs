@@ -14,7 +14,7 @@ use ironhub_domain::method::{MethodAnswer, MethodCall};
 use super::identities::Identities;
 use super::per_identity::PerIdentity;
 use super::reply::{Pending, Reply};
-use super::sessions::{Session, SlowSession};
+use super::sessions::{ActorSession, SlowSession};
 use crate::metrics::device as meters;
 
 /// The response to a call that was sent to the device. The channel closes if the session ends first.
@@ -51,7 +51,11 @@ struct Calls {
 }
 
 /// How long the caller must wait for a session that accepts methods. `is_awaited` is true if a session may still attach.
-pub(super) fn patience(call: &MethodCall, session: Option<&Session>, is_awaited: bool) -> Duration {
+pub(super) fn patience(
+    call: &MethodCall,
+    session: Option<&ActorSession>,
+    is_awaited: bool,
+) -> Duration {
     match session {
         Some(session) if !session.is_reachable() => call.connect_timeout.max(REPAIR_TIME),
         _ if !call.connect_timeout.is_zero() => call.connect_timeout,
@@ -70,7 +74,7 @@ impl Methods {
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
-        session: Option<&Session>,
+        session: Option<&ActorSession>,
         invocation: Invocation,
         may_wait: bool,
         reply: Reply<PendingResponse>,
@@ -101,7 +105,7 @@ impl Methods {
     pub(super) fn on_subscribed(
         &mut self,
         identities: &Identities,
-        session: &Session,
+        session: &ActorSession,
     ) -> Result<(), SlowSession> {
         let Some(calls) = self.calls(session.module()) else { return Ok(()) };
         if let Err(error) = check_lead(identities) {
@@ -191,7 +195,7 @@ impl Calls {
 
     fn send(
         &mut self,
-        session: &Session,
+        session: &ActorSession,
         Invocation { call, id, first_attempt }: Invocation,
         reply: Reply<PendingResponse>,
     ) -> Result<(), SlowSession> {

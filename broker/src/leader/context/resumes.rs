@@ -47,8 +47,9 @@ impl Resumes {
         patience: Duration,
     ) -> bool {
         let progress = self.nodes.lock().get(&node).copied();
-        let last = progress.map(|it| it.at).max(since).unwrap_or(self.started);
-        progress.is_some_and(|it| it.complete_on >= Some(link)) || last.elapsed() >= patience
+        let last = progress.map(|progress| progress.at).max(since).unwrap_or(self.started);
+        progress.is_some_and(|progress| progress.complete_on >= Some(link))
+            || last.elapsed() >= patience
     }
 
     /// The time since the start of the term.

@@ -96,7 +96,8 @@ mod tests {
         let rounds = Arc::new(Rounds::default());
         let at = |millis| rounds.created + Duration::from_millis(millis);
         let partitions = [(); 2].map(|()| Budget::new(rounds.clone()));
-        let unfinished = partitions.each_ref().map(|it| it.admit(UNFINISHED_BYTES_MAX / 2 + 1));
+        let unfinished =
+            partitions.each_ref().map(|budget| budget.admit(UNFINISHED_BYTES_MAX / 2 + 1));
         assert!(!rounds.begin_next(at(999), false));
         assert!(rounds.begin_next(at(1000), false));
         assert!(!rounds.begin_next(at(1001), false));

@@ -51,7 +51,7 @@ impl Health {
         self.of(endpoint, |record| {
             record.delivered += count;
             record.succeeded = Some(now);
-            record.failing.retain(|it| *it != partition);
+            record.failing.retain(|failing| *failing != partition);
         });
     }
 
@@ -124,7 +124,7 @@ impl Health {
                 Some(count) => drop(record.backlog.insert(partition, count)),
                 None => {
                     record.backlog.remove(&partition);
-                    record.failing.retain(|it| *it != partition);
+                    record.failing.retain(|failing| *failing != partition);
                 }
             }
             record.backlog.values().sum()

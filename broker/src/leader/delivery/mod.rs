@@ -106,7 +106,9 @@ impl Deliveries {
 
     fn follow(&self, routes: &Routes, running: &mut HashMap<Stream, RunningTasks>) {
         let configs = configs(routes);
-        for (_, ended) in running.extract_if(|stream, it| configs.get(stream) != Some(&it.config)) {
+        for (_, ended) in
+            running.extract_if(|stream, task| configs.get(stream) != Some(&task.config))
+        {
             for task in &ended.tasks {
                 self.state.health.waiting(&ended.config.endpoint.name, task.partition, None);
             }
@@ -185,7 +187,11 @@ fn configs(routes: &Routes) -> HashMap<Stream, DeliveryConfig> {
 }
 
 fn find_stream(routes: &Routes, name: &str) -> Option<Stream> {
-    let place = routes.table().endpoints().iter().position(|it| it.name.eq_ignore_ascii_case(name));
+    let place = routes
+        .table()
+        .endpoints()
+        .iter()
+        .position(|configured| configured.name.eq_ignore_ascii_case(name));
     // Any other name is that of the built-in endpoint, because the document was validated.
     place.map_or(Some(Stream::BUILT_IN), |place| routes.stream(place))
 }

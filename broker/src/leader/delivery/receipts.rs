@@ -29,7 +29,7 @@ impl Receipts {
         let list = &mut self.0[usize::from(receipt.outcome == DeliveryOutcome::Delivered)];
         list.drain(..(list.len() + messages.len()).saturating_sub(RECEIPTS_MAX).min(list.len()));
         let receipt = Arc::new(receipt);
-        list.extend(messages.into_iter().map(|it| (it, receipt.clone())));
+        list.extend(messages.into_iter().map(|summary| (summary, receipt.clone())));
     }
 
     pub(super) fn find(&self, key: MessageKey) -> Option<Receipt> {
@@ -41,6 +41,9 @@ impl Receipts {
     /// The newest `max` messages of each list that meet a condition.
     pub(super) fn search(&self, is_wanted: impl Fn(&Summary) -> bool, max: usize) -> Vec<Summary> {
         let lists = self.0.iter().map(|list| list.iter().rev().map(|(message, _)| message));
-        lists.flat_map(|list| list.filter(|it| is_wanted(it)).take(max)).cloned().collect()
+        lists
+            .flat_map(|list| list.filter(|summary| is_wanted(summary)).take(max))
+            .cloned()
+            .collect()
     }
 }

@@ -53,7 +53,8 @@ impl Leader {
     ) -> Result<(), HubError> {
         let token = credentials.token.as_deref().filter(|_| self.state.links.has_others());
         let token = token.and_then(|token| SasToken::parse(token).ok());
-        let Some(token) = token.filter(|it| it.key_name().is_some_and(|name| !name.is_empty()))
+        let Some(token) =
+            token.filter(|token| token.key_name().is_some_and(|name| !name.is_empty()))
         else {
             return Ok(());
         };

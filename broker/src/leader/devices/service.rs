@@ -112,9 +112,9 @@ impl Leader {
         let answer = device.invoke_method(identity.module.clone(), invocation).await;
         if let Some((tap, name, start)) = watched {
             let (body, result) = match &answer {
-                Ok(it) => (
-                    &it.payload[..],
-                    format!("{} in {} ms", it.status, start.elapsed().as_millis()),
+                Ok(response) => (
+                    &response.payload[..],
+                    format!("{} in {} ms", response.status, start.elapsed().as_millis()),
                 ),
                 Err(error) => (&[][..], error.client_message()),
             };
@@ -132,7 +132,8 @@ impl Leader {
         let module = module.clone();
         self.existing_actor(device)?
             .ask(move |actor, reply, _| {
-                let _ = reply.send(actor.load_module(&module).and_then(|it| actor.module_view(it)));
+                let _ = reply
+                    .send(actor.load_module(&module).and_then(|record| actor.module_view(record)));
             })
             .await
     }

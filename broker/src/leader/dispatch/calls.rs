@@ -145,7 +145,9 @@ impl Leader {
         if !links.has_others() || Instant::now() >= deadline {
             return Err(HubError::NoLeader { partition: group });
         }
-        let _ = timeout(RETRY_PAUSE, links.leaders.wait_for(group, |it| it != Some(target))).await;
+        let _ =
+            timeout(RETRY_PAUSE, links.leaders.wait_for(group, |current| current != Some(target)))
+                .await;
         Ok(())
     }
 

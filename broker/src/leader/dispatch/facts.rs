@@ -79,7 +79,9 @@ impl HubState {
         });
         for (at, kind) in KINDS.into_iter().enumerate().filter(|(at, _)| changed[*at]) {
             let documents = records::documents(self.store(), kind).map_err(hub_error)?;
-            hashes[at] = hash(documents.iter().map(|it| (&it.id, &it.body)).collect::<Vec<_>>());
+            hashes[at] = hash(
+                documents.iter().map(|document| (&document.id, &document.body)).collect::<Vec<_>>(),
+            );
         }
         let others = (
             wire::encode(&records::policies(self.store()).map_err(hub_error)?),
@@ -187,7 +189,8 @@ impl Leader {
     /// Puts the changed keys in the data directory into force on this node, and issues the certificates that follow from them.
     pub(crate) async fn load_own_files(&self) -> Result<(), HubError> {
         let services = self.state.services.load_full();
-        run_blocking(move || services.map_or(Ok(()), |it| it.load_shared_files())).await?
+        run_blocking(move || services.map_or(Ok(()), |services| services.load_shared_files()))
+            .await?
     }
 
     /// Returns when every node has the facts and the term of this leader, or answers nothing until it has them.

@@ -22,7 +22,9 @@ pub(crate) async fn follow<F: Future<Output = ()>>(
 ) {
     let partition = state.partition(group);
     let mut leadership = partition.leadership();
-    while let Ok(term) = leadership.wait_for(|it| it.leading).await.map(|it| it.term) {
+    while let Ok(term) =
+        leadership.wait_for(|leadership| leadership.leading).await.map(|leadership| leadership.term)
+    {
         state.lead(group, Some(term));
         let work = async {
             run().await;

@@ -79,8 +79,13 @@ impl Server {
         let mut changes = leaders.watch();
         let mut announced = vec![None; self.leader.partitions() as usize + 1];
         loop {
-            for (group, known) in (0..).zip(&mut announced).filter(|(it, _)| lane.carries(*it)) {
-                let term = leaders.get(group).filter(|it| it.link.is_none()).map(|it| it.term);
+            for (group, known) in
+                (0..).zip(&mut announced).filter(|(group, _)| lane.carries(*group))
+            {
+                let term = leaders
+                    .get(group)
+                    .filter(|target| target.link.is_none())
+                    .map(|target| target.term);
                 if std::mem::replace(known, term) != term {
                     self.outbox.send(&ToCaller::Leads { group, term });
                 }
@@ -187,9 +192,14 @@ impl Server {
             let directories = self.leader.state.directories();
             let contexts = directories.iter().map(|directory| directory.context());
             let are_over: Vec<bool> = contexts
-                .map(|it| {
-                    !it.partition().has_lead()
-                        || it.resumes().is_over(self.node, self.number + 1, Some(since), patience)
+                .map(|context| {
+                    !context.partition().has_lead()
+                        || context.resumes().is_over(
+                            self.node,
+                            self.number + 1,
+                            Some(since),
+                            patience,
+                        )
                 })
                 .collect();
             let mut sessions = self.sessions.borrow_mut();

@@ -37,9 +37,13 @@ impl Leader {
         loop {
             moved.await;
             moved = self.wait_for_moves();
-            let devices = self.state.directories().into_iter().flat_map(|it| it.ids_with_gateway());
+            let devices = self
+                .state
+                .directories()
+                .into_iter()
+                .flat_map(|directory| directory.ids_with_gateway());
             let changes = stream::iter(devices.map(|device| GatewayChange { device, scope: None }));
-            changes.for_each_concurrent(REVIEWS_AT_ONCE, |it| self.review_change(it)).await;
+            changes.for_each_concurrent(REVIEWS_AT_ONCE, |change| self.review_change(change)).await;
         }
     }
 
@@ -79,7 +83,7 @@ impl Leader {
             for review in join_all(reviews).await {
                 match review {
                     Ok(below) => {
-                        scopes.extend(below.into_iter().filter(|it| seen.insert(it.clone())))
+                        scopes.extend(below.into_iter().filter(|scope| seen.insert(scope.clone())))
                     }
                     Err(error) => outcome = Err(error),
                 }

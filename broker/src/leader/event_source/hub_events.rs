@@ -51,9 +51,10 @@ impl HubEvents {
         let routes = self.leader.facts().routes.load();
         let endpoints = routes.table().endpoints().iter().enumerate();
         // If the kind of an endpoint was changed, its event log still exists but can no longer be read.
-        let logs =
-            endpoints.filter(|(_, it)| self.is_built_in() && it.kind == EndpointKind::EventLog);
-        logs.filter_map(|(place, it)| Some((it.name.clone(), routes.stream(place)?))).collect()
+        let logs = endpoints
+            .filter(|(_, endpoint)| self.is_built_in() && endpoint.kind == EndpointKind::EventLog);
+        logs.filter_map(|(place, endpoint)| Some((endpoint.name.clone(), routes.stream(place)?)))
+            .collect()
     }
 
     fn call<R: Request>(&self, request: R) -> BoxFuture<'static, Result<R::Reply, HubError>>

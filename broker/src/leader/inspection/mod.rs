@@ -82,12 +82,12 @@ impl Leader {
     ) -> Result<Vec<Position>, HubError> {
         let streams = list_streams(&self.facts().routes.load());
         let mut positions = self.state.cursors.positions();
-        positions.retain(|it| {
+        positions.retain(|position| {
             // Another node may deliver now.
-            let is_current = it.readers > 0 || !it.group.is_empty();
+            let is_current = position.readers > 0 || !position.group.is_empty();
             is_current
-                && streams.contains(&it.stream)
-                && partition.is_none_or(|p| p == it.partition)
+                && streams.contains(&position.stream)
+                && partition.is_none_or(|p| p == position.partition)
         });
         let leader = self.clone();
         // Not limited like the searches: the status must not wait for them.
@@ -108,8 +108,8 @@ impl Leader {
         let routes = self.facts().routes.load();
         let built_in = routes.table().name(Destination::BuiltIn).to_owned();
         let others = routes.table().endpoints().iter().enumerate();
-        let others = others.filter_map(|(index, it)| {
-            Some((it.name.clone(), routes.stream(index)?, it.kind.clone()))
+        let others = others.filter_map(|(index, endpoint)| {
+            Some((endpoint.name.clone(), routes.stream(index)?, endpoint.kind.clone()))
         });
         [(built_in, Stream::BUILT_IN, EndpointKind::EventLog)].into_iter().chain(others).collect()
     }
@@ -118,7 +118,8 @@ impl Leader {
     pub(crate) fn has_messages(&self) -> bool {
         let streams = list_streams(&self.facts().routes.load());
         (0..self.partitions()).any(|partition| {
-            let mut readers = streams.iter().flat_map(|it| self.open_reader(partition, *it));
+            let mut readers =
+                streams.iter().flat_map(|stream| self.open_reader(partition, *stream));
             readers.any(|reader| reader.bounds().next_sequence > 0)
         })
     }

@@ -57,7 +57,7 @@ pub(super) fn write_summary(message: &Summary) -> Value {
 pub(super) fn write_properties(properties: &[AppProperty], limits: Limits) -> Value {
     let cut = |text: &str| text.chars().take(limits.property_chars).collect::<String>();
     let first = properties.iter().take(limits.properties);
-    first.map(|it| json!([cut(&it.name), it.value.as_deref().map(cut)])).collect()
+    first.map(|property| json!([cut(&property.name), property.value.as_deref().map(cut)])).collect()
 }
 
 /// Adds a body of `bytes` bytes that starts with `start`: as text if it is UTF-8, otherwise in hexadecimal.

@@ -37,9 +37,14 @@ impl Leader {
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
         let tap = search.device.as_ref().and_then(|device| self.facts().taps.find(device));
         let recorded = tap.map(|tap| tap.activity.borrow().telemetry.clone()).unwrap_or_default();
-        let is_wanted = |it: &Summary| {
-            it.partition == partition
-                && is_wanted(&search, &it.device, it.message_id.as_deref(), it.key.time)
+        let is_wanted = |summary: &Summary| {
+            summary.partition == partition
+                && is_wanted(
+                    &search,
+                    &summary.device,
+                    summary.message_id.as_deref(),
+                    summary.key.time,
+                )
         };
         let delivered = self.state.health.find_delivered(is_wanted, search.max + 1);
         read_disk(move || {
@@ -53,14 +58,18 @@ impl Leader {
                 complete_from = complete_from.max(from);
             }
             // Messages without a route are only in the recording.
-            let recorded = recorded.iter().rev().filter(|(_, it)| it.stored.is_ok());
-            let recorded = recorded
-                .filter_map(|(_, it)| select(&search, routing, &it.origin, &it.message, it.time));
+            let recorded = recorded.iter().rev().filter(|(_, telemetry)| telemetry.stored.is_ok());
+            let recorded = recorded.filter_map(|(_, telemetry)| {
+                select(&search, routing, &telemetry.origin, &telemetry.message, telemetry.time)
+            });
             add_new(&mut all, recorded.take(search.max + 1).collect());
             for messages in delivered {
                 add_new(
                     &mut all,
-                    messages.iter().map(|it| (it.key, preview::write_summary(it))).collect(),
+                    messages
+                        .iter()
+                        .map(|summary| (summary.key, preview::write_summary(summary)))
+                        .collect(),
                 );
             }
             let messages = all.into_iter().map(|(key, json)| (key.time, json)).collect();

@@ -51,20 +51,25 @@ impl Leader {
         let receipts: Vec<_> = receipts.replies.into_values().flatten().collect();
 
         let mut trace = match (&recorded, copies.iter().flatten().next()) {
-            (Some(it), _) => self.describe(&it.origin, &it.message, it.time, &it.routes),
-            (None, Some(it)) => {
-                self.describe(&it.origin, &it.message, it.enqueued, &self.facts().routes.load())
-            }
+            (Some(sent), _) => self.describe(&sent.origin, &sent.message, sent.time, &sent.routes),
+            (None, Some(event)) => self.describe(
+                &event.origin,
+                &event.message,
+                event.enqueued,
+                &self.facts().routes.load(),
+            ),
             (None, None) if receipts.is_empty() => return Ok(Value::Null),
             (None, None) => json!({ "message": null, "routes": [] }),
         };
         let mut destinations = Vec::new();
         for ((name, stream, kind), copy) in endpoints.iter().zip(&copies) {
-            let receipt = receipts.iter().find(|it| it.endpoint.eq_ignore_ascii_case(name));
+            let receipt =
+                receipts.iter().find(|receipt| receipt.endpoint.eq_ignore_ascii_case(name));
             if copy.is_none() && receipt.is_none() && !is_selected(&trace["routes"], name) {
                 continue;
             }
-            let positions: Vec<_> = positions.iter().filter(|it| it.stream == *stream).collect();
+            let positions: Vec<_> =
+                positions.iter().filter(|position| position.stream == *stream).collect();
             let mut destination = match kind {
                 EndpointKind::EventLog => describe_log(copy.as_ref(), &positions),
                 _ => describe_delivery(copy.as_ref(), &positions, receipt),
@@ -74,17 +79,19 @@ impl Leader {
             destination["sequenceNumber"] = json!(copy.as_ref().map(|copy| copy.sequence));
             destinations.push(destination);
         }
-        let waiting = destinations.iter_mut().filter(|it| it["state"] == "waiting");
-        join_all(waiting.map(|it| async {
-            it["health"] =
-                json!(self.endpoint_health(it["name"].as_str().unwrap_or_default()).await);
+        let waiting =
+            destinations.iter_mut().filter(|destination| destination["state"] == "waiting");
+        join_all(waiting.map(|destination| async {
+            destination["health"] =
+                json!(self.endpoint_health(destination["name"].as_str().unwrap_or_default()).await);
         }))
         .await;
-        let stored = recorded.as_ref().map(|it| it.stored.as_ref());
+        let stored = recorded.as_ref().map(|telemetry| telemetry.stored.as_ref());
         trace["time"] = key.time.iso8601().into();
         trace["partition"] = partition.into();
         trace["isRecorded"] = recorded.is_some().into();
-        trace["storeSeconds"] = json!(stored.and_then(Result::ok).map(|it| it.as_secs_f64()));
+        trace["storeSeconds"] =
+            json!(stored.and_then(Result::ok).map(|duration| duration.as_secs_f64()));
         trace["error"] = json!(stored.and_then(Result::err));
         trace["destinations"] = destinations.into();
         trace["missingNodes"] = json!(missing);
@@ -105,11 +112,14 @@ impl Leader {
         let recorded = self.facts().taps.find(device)?.activity.borrow().telemetry.clone();
         let routes = self.facts().routes.load();
         let routing = routes.table().routing();
-        let near = recorded.into_iter().filter(|(_, it)| {
-            it.time.0.abs_diff(key.time.0) <= MessageKey::SLACK_MS
-                && MessageKey::new(&it.origin, &it.message, it.time, routing).hash == key.hash
+        let near = recorded.into_iter().filter(|(_, telemetry)| {
+            telemetry.time.0.abs_diff(key.time.0) <= MessageKey::SLACK_MS
+                && MessageKey::new(&telemetry.origin, &telemetry.message, telemetry.time, routing)
+                    .hash
+                    == key.hash
         });
-        near.map(|(_, it)| it).min_by_key(|it| it.time.0.abs_diff(key.time.0))
+        near.map(|(_, telemetry)| telemetry)
+            .min_by_key(|telemetry| telemetry.time.0.abs_diff(key.time.0))
     }
 
     /// The message, and the results of the routes with the current twin of its sender.
@@ -123,7 +133,7 @@ impl Leader {
         let sender = self.state.context(&origin.device).load_sender(origin, routes);
         let twin = sender.as_ref().map(|sender| sender.row());
         let view =
-            MessageView::new(message, Some(origin), time, twin.as_ref().map(|it| it as &dyn Row));
+            MessageView::new(message, Some(origin), time, twin.as_ref().map(|row| row as &dyn Row));
         let mut json =
             preview::write_message(origin, message, time, routes.table().routing(), WHOLE);
         let event = Event {
@@ -140,7 +150,7 @@ impl Leader {
 
 /// Whether a matching route leads to the endpoint.
 fn is_selected(routes: &Value, endpoint: &str) -> bool {
-    let matching = routes.as_array().into_iter().flatten().filter(|it| it["matches"] == true);
+    let matching = routes.as_array().into_iter().flatten().filter(|route| route["matches"] == true);
     let mut names = matching.flat_map(|route| route["endpointNames"].as_array()).flatten();
     names.any(|name| name.as_str().is_some_and(|name| name.eq_ignore_ascii_case(endpoint)))
 }
@@ -149,14 +159,14 @@ fn is_selected(routes: &Value, endpoint: &str) -> bool {
 fn describe_log(copy: Option<&Event>, positions: &[&Position]) -> Value {
     let Some(Event { sequence, .. }) = copy else { return json!({ "state": "missing" }) };
     let mut groups = std::collections::BTreeMap::new();
-    for it in positions {
+    for position in positions {
         let state = match sequence {
-            _ if (it.first..it.next).contains(sequence) => "read",
-            _ if *sequence >= it.next => "unread",
+            _ if (position.first..position.next).contains(sequence) => "read",
+            _ if *sequence >= position.next => "unread",
             // The receiver has started behind it. An earlier one may have read it.
             _ => "passed",
         };
-        let known = groups.entry(&it.group).or_insert(state);
+        let known = groups.entry(&position.group).or_insert(state);
         if state == "read" || *known == "unread" {
             *known = state;
         }
@@ -178,11 +188,12 @@ fn describe_delivery(
         };
         return json!({ "state": state, "time": time.iso8601(), "detail": detail });
     }
-    let next = positions.iter().map(|it| it.next).max().unwrap_or_default();
+    let next = positions.iter().map(|position| position.next).max().unwrap_or_default();
     match copy {
         Some(copy) if copy.sequence >= next => {
             // The difference can include the gap of a restore.
-            let waiting = positions.iter().map(|it| it.waiting).max().unwrap_or(u64::MAX);
+            let waiting =
+                positions.iter().map(|position| position.waiting).max().unwrap_or(u64::MAX);
             json!({ "state": "waiting", "ahead": (copy.sequence - next).min(waiting) })
         }
         Some(_) => json!({ "state": "ended" }),

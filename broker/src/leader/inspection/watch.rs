@@ -31,7 +31,7 @@ impl Leader {
         if let Some(known) = known {
             let context = self.state.context(device);
             tokio::select! {
-                _ = activity.wait_for(|it| it.next > known) => {}
+                _ = activity.wait_for(|activity| activity.next > known) => {}
                 () = tokio::time::sleep(WAIT_MAX) => {}
                 () = context.partition().wait_for_end() => return Err(context.partition().no_leader()),
             }
@@ -39,13 +39,18 @@ impl Leader {
         let from = known.unwrap_or_default();
         let (next, mut entries, telemetry) = copy_entries(&activity.borrow(), from);
         let word = word.to_lowercase();
-        let newest = telemetry.iter().rev().filter(|(_, it)| contains(&it.message, &word));
-        entries.extend(newest.take(ENTRIES_MAX).map(|(number, it)| (*number, write_telemetry(it))));
+        let newest =
+            telemetry.iter().rev().filter(|(_, telemetry)| contains(&telemetry.message, &word));
+        entries.extend(
+            newest
+                .take(ENTRIES_MAX)
+                .map(|(number, telemetry)| (*number, write_telemetry(telemetry))),
+        );
         entries.sort_by_key(|(number, _)| *number);
         Ok(json!({
             "next": format!("{}-{next}", tap.id),
             "hasGap": after.is_some() && known.is_none(),
-            "omitted": known.map_or(0, |it| next.saturating_sub(it + entries.len() as u64)),
+            "omitted": known.map_or(0, |known| next.saturating_sub(known + entries.len() as u64)),
             "entries": Value::from_iter(entries.into_iter().map(|(number, mut entry)| {
                 entry["number"] = format!("{}-{number}", tap.id).into();
                 entry
@@ -73,7 +78,9 @@ fn contains(message: &D2cMessage, word: &str) -> bool {
     let mut properties = message.properties.iter();
     word.is_empty()
         || message.system.message_id.as_deref().is_some_and(has)
-        || properties.any(|it| has(&format!("{}={}", it.name, it.value.as_deref().unwrap_or(""))))
+        || properties.any(|property| {
+            has(&format!("{}={}", property.name, property.value.as_deref().unwrap_or("")))
+        })
         || has(&String::from_utf8_lossy(&message.body))
 }
 

@@ -121,7 +121,8 @@ impl Leader {
         }
         let opened = async {
             self.catch_up_ids(&identity, &credentials).await?;
-            let login = self.gateway_access(&identity, &credentials).await?.map(|it| it.login);
+            let login =
+                self.gateway_access(&identity, &credentials).await?.map(|access| access.login);
             self.open_with(request, port, login, login.is_some()).await
         };
         match opened.await {

@@ -73,7 +73,8 @@ impl Leader {
         let now = clock::now();
         let cause =
             diagnose_login(identity, &registered, token, certificate, host, &self.policies(), now);
-        let expiry = token.and_then(|token| SasToken::parse(token).ok()).map(|it| it.expires());
+        let expiry =
+            token.and_then(|token| SasToken::parse(token).ok()).map(|token| token.expires());
         let detail = match expiry.filter(|_| cause == Cause::TokenExpired) {
             Some(expiry) => format!("the token expired at {}", expiry.iso8601()),
             None => why.to_owned(),
@@ -97,7 +98,7 @@ impl Leader {
 
     pub(crate) fn record_claim(&self, report: Report) {
         let identity = report.identity.as_ref();
-        let is_registered = identity.is_some_and(|it| self.is_registered(&it.device));
+        let is_registered = identity.is_some_and(|identity| self.is_registered(&identity.device));
         device_log::add(report, if is_registered { Standing::Claimed } else { Standing::Unknown });
     }
 }

@@ -33,7 +33,7 @@ impl Leader {
         etag: Option<&str>,
     ) -> Result<(bool, Option<Enrollment>), HubError> {
         let document = self.load_document(DocumentKind::Enrollment, id)?;
-        if document.as_ref().map(|it| it.etag.as_str()) == etag {
+        if document.as_ref().map(|document| document.etag.as_str()) == etag {
             return Ok((true, None));
         }
         Ok((false, document.as_ref().map(decode).transpose()?))
@@ -92,12 +92,12 @@ impl Leader {
         let attested = Self::confirm(applicant, &enrollment, &authorities)?;
         let (registration, serial) =
             Box::pin(self.register(&applicant.id, &attested, request)).await?;
-        let description = registration.assignment.map(|it| {
+        let description = registration.assignment.map(|assignment| {
             let hubs = self.hubs(&[]);
             format!(
                 "device {:?} in hub {:?}",
-                it.placement.device.as_str(),
-                hubs.host(&it.placement.hub)
+                assignment.placement.device.as_str(),
+                hubs.host(&assignment.placement.hub)
             )
         });
         let operation = serial.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
@@ -114,7 +114,9 @@ impl Leader {
         let authorities = self.facts().authorities.load_full();
         let attested = Self::confirm(applicant, &enrollment, &authorities)?;
         let found: Option<Registration> = self.load(DocumentKind::Registration, &applicant.id)?;
-        let found = found.filter(|it| it.enrollment == enrollment.id && it.assignment.is_some());
+        let found = found.filter(|registration| {
+            registration.enrollment == enrollment.id && registration.assignment.is_some()
+        });
         let why = format!("{} has not registered this device", enrollment.id);
         let registration = found.ok_or_else(|| RefusalCause::NotRegistered.because(why))?;
         let issuer = self.device_issuer();
@@ -124,10 +126,19 @@ impl Leader {
 
     /// Returns the enrollment that has accepted the device, if it is unchanged and no individual one has taken its place.
     fn load_unchanged(&self, applicant: &Applicant) -> Result<Enrollment, Refusal> {
-        let is_same = |it: &Enrollment| it.id == applicant.enrollment && it.etag == applicant.etag;
+        let is_same = |candidate: &Enrollment| {
+            candidate.id == applicant.enrollment && candidate.etag == applicant.etag
+        };
         let found = match self.load::<Enrollment>(DocumentKind::Enrollment, &applicant.id)? {
             Some(individual) => Some(individual).filter(is_same),
-            None => self.facts().provisioning.groups.load().iter().find(|it| is_same(it)).cloned(),
+            None => self
+                .facts()
+                .provisioning
+                .groups
+                .load()
+                .iter()
+                .find(|candidate| is_same(candidate))
+                .cloned(),
         };
         found.ok_or_else(|| refuse_changed(&applicant.enrollment))
     }

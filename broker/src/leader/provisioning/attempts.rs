@@ -28,7 +28,8 @@ impl AttemptLog {
         let queue = &mut self.0.lock()[queue];
         if queue.len() >= ENTRIES_MAX {
             let address = find_address(&attempt);
-            let own = queue.iter().enumerate().filter(|(_, it)| find_address(it) == address);
+            let own =
+                queue.iter().enumerate().filter(|(_, attempt)| find_address(attempt) == address);
             let oldest = own.skip(ADDRESS_ENTRIES_MAX - 1).last().map(|(at, _)| at);
             queue.remove(oldest.unwrap_or(ENTRIES_MAX - 1));
         }
@@ -40,7 +41,7 @@ impl AttemptLog {
         let queues = self.0.lock();
         let entries = queues.iter().flatten();
         let mut entries: Vec<_> =
-            entries.filter(|it| id.is_none() || it.id.as_ref() == id).collect();
+            entries.filter(|attempt| id.is_none() || attempt.id.as_ref() == id).collect();
         select_attempts(&mut entries, max, |entry| *entry);
         entries.into_iter().cloned().collect()
     }

@@ -100,17 +100,22 @@ impl Leader {
         };
         let before: Option<Registration> = self.load(DocumentKind::Registration, id)?;
         // Anybody can write this id into a certificate, and must not use up the turns of its enrollment with it.
-        let before = before.filter(|it| it.is_valid(sha256)).ok_or_else(refuse)?;
+        let before =
+            before.filter(|registration| registration.is_valid(sha256)).ok_or_else(refuse)?;
         let mut lock = self.wait_for_turn(id, &before.enrollment).await?;
         lock.lock_records().await;
         let placement = Placement { hub: HubName::Own, device: device.clone() };
         let registration =
-            self.load(DocumentKind::Registration, id)?.filter(|it: &Registration| {
-                it.assignment.as_ref().is_some_and(|assignment| assignment.placement == placement)
+            self.load(DocumentKind::Registration, id)?.filter(|registration: &Registration| {
+                registration
+                    .assignment
+                    .as_ref()
+                    .is_some_and(|assignment| assignment.placement == placement)
             });
         let registry = Registry::Own(self);
         let found = registration.zip(registry.read(device).await?);
-        let found = found.filter(|(it, identity)| it.may_renew(sha256, &identity.device));
+        let found = found
+            .filter(|(registration, identity)| registration.may_renew(sha256, &identity.device));
         let (mut registration, Identity { device: identity, etag }) = found.ok_or_else(refuse)?;
         let issued = self.issue(&registration, device, csr).await?;
         let chain = vec![issued.der.clone(), self.wait_for_issuer().await?.certificate().clone()];

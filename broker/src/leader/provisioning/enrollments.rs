@@ -43,7 +43,8 @@ impl Leader {
             Some(_) => None,
             None => self.load(DocumentKind::Registration, &enrollment.id.name)?,
         };
-        let registration = registration.filter(|it| it.enrollment == enrollment.id);
+        let registration =
+            registration.filter(|registration| registration.enrollment == enrollment.id);
         Ok(EnrollmentView { enrollment, registration })
     }
 
@@ -89,7 +90,8 @@ impl Leader {
         let leader = self.clone();
         run_blocking(move || {
             let (enrollments, last) = leader.read_page(group, kind, after, max, |_| true)?;
-            let views = enrollments.into_iter().map(|it| leader.view_enrollment(it));
+            let views =
+                enrollments.into_iter().map(|enrollment| leader.view_enrollment(enrollment));
             Ok((views.collect::<Result<_, _>>()?, last))
         })
         .await?

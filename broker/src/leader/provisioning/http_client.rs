@@ -49,8 +49,9 @@ impl HttpClient {
     fn try_acquire(&self, host: &str, share: &str) -> Option<Arc<Destination>> {
         let mut running = self.running.lock();
         running.retain(|request| request.strong_count() > 0);
-        let same_host = running.iter().filter_map(Weak::upgrade).filter(|it| it.host == host);
-        let own: usize = same_host.map(|it| 1 + usize::from(it.share == share)).sum();
+        let same_host =
+            running.iter().filter_map(Weak::upgrade).filter(|request| request.host == host);
+        let own: usize = same_host.map(|request| 1 + usize::from(request.share == share)).sum();
         (own < REQUESTS_MAX - running.len()).then(|| {
             let permit = Arc::new(Destination { host: host.to_owned(), share: share.to_owned() });
             running.push(Arc::downgrade(&permit));
@@ -68,7 +69,8 @@ impl HttpClient {
         body: String,
         response_bytes_max: usize,
     ) -> Result<(StatusCode, Bytes), Refusal> {
-        let host = request.uri_ref().and_then(Uri::authority).map_or("", |it| it.as_str());
+        let host =
+            request.uri_ref().and_then(Uri::authority).map_or("", |authority| authority.as_str());
         let _permit = self.try_acquire(host, share).ok_or_else(|| {
             RefusalCause::ServerUnreachable
                 .because(format!("{server}: too many requests wait for a response"))
@@ -138,6 +140,9 @@ mod tests {
         assert_eq!(counts[..3], [86, 57, 38]);
         assert_eq!(counts.iter().sum::<usize>(), REQUESTS_MAX);
         drop(permits);
-        assert_eq!(["a", "b"].map(|share| fill("0", share)).map(|it| it.len()), [86, 28]);
+        assert_eq!(
+            ["a", "b"].map(|share| fill("0", share)).map(|requests| requests.len()),
+            [86, 28]
+        );
     }
 }

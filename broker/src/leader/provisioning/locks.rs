@@ -118,7 +118,7 @@ mod tests {
         assert!(locks.lock(&other, "g").now_or_never().is_some());
         let mut waiting: Vec<_> =
             (1..USERS_MAX).map(|_| Box::pin(locks.lock(&upper, "g"))).collect();
-        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+        assert!(waiting.iter_mut().all(|waiter| waiter.now_or_never().is_none()));
         assert!(matches!(locks.lock(&lower, "g").now_or_never(), Some(Err(_))));
         assert!(matches!(locks.lock(&lower, "other group").now_or_never(), Some(Ok(_))));
         drop(first);

@@ -141,7 +141,8 @@ impl Leader {
 
     /// Fails if the enrollment was changed or deleted since it was read. The router then repeats the request.
     fn check_unchanged(&self, enrollment: &Enrollment) -> Result<(), Refusal> {
-        let is_same = |it: &Enrollment| it.id == enrollment.id && it.etag == enrollment.etag;
+        let is_same =
+            |current: &Enrollment| current.id == enrollment.id && current.etag == enrollment.etag;
         let is_unchanged = if enrollment.id.group().is_some() {
             self.facts().provisioning.groups.load().iter().any(is_same)
         } else {

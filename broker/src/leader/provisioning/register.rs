@@ -97,7 +97,8 @@ impl Leader {
         let hub_max = self.facts().settings.load().provisioning.registrations_max;
         let group_max = enrollment.registrations_max(hub_max);
         let id = &enrollment.id;
-        let joins_group = id.group().is_some() && stored.is_none_or(|it| it.enrollment != *id);
+        let joins_group = id.group().is_some()
+            && stored.is_none_or(|registration| registration.enrollment != *id);
         let why = if stored.is_none() && count("")? >= hub_max {
             format!("the hub has reached its limit of registrations, {hub_max}")
         } else if joins_group && count(id.share())? >= group_max {
@@ -163,7 +164,8 @@ impl Registrar<'_> {
                 (Substatus::InitialAssignment, reset_twin(initial_twin, false))
             }
             None => {
-                let last = assigned.as_ref().filter(|_| stays).map(|it| it.substatus);
+                let last =
+                    assigned.as_ref().filter(|_| stays).map(|assignment| assignment.substatus);
                 (last.unwrap_or(Substatus::InitialAssignment), None)
             }
         };
@@ -225,7 +227,8 @@ impl Registrar<'_> {
     ) -> Result<Allocation, Refusal> {
         let enrollment = self.attested.enrollment;
         let id = &self.registration.id;
-        let candidates = self.hubs.list_candidates(enrollment, current.map(|it| &it.hub))?;
+        let candidates =
+            self.hubs.list_candidates(enrollment, current.map(|placement| &placement.hub))?;
         let Some(webhook) = enrollment.active_webhook() else {
             return Ok(Allocation::choose(enrollment, id, candidates));
         };

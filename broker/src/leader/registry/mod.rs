@@ -93,8 +93,9 @@ impl Leader {
     ) -> Result<Vec<(IdentityId, UnixMs)>, HubError> {
         let directory = self.state.directory_at(partition)?;
         let recent = directory.context().recent_activity();
-        let found =
-            identities.into_iter().filter_map(|it| recent.last_activity(&it).map(|at| (it, at)));
+        let found = identities
+            .into_iter()
+            .filter_map(|identity| recent.last_activity(&identity).map(|at| (identity, at)));
         Ok(found.collect())
     }
 
@@ -130,7 +131,7 @@ fn list(
             found.extend(page.into_iter().map(|identity| (context, identity)));
         }
         all.extend(
-            found.into_iter().filter(|(_, it)| end.as_ref().is_none_or(|end| it.id <= *end)),
+            found.into_iter().filter(|(_, view)| end.as_ref().is_none_or(|end| view.id <= *end)),
         );
         if end.is_none() {
             break;

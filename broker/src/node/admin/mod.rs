@@ -44,7 +44,7 @@ impl Admin {
             self.has_caught_up.store(true, Ordering::Relaxed);
         }
         let is_served = cluster.hub().figures.ready.load(Ordering::Relaxed);
-        let knows_leader = partitions.iter().any(|(_, it)| it.leadership.leader.is_some());
+        let knows_leader = partitions.iter().any(|(_, status)| status.leadership.leader.is_some());
         let patience = if knows_leader { REPAIR_TIME } else { ELECTION_TIME };
         let mut reasons = status::not_ready(
             &partitions,

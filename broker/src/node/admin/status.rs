@@ -22,7 +22,7 @@ pub(crate) fn cluster(
     let nodes = membership.nodes.iter().map(|(id, entry)| {
         let report = reports.get(id);
         let is_copying =
-            membership.nodes.len() > 1 && report.is_some_and(|it| it.is_fetching_files);
+            membership.nodes.len() > 1 && report.is_some_and(|report| report.is_fetching_files);
         NodeStatus {
             id: *id,
             address: host(&entry.address).into(),
@@ -42,7 +42,7 @@ pub(crate) fn cluster(
             connections: report.map_or(0, |report| report.connections),
             leaders: partitions
                 .iter()
-                .filter(|(_, it)| it.leadership.leader == Some(NodeId(*id)))
+                .filter(|(_, status)| status.leadership.leader == Some(NodeId(*id)))
                 .count(),
             unreachable: report.iter().flat_map(|report| &report.unreachable).copied().collect(),
             loses_large_packets: report
@@ -58,7 +58,7 @@ pub(crate) fn cluster(
         hub: if is_ready { Readiness::Ready } else { Readiness::Starting },
         lowest_version: membership.lowest_version,
         nodes: nodes.collect::<Vec<_>>(),
-        partitions: partitions.iter().map(|it| partition(it, reports)).collect(),
+        partitions: partitions.iter().map(|status| partition(status, reports)).collect(),
     }
 }
 
@@ -89,7 +89,8 @@ fn state(
 /// Whether the node reports one of these replicas.
 fn has_replica(node: u64, report: &Report, replicas: &[ReplicaId]) -> bool {
     replicas.iter().any(|replica| {
-        replica.node().0 == node && report.replicas.iter().any(|it| it.replica == replica.0)
+        replica.node().0 == node
+            && report.replicas.iter().any(|reported| reported.replica == replica.0)
     })
 }
 
@@ -119,7 +120,8 @@ pub(crate) fn find_lead<'r>(
     group: u32,
     status: &GroupStatus,
 ) -> Option<(u64, &'r LeadReport)> {
-    let leads = reports.iter().flat_map(|(node, it)| it.leads.iter().map(|lead| (*node, lead)));
+    let leads =
+        reports.iter().flat_map(|(node, report)| report.leads.iter().map(|lead| (*node, lead)));
     let leads =
         leads.filter(|(_, lead)| lead.group == group && lead.term >= status.leadership.term);
     leads.max_by_key(|(_, lead)| lead.term)
@@ -201,7 +203,8 @@ pub(crate) fn has_caught_up(status: &GroupStatus) -> bool {
 /// Whether at most one replica of this node has not caught up, and has no vote: it is damaged, or replaces a damaged one. Replicas
 /// with a vote must catch up, because the other nodes may be restarted next.
 fn misses_one_replica(partitions: &[(u32, GroupStatus)]) -> bool {
-    let mut missing = partitions.iter().map(|(_, status)| status).filter(|it| !has_caught_up(it));
+    let mut missing =
+        partitions.iter().map(|(_, status)| status).filter(|status| !has_caught_up(status));
     let has_vote = missing.next().is_some_and(|status| {
         status.replica.is_some_and(|replica| status.members.voters.contains(&replica))
     });

@@ -21,7 +21,7 @@ use super::members::membership::Membership;
 use crate::clock;
 use crate::hub::guard;
 use export::Export;
-pub(super) use sessions::Sessions;
+pub(super) use sessions::RunningBackups;
 
 /// Starts a backup with everything that was acknowledged before this call. Its id is the time of its start.
 pub(super) async fn begin(cluster: &Arc<Cluster>) -> Result<NewBackup, HubError> {

@@ -148,9 +148,12 @@ impl Restore {
     pub async fn finish(self, now: UnixMs) -> anyhow::Result<Option<PathBuf>> {
         let new = &self.staging.new;
         let partitions = self.header.partitions;
-        backup::skip_lost_numbers(&*self.store.view()?, partitions, RestoreTime(now), &mut |it| {
-            self.write(it)
-        })?;
+        backup::skip_lost_numbers(
+            &*self.store.view()?,
+            partitions,
+            RestoreTime(now),
+            &mut |changes| self.write(changes),
+        )?;
         SharedFiles::load(&*self.store)?.write(new)?;
         secrets::write_authorities(new, &[Authority::generate()?])?;
         self.create_replicas().await.context("starting the restored partitions")?;

@@ -42,7 +42,7 @@ impl Output {
     }
 }
 
-struct Session {
+struct RunningBackup {
     cursor: Arc<tokio::sync::Mutex<Cursor>>,
     used: Instant,
 }
@@ -57,12 +57,12 @@ struct Cursor {
 
 /// The running backups, by id.
 #[derive(Clone)]
-pub(in crate::node) struct Sessions {
-    sessions: Arc<Mutex<BTreeMap<u64, Session>>>,
+pub(in crate::node) struct RunningBackups {
+    sessions: Arc<Mutex<BTreeMap<u64, RunningBackup>>>,
     runtime: Handle,
 }
 
-impl Sessions {
+impl RunningBackups {
     /// Must be called on the runtime of the node, because the runtimes of the hub end when another node leads.
     pub(in crate::node) fn new() -> Self {
         Self { sessions: Arc::default(), runtime: Handle::current() }
@@ -101,7 +101,7 @@ impl Sessions {
         });
         thread.map_err(|error| HubError::Internal(format!("starting a backup: {error}")))?;
         let cursor = Arc::new(Cursor { parts, next: 0, previous: Bytes::new() }.into());
-        sessions.insert(id, Session { cursor, used: Instant::now() });
+        sessions.insert(id, RunningBackup { cursor, used: Instant::now() });
         self.runtime.spawn(self.clone().expire(id));
         Ok(id)
     }
@@ -176,7 +176,7 @@ mod tests {
 
     #[tokio::test]
     async fn parts_are_read_in_order_and_the_previous_one_again() {
-        let sessions = Sessions::new();
+        let sessions = RunningBackups::new();
         let id = sessions.start(7, write_forever).unwrap();
         let first = sessions.read(id, 0).await.unwrap();
         assert_eq!(sessions.read(id, 0).await.unwrap(), first);
@@ -187,7 +187,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failure_is_never_taken_for_the_end() {
-        let sessions = Sessions::new();
+        let sessions = RunningBackups::new();
         let id = sessions.start(7, |_| anyhow::bail!("bad sector")).unwrap();
         assert!(sessions.read(id, 0).await.unwrap_err().to_string().contains("bad sector"));
         assert!(sessions.read(id, 0).await.is_err());
@@ -195,7 +195,7 @@ mod tests {
 
     #[tokio::test]
     async fn sessions_are_limited_and_idle_ones_give_way() {
-        let sessions = Sessions::new();
+        let sessions = RunningBackups::new();
         for _ in 0..SESSIONS_MAX {
             sessions.start(1, write_forever).unwrap();
         }

@@ -33,13 +33,14 @@ pub(crate) fn authorities(dir: &Path) -> anyhow::Result<Vec<Authority>> {
     let parts = text.split_inclusive(KEY_END).filter(|part| part.contains(KEY_END));
     let authorities: Option<Vec<_>> = parts.map(parse_authority).collect();
     authorities
-        .filter(|it| !it.is_empty())
+        .filter(|authorities| !authorities.is_empty())
         .with_context(|| format!("{NODE_AUTHORITIES} is missing or damaged"))
 }
 
 pub(crate) fn write_authorities(dir: &Path, authorities: &[Authority]) -> anyhow::Result<()> {
-    let text =
-        authorities.iter().map(|it| format!("{}\n{}\n", it.certificate.trim(), it.key.trim()));
+    let text = authorities
+        .iter()
+        .map(|authority| format!("{}\n{}\n", authority.certificate.trim(), authority.key.trim()));
     write_secret(&dir.join(NODE_AUTHORITIES), text.collect::<String>().as_bytes())
 }
 

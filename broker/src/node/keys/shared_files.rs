@@ -138,7 +138,8 @@ impl SharedFiles {
     /// Stores the files that differ from `stored`.
     pub(crate) async fn publish(&self, stored: &Self, system: &Partition) -> anyhow::Result<()> {
         for (name, _) in all_files() {
-            let Some(content) = self.0.get(name).filter(|it| stored.0.get(name) != Some(*it))
+            let Some(content) =
+                self.0.get(name).filter(|content| stored.0.get(name) != Some(*content))
             else {
                 continue;
             };

@@ -96,7 +96,7 @@ impl LogLevel {
                 .spawn(move || self.reset_after(duration, version))
                 .map_err(|error| error.to_string())?;
         }
-        let until = duration.map(|it| UnixMs(clock::now().0 + it.as_secs() * 1000));
+        let until = duration.map(|duration| UnixMs(clock::now().0 + duration.as_secs() * 1000));
         self.apply(&mut state, filter, parsed, until);
         Ok(())
     }

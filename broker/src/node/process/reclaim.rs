@@ -94,7 +94,7 @@ impl Directory {
             self.close_all();
             return Ok(());
         }
-        let is_deleted = |file: &File| file.metadata().is_ok_and(|it| it.nlink() == 0);
+        let is_deleted = |file: &File| file.metadata().is_ok_and(|metadata| metadata.nlink() == 0);
         let deleted = self.live.extract_if(.., |_, file| is_deleted(file));
         self.deleted.extend(deleted.map(|(_, file)| file));
         let modified = fs::metadata(&self.path)?.modified()?;
@@ -102,7 +102,8 @@ impl Directory {
             return Ok(());
         }
         let paths = fs::read_dir(&self.path)?.flatten().map(|entry| entry.path());
-        let paths = paths.filter(|path| path.extension().is_some_and(|it| it == self.extension));
+        let paths = paths
+            .filter(|path| path.extension().is_some_and(|extension| extension == self.extension));
         let mut keys: Vec<_> = paths.map(|path| (path.as_os_str().len(), path)).collect();
         keys.sort();
         // NFS gives an open file another name instead of deleting it.
@@ -201,7 +202,7 @@ mod tests {
         while !directory.deleted.is_empty() {
             directory.free_next().unwrap();
         }
-        assert_eq!(observers.map(|it| it.metadata().unwrap().len()), [0, BYTES, BYTES, BYTES]);
+        assert_eq!(observers.map(|file| file.metadata().unwrap().len()), [0, BYTES, BYTES, BYTES]);
         fs::remove_dir_all(directory.path).unwrap();
     }
 

@@ -65,7 +65,7 @@ impl Balancer {
         let leads: Vec<Lead> = leads.collect();
         let mut moves = balance(&nodes, &leads);
         // Last, because this node plans no more afterwards.
-        moves.sort_by_key(|it| it.group == GroupId(0));
+        moves.sort_by_key(|planned| planned.group == GroupId(0));
         for Move { group, from, to, reason } in moves {
             tracing::debug!(
                 partition = group.0,
@@ -93,12 +93,15 @@ impl History {
         partitions: usize,
         now: Instant,
     ) -> Option<NodeCondition> {
-        let is_willing = report.is_some_and(|it| !is_draining && !it.stopping && !it.is_reluctant);
-        let can_lead = is_willing && report.is_some_and(|it| it.has_hub);
+        let is_willing =
+            report.is_some_and(|report| !is_draining && !report.stopping && !report.is_reluctant);
+        let can_lead = is_willing && report.is_some_and(|report| report.has_hub);
         let is_drained = std::mem::replace(&mut self.was_draining, is_draining) || is_draining;
         let wait = match report {
             _ if can_lead => self.steady_at.is_none().then_some(NEW_TIME),
-            Some(it) if it.is_reluctant && !is_drained && !it.stopping => Some(DISK_TIME),
+            Some(report) if report.is_reluctant && !is_drained && !report.stopping => {
+                Some(DISK_TIME)
+            }
             _ => Some(if self.was_fit { RETURN_TIME } else { NEW_TIME }),
         };
         self.steady_at = self.steady_at.max(wait.map(|wait| now + wait));
@@ -106,7 +109,10 @@ impl History {
         self.idle_since = (is_willing && !can_lead).then(|| self.idle_since.unwrap_or(now));
         let report =
             report.filter(|_| self.idle_since.is_none_or(|since| now - since >= START_TIME))?;
-        let intact = report.replicas.iter().filter(|it| !it.failed && !it.empty && it.is_complete);
+        let intact = report
+            .replicas
+            .iter()
+            .filter(|replica| !replica.failed && !replica.empty && replica.is_complete);
         Some(NodeCondition {
             node: NodeId(node),
             can_lead,
@@ -148,7 +154,11 @@ mod tests {
         let mut now = Instant::now();
         for (trouble, wait) in [(None, NEW_TIME), (None, RETURN_TIME), (Some(&bad_disk), DISK_TIME)]
         {
-            assert!(history.observe(1, trouble, false, 0, now).is_none_or(|it| !it.can_lead));
+            assert!(
+                history
+                    .observe(1, trouble, false, 0, now)
+                    .is_none_or(|condition| !condition.can_lead)
+            );
             let mut is_steady =
                 |at| history.observe(1, Some(&fit), false, 0, at).unwrap().is_steady;
             assert!(!is_steady(now + wait / 2));

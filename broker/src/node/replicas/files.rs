@@ -115,7 +115,8 @@ impl FileHost for Host {
         !partitions.is_empty()
             && partitions.iter().all(|(group, status)| {
                 // A new replica gets its vote when it has nearly all entries.
-                let has_vote = status.replica.is_some_and(|it| status.members.voters.contains(&it));
+                let has_vote =
+                    status.replica.is_some_and(|replica| status.members.voters.contains(&replica));
                 let has_all =
                     status.applied > 0 && status::has_caught_up(status) && (has_vote || is_growing);
                 has_all || known.is_lost(*group)

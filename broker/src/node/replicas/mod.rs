@@ -127,7 +127,10 @@ impl Replicas {
 
     /// The state of all partitions on this node.
     pub(super) fn statuses(&self) -> Vec<(u32, GroupStatus)> {
-        self.partitions().iter().map(|it| (it.group().0, it.status())).collect()
+        self.partitions()
+            .iter()
+            .map(|partition| (partition.group().0, partition.status()))
+            .collect()
     }
 
     /// Creates and deletes replicas of this node.

@@ -96,7 +96,8 @@ fn positions_and_retention_cross_the_gaps_of_restores() {
     for restore in 1..=2 {
         let time = RestoreTime(UnixMs(1_800_000_000_000 + restore));
         let view = rig.store.view().unwrap();
-        backup::skip_lost_numbers(&*view, 1, time, &mut |it| rig.store.write(it)).unwrap();
+        backup::skip_lost_numbers(&*view, 1, time, &mut |changes| rig.store.write(changes))
+            .unwrap();
         rig = Rig::over(rig.store);
         let lost = Sequence { value: rig.reader().bounds().next_sequence + 5, inclusive: false };
         let restart = rig.reader().resolve(lost).unwrap();
@@ -112,7 +113,7 @@ fn positions_and_retention_cross_the_gaps_of_restores() {
         assert_eq!(first_at(Sequence { value: event.sequence, inclusive: false }).as_ref(), next);
         assert_eq!(first_at(Offset { value: event.offset, inclusive: false }).as_ref(), next);
         let found = first_at(EnqueuedTime { time: event.enqueued, inclusive: true });
-        assert_eq!(found.as_ref(), all.iter().find(|it| it.enqueued >= event.enqueued));
+        assert_eq!(found.as_ref(), all.iter().find(|stored| stored.enqueued >= event.enqueued));
     }
     for before_gap in [29, 30] {
         let lost = Offset { value: all[before_gap].offset + 5000, inclusive: false };

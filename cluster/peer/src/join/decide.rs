@@ -53,7 +53,7 @@ pub(super) fn nodes_without_hub(probes: &[Probe]) -> Vec<NodeId> {
 /// Decides from the answers of all addresses in the join list.
 pub(super) fn decide(node: NodeId, instance: [u8; 16], probes: &[Probe]) -> Decision {
     let answers: Vec<_> = probes.iter().filter_map(|(_, probe)| probe.as_ref().ok()).collect();
-    let mut hubs: Vec<HubId> = answers.iter().filter_map(|it| it.hub).collect();
+    let mut hubs: Vec<HubId> = answers.iter().filter_map(|answer| answer.hub).collect();
     hubs.dedup();
     match hubs.len() {
         0 => {}
@@ -70,30 +70,35 @@ pub(super) fn decide(node: NodeId, instance: [u8; 16], probes: &[Probe]) -> Deci
     if !missing.is_empty() {
         return Decision::Wait(format!("no hub found; {}", missing.join(", ")));
     }
-    if !answers.iter().any(|it| it.instance == instance) {
+    if !answers.iter().any(|answer| answer.instance == instance) {
         let text = "no hub found, and this node may not create one, because its own address is not in its join list";
         return Decision::Wait(text.into());
     }
-    for it in &answers {
-        if answers.iter().any(|other| other.node == it.node && other.instance != it.instance) {
+    for answer in &answers {
+        if answers
+            .iter()
+            .any(|other| other.node == answer.node && other.instance != answer.instance)
+        {
             return Decision::Wait(format!(
                 "two nodes without a hub have the node id {}",
-                it.node.0
+                answer.node.0
             ));
         }
     }
     let nodes = nodes_without_hub(probes);
-    if let Some(it) = answers.iter().find(|it| it.instance != instance && it.sees != nodes) {
+    if let Some(answer) =
+        answers.iter().find(|answer| answer.instance != instance && answer.sees != nodes)
+    {
         let text = format!(
             "node {} does not reach the same nodes yet; all nodes need the same join list",
-            it.node.0
+            answer.node.0
         );
         return Decision::Wait(text);
     }
     match nodes.first() {
         Some(first) if *first == node => Decision::Create,
         first => {
-            let first = first.map_or(0, |it| it.0);
+            let first = first.map_or(0, |node| node.0);
             Decision::Wait(format!("node {first} creates the hub"))
         }
     }
@@ -134,14 +139,14 @@ mod tests {
     }
 
     fn member(node: u64, hub: u8) -> Result<ProbeAnswer, ProbeError> {
-        free(node, &[]).map(|it| ProbeAnswer { hub: Some(HubId([hub; 16])), ..it })
+        free(node, &[]).map(|answer| ProbeAnswer { hub: Some(HubId([hub; 16])), ..answer })
     }
 
     /// The decision of node 1.
     fn decision<const N: usize>(probes: [Result<ProbeAnswer, ProbeError>; N]) -> Decision {
         let address = |at| format!("address {at}");
         let probes: Vec<Probe> =
-            probes.into_iter().enumerate().map(|(at, it)| (address(at), it)).collect();
+            probes.into_iter().enumerate().map(|(at, probe)| (address(at), probe)).collect();
         decide(NodeId(1), instance(1), &probes)
     }
 
@@ -158,7 +163,7 @@ mod tests {
             decision([free(0, &[0, 1]), free(1, &[0, 1])]),
             decision([
                 free(1, &[1]),
-                free(1, &[1]).map(|it| ProbeAnswer { instance: [9; 16], ..it }),
+                free(1, &[1]).map(|answer| ProbeAnswer { instance: [9; 16], ..answer }),
             ]),
         ] {
             assert!(matches!(waits, Decision::Wait(_)), "{waits:?}");
@@ -204,7 +209,7 @@ mod tests {
                 }
                 let probes: Vec<Probe> = lists[node].iter().map(probe).collect();
                 let decision = decide(NodeId(node as u64), instance(node as u64), &probes);
-                sees[node] = nodes_without_hub(&probes).into_iter().map(|it| it.0).collect();
+                sees[node] = nodes_without_hub(&probes).into_iter().map(|node| node.0).collect();
                 if decision == Decision::Create {
                     creators.push(node);
                 }

@@ -172,7 +172,7 @@ async fn search(config: &JoinConfig, searcher: &Searcher) -> Result<JoinOutcome,
             Decision::Join => {
                 for (address, _) in probes
                     .iter()
-                    .filter(|(_, probe)| probe.as_ref().is_ok_and(|it| it.hub.is_some()))
+                    .filter(|(_, probe)| probe.as_ref().is_ok_and(|answer| answer.hub.is_some()))
                 {
                     let answer =
                         send_request(endpoint, address, Some(&request), JOIN_REQUEST_TIME).await;

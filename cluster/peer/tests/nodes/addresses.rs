@@ -13,7 +13,8 @@ const FORMER: &str = "127.0.0.1:1";
 /// Starts node 1, 2 and so on in these hubs. Each has the new addresses of all in its join list, and only there.
 fn start_with_new_addresses<const N: usize>(hubs: [&TestHub; N]) -> Vec<TestNode> {
     let listeners = hubs.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-    let join: Vec<_> = listeners.iter().map(|it| it.local_addr().unwrap().to_string()).collect();
+    let join: Vec<_> =
+        listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
     for (hub, node) in hubs.iter().zip(1..) {
         hub.admit(node, 1, FORMER);
     }
@@ -54,9 +55,11 @@ fn only_the_hub_with_the_majority_of_the_join_list_has_no_conflict() {
         let mut nodes = start_with_new_addresses([&restored, &old, &old]);
         let conflict = |node: &TestNode| node.port.peers().find_hub_conflict();
         eventually("the restored node notices the other hub", || {
-            conflict(&nodes[0]).is_some_and(|it| it.contains("belongs to another hub"))
+            conflict(&nodes[0]).is_some_and(|text| text.contains("belongs to another hub"))
         });
-        eventually("the majority agrees", || nodes[1..].iter().all(|it| conflict(it).is_none()));
+        eventually("the majority agrees", || {
+            nodes[1..].iter().all(|node| conflict(node).is_none())
+        });
         nodes.truncate(1);
         eventually("the conflict ends with the other hub", || conflict(&nodes[0]).is_none());
     }

@@ -27,8 +27,10 @@ fn three_nodes_exchange_messages_of_every_kind_and_size() {
                 eventually("the message arrives", || {
                     from.send(to.identity.node.0, kind, payload.clone());
                     let received = to.engine.received.lock();
-                    let expected = |(node, it): &(NodeId, PeerMessage)| {
-                        *node == from.identity.node && it.kind == kind && it.payload == payload
+                    let expected = |(node, message): &(NodeId, PeerMessage)| {
+                        *node == from.identity.node
+                            && message.kind == kind
+                            && message.payload == payload
                     };
                     received.iter().any(expected)
                 });
@@ -42,7 +44,8 @@ fn three_nodes_exchange_messages_of_every_kind_and_size() {
         one.send(2, MessageKind::Append, large.clone());
     }
     eventually("the largest messages arrive", || {
-        two.engine.received.lock().iter().filter(|(_, it)| it.payload == large).count() == 3
+        two.engine.received.lock().iter().filter(|(_, message)| message.payload == large).count()
+            == 3
     });
 }
 

@@ -183,7 +183,7 @@ pub struct Recorder {
 impl Engine for Recorder {
     fn receive(&self, envelope: Envelope) {
         let node = envelope.sender.node;
-        self.received.lock().extend(envelope.messages.into_iter().map(|it| (node, it)));
+        self.received.lock().extend(envelope.messages.into_iter().map(|message| (node, message)));
     }
 
     fn on_unreachable(&self, node: NodeId) {

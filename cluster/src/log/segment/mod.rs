@@ -179,7 +179,8 @@ impl LogStore for SegmentLog {
         let surplus = index.groups.iter().filter_map(|(group, log)| {
             // Not a binary search, because copies of old entries can be in newer segments.
             let mut entries = log.entries.iter();
-            let place = entries.rposition(|it| (it.segment, u64::from(it.offset)) < first_kept)?;
+            let place =
+                entries.rposition(|entry| (entry.segment, u64::from(entry.offset)) < first_kept)?;
             Some((*group, log.start.index + 1 + place as u64))
         });
         surplus.collect()
@@ -201,7 +202,8 @@ impl LogStore for SegmentLog {
 /// Segment and offset of the position that is `bytes` before the end of the newest entry. `None` if the log is shorter.
 fn find_position(index: &Index, mut bytes: u64) -> Option<(u32, u64)> {
     let newest = index.groups.values().filter_map(|log| log.entries.back());
-    let (last, end) = newest.map(|it| (it.segment, u64::from(it.offset + it.bytes))).max()?;
+    let (last, end) =
+        newest.map(|entry| (entry.segment, u64::from(entry.offset + entry.bytes))).max()?;
     for (&id, segment) in index.segments.range(..=last).rev() {
         let used = if id == last { end } else { segment.bytes };
         if bytes <= used {

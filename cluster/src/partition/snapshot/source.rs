@@ -77,7 +77,10 @@ impl Source {
             }
             return Ok((reply, None));
         }
-        let place = match self.transfers.iter().position(|it| it.node == node && it.group == group)
+        let place = match self
+            .transfers
+            .iter()
+            .position(|transfer| transfer.node == node && transfer.group == group)
         {
             Some(place) if next.is_some() && self.transfers[place].number == number => place,
             _ if next.is_some() => {
@@ -89,7 +92,8 @@ impl Source {
                     self.transfers.swap_remove(place);
                 }
                 if self.transfers.len() >= SNAPSHOTS_SENT_MAX
-                    && let Some(place) = self.transfers.iter().position(|it| it.is_complete)
+                    && let Some(place) =
+                        self.transfers.iter().position(|transfer| transfer.is_complete)
                 {
                     self.transfers.swap_remove(place);
                 }

@@ -41,7 +41,7 @@ fn settle(nodes: &[NodeCondition], leads: &mut [Lead]) -> ([usize; 3], usize) {
         let moves = balance(nodes, leads);
         if moves.is_empty() {
             let counts =
-                [1, 2, 3].map(|node| leads.iter().filter(|it| it.leader.0 == node).count());
+                [1, 2, 3].map(|node| leads.iter().filter(|lead| lead.leader.0 == node).count());
             return (counts, count);
         }
         for Move { group, from, to, .. } in moves {

@@ -62,7 +62,7 @@ pub async fn run(config: Rc<WorkerConfig>, controller: Rc<Controller>, login: Ar
     let published = match opened {
         Ok(mut adapter) => {
             let published = poll_fn(|cx| adapter.poll_run(cx)).await;
-            let lost = adapter.devices.iter().map(|it| it.in_flight.count() as u64).sum();
+            let lost = adapter.devices.iter().map(|device| device.in_flight.count() as u64).sum();
             controller.count_errors("message sent and not acknowledged".to_owned(), lost);
             published
         }
@@ -200,7 +200,7 @@ impl Adapter {
                 continue;
             };
             let device = self.devices.get_mut((id >> 16) as usize);
-            let Some(sent_at) = device.and_then(|it| it.in_flight.remove(id as u16)) else {
+            let Some(sent_at) = device.and_then(|device| device.in_flight.remove(id as u16)) else {
                 self.controller.count_errors("response to an unknown request".to_owned(), 1);
                 continue;
             };

@@ -65,7 +65,7 @@ impl Machine {
         let profiles = Profiles {
             current: has_current.then(|| PROFILE.to_string()),
             profiles: (FLAG..=PROFILE)
-                .map(|it| (it.to_string(), self.options(it, "dir")))
+                .map(|level| (level.to_string(), self.options(level, "dir")))
                 .collect(),
         };
         let flags = self.options(FLAG, flags);

@@ -44,12 +44,13 @@ impl Rig {
         let Ok(committed) = self.records.segments(&self.container, "a");
         let Ok(staged) = self.records.blocks(&self.container, "a");
         let staged: Vec<_> = staged.into_iter().map(|block| block.segment).collect();
-        let used: BTreeSet<_> = committed.iter().chain(&staged).map(|it| it.file).collect();
+        let used: BTreeSet<_> =
+            committed.iter().chain(&staged).map(|segment| segment.file).collect();
         assert_eq!(self.records.files.keys().copied().collect::<BTreeSet<_>>(), used);
-        let [committed, staged] =
-            [committed, staged].map(|all| all.iter().map(|it| it.bytes).collect::<Vec<_>>());
+        let [committed, staged] = [committed, staged]
+            .map(|all| all.iter().map(|segment| segment.bytes).collect::<Vec<_>>());
         let Ok(staging) = self.records.staging(&self.container, "a");
-        let sums = staging.map(|it| (it.blocks as usize, it.bytes));
+        let sums = staging.map(|staging| (staging.blocks as usize, staging.bytes));
         assert_eq!(sums, (!staged.is_empty()).then(|| (staged.len(), staged.iter().sum())));
         let Ok(blob) = self.records.blob(&self.container, "a");
         let Ok(usage) = self.records.usage(&self.container);
@@ -57,7 +58,8 @@ impl Rig {
         if let Some(blob) = blob.filter(|blob| !blob.is_small()) {
             assert_eq!(blob.bytes, committed.iter().sum::<u64>());
         }
-        outcome.map_or_else(|it| format!("{it:?}"), |_| format!("{committed:?} {staged:?}"))
+        outcome
+            .map_or_else(|refusal| format!("{refusal:?}"), |_| format!("{committed:?} {staged:?}"))
     }
 }
 

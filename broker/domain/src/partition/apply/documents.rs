@@ -64,8 +64,9 @@ fn update_counts<R: Records + ?Sized>(
     if !kind.is_partitioned() {
         return Ok(());
     }
-    let [before, after] =
-        [before, after].map(|it| it.map_or(BTreeSet::new(), |it| ["", it.label.as_str()].into()));
+    let [before, after] = [before, after].map(|version| {
+        version.map_or(BTreeSet::new(), |document| ["", document.label.as_str()].into())
+    });
     for label in before.symmetric_difference(&after) {
         let count = records.count_documents(kind, label)?;
         let count = if after.contains(label) { count + 1 } else { count.saturating_sub(1) };

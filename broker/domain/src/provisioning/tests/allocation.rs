@@ -30,7 +30,7 @@ fn devices_are_spread_over_the_permitted_hubs_by_weight() {
     ] {
         let choices = allocate(&linked, json.clone(), current);
         for (host, expected) in ["own", "a", "b"].into_iter().zip(expected) {
-            let count = choices.iter().filter(|it| *it == host).count();
+            let count = choices.iter().filter(|choice| *choice == host).count();
             let tolerance = if expected % 1000 == 0 { 0 } else { 50 };
             assert!(count.abs_diff(expected) <= tolerance, "{json}: {count} at {host}");
         }

@@ -16,13 +16,18 @@ fn token(resource: &str, key: &str, expiry: u64) -> String {
 /// Takes each certificate of a chain for the issuer of the one before it.
 fn find_issuer(issuers: &[Bytes], peer: &PeerCertificate, _: UnixMs) -> Result<usize, String> {
     let mut chain = peer.chain.iter().skip(1);
-    chain.find_map(|der| issuers.iter().position(|it| it == der)).ok_or("unknown issuer".into())
+    chain
+        .find_map(|der| issuers.iter().position(|issuer| issuer == der))
+        .ok_or("unknown issuer".into())
 }
 
 /// Returns the name of the enrollment that accepts a device.
 fn check(claim: Claim<'_>, all: &[Enrollment]) -> Result<String, RefusalCause> {
-    let groups: Vec<_> = all.iter().filter(|it| it.id.kind == Group).cloned().collect();
-    let individual = all.iter().find(|it| it.id.kind == Individual && it.id.name == *claim.id);
+    let groups: Vec<_> =
+        all.iter().filter(|enrollment| enrollment.id.kind == Group).cloned().collect();
+    let individual = all
+        .iter()
+        .find(|enrollment| enrollment.id.kind == Individual && enrollment.id.name == *claim.id);
     let enrollments = Enrollments {
         id_scope: "0ne1",
         individual,

@@ -44,7 +44,9 @@ impl Device {
 
     fn register(&mut self, attested: &Attested<'_>) -> Result<AuthenticationRequest, RefusalCause> {
         if let Some(identity) = &self.identity {
-            self.registration.check_access(attested, identity, false).map_err(|it| it.cause)?;
+            self.registration
+                .check_access(attested, identity, false)
+                .map_err(|refusal| refusal.cause)?;
         }
         let next =
             self.registration.choose_authentication(attested, self.current().as_ref(), false);

@@ -68,7 +68,8 @@ pub(crate) fn identities_of(resource: &str, hub_host: &str) -> ResourceTarget {
             let modules: Vec<_> = id_readings(module).collect();
             let mut identities = Vec::new();
             for device in id_readings(device) {
-                identities.extend(modules.iter().filter_map(|it| identity(&device, Some(it))));
+                identities
+                    .extend(modules.iter().filter_map(|module| identity(&device, Some(module))));
             }
             identities
         }

@@ -35,7 +35,9 @@ impl Devices {
         let error = Error::new(condition::UNAUTHORIZED_ACCESS, "the token has expired");
         for number in 0..self.devices.len() {
             let device = self.devices[number].as_ref();
-            if let Some(device) = device.filter(|it| it.has_token() && !may_stay(&it.identity)) {
+            if let Some(device) =
+                device.filter(|device| device.has_token() && !may_stay(&device.identity))
+            {
                 device.record(report_close(Some(&error)));
                 self.remove(number as u32, Some(&error), connection);
             }

@@ -217,7 +217,8 @@ impl Devices {
 
     fn find(&self, identity: &IdentityId) -> Option<u32> {
         let mut slots = self.devices.iter();
-        let at = slots.position(|slot| slot.as_ref().is_some_and(|it| it.identity == *identity))?;
+        let at = slots
+            .position(|slot| slot.as_ref().is_some_and(|device| device.identity == *identity))?;
         Some(at as u32)
     }
 

@@ -47,7 +47,8 @@ impl Opening {
 
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<DeviceSession, HubError>> {
         let outcome = Pin::new(&mut self.task).poll(cx);
-        outcome.map(|it| it.unwrap_or_else(|error| Err(HubError::Internal(error.to_string()))))
+        outcome
+            .map(|joined| joined.unwrap_or_else(|error| Err(HubError::Internal(error.to_string()))))
     }
 }
 

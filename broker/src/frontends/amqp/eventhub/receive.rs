@@ -200,7 +200,9 @@ impl Receiver {
 
     /// Returns true if there is something to send. `Err` detaches the receiver.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Result<bool, Error> {
-        if let Some(Poll::Ready(error)) = self.eviction.as_mut().map(|it| it.poll_unpin(cx)) {
+        if let Some(Poll::Ready(error)) =
+            self.eviction.as_mut().map(|eviction| eviction.poll_unpin(cx))
+        {
             return Err(error);
         }
         let is_tail = matches!(self.state, State::Tail(_));

@@ -173,7 +173,7 @@ fn gateways_can_begin_many_sessions_before_login() {
             let mut frame = BytesMut::new();
             begin(&mut frame, channel);
             client.raw(&frame).await;
-            client.expect(|it| matches!(it, Performative::Begin(_))).await;
+            client.expect(|frame| matches!(frame, Performative::Begin(_))).await;
         }
         client.open_cbs().await;
         assert_eq!(client.put_token(HOST, "iothubowner", 3600).await, 200);

@@ -36,7 +36,8 @@ pub(super) fn verify(
     let client = oidc.client_id.as_str();
     let is_for_hub = match &claims["aud"] {
         Value::Array(all) => {
-            all.iter().any(|it| it == client) && (all.len() == 1 || claims["azp"] == client)
+            all.iter().any(|audience| audience == client)
+                && (all.len() == 1 || claims["azp"] == client)
         }
         one => one == client,
     };
@@ -71,7 +72,10 @@ fn check_signature(algorithm: &str, key: &Value, message: &[u8], signature: &[u8
 
 /// The groups of a person, or `None` without this claim. Its name can be a URL, or a path such as `realm_access.roles`.
 pub(super) fn find_groups<'c>(claims: &'c Value, name: &str) -> Option<Vec<&'c str>> {
-    match claims.get(name).or_else(|| name.split('.').try_fold(claims, |it, part| it.get(part)))? {
+    match claims
+        .get(name)
+        .or_else(|| name.split('.').try_fold(claims, |claim, part| claim.get(part)))?
+    {
         Value::Array(groups) => Some(groups.iter().filter_map(Value::as_str).collect()),
         one => Some(vec![one.as_str()?]),
     }
@@ -90,8 +94,9 @@ mod tests {
         let mut claims =
             json!({"iss": "https://id", "aud": "hub", "nonce": "n", "exp": 1000, "sub": "ada"});
         claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
-        let signed =
-            [json!({"alg": algorithm}), claims].map(|it| BASE64.encode(it.to_string())).join(".");
+        let signed = [json!({"alg": algorithm}), claims]
+            .map(|part| BASE64.encode(part.to_string()))
+            .join(".");
         let token = format!("{signed}.{}", BASE64.encode(pair(seed).sign(signed.as_bytes())));
         let oidc = OidcSettings {
             issuer: "https://id".into(),

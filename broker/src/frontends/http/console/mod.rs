@@ -13,7 +13,7 @@ use hyper::{Method, StatusCode};
 use ironhub_console::{HOME, Server, find_cookie, is_same_origin};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::Permissions;
-use ironhub_domain::console::{Role, SESSION_COOKIE, SESSION_MS, Session};
+use ironhub_domain::console::{ConsoleSession, Role, SESSION_COOKIE, SESSION_MS};
 use ironhub_domain::time::UnixMs;
 use serde_json::json;
 
@@ -28,8 +28,9 @@ pub use oidc::Provider;
 
 /// Whether [`respond`] answers the request. A browser that asks for the hub itself is sent to the console.
 pub(super) fn handles(head: &Parts) -> bool {
-    let wants_page =
-        || head.headers.get(ACCEPT).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+    let wants_page = || {
+        head.headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
+    };
     ironhub_console::is_console(head.uri.path()) || head.uri.path() == "/" && wants_page()
 }
 
@@ -63,12 +64,12 @@ async fn open_session(
     cookie: &str,
     head: &Parts,
     context: &HttpContext,
-) -> Result<(Session, String), HubError> {
+) -> Result<(ConsoleSession, String), HubError> {
     check_origin(head)?;
     context.router.wait_for_facts().await?;
     let policies = context.router.policies();
     let settings = context.settings.load();
-    let (session, key) = Session::open(cookie, &policies, &settings.oidc, clock::now())?;
+    let (session, key) = ConsoleSession::open(cookie, &policies, &settings.oidc, clock::now())?;
     match &session.person {
         None => context.login.complete(Identity::Policy(&session.policy))?,
         // A person has the limits of a device, and cannot use up those of the owner. No device id contains a space.
@@ -98,7 +99,7 @@ async fn describe_session(head: &Parts, context: &HttpContext) -> Result<Reply, 
             Err(error) => return Err(error.into()),
         },
     };
-    let session = session.map(|Session { policy, role, person, expires }| {
+    let session = session.map(|ConsoleSession { policy, role, person, expires }| {
         let (person, subject) = audit::identify(person.as_ref());
         json!({
             "role": role.as_str(), "policy": policy, "person": person, "subject": subject,
@@ -127,13 +128,18 @@ async fn sign_in(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError
         return Err(HubError::Unauthorized("the policy has just changed".into()).into());
     };
     let session =
-        Session { policy: principal.policy, role, person: None, expires: principal.expires };
+        ConsoleSession { policy: principal.policy, role, person: None, expires: principal.expires };
     Ok(begin_session(no_content(), session, key, context))
 }
 
-fn begin_session(reply: Reply, mut session: Session, key: &str, context: &HttpContext) -> Reply {
+fn begin_session(
+    reply: Reply,
+    mut session: ConsoleSession,
+    key: &str,
+    context: &HttpContext,
+) -> Reply {
     session.expires = session.expires.min(UnixMs(clock::now().0 + SESSION_MS));
-    let Session { policy, person, role, .. } = &session;
+    let ConsoleSession { policy, person, role, .. } = &session;
     let (person, subject) = audit::identify(person.as_ref());
     tracing::info!(target: "ironhub::audit", policy, person, subject, role = role.as_str(), "signed in to the console");
     let cookie = session.seal(key, &context.settings.load().oidc);

@@ -17,7 +17,7 @@ use hyper::{Request, Uri};
 use hyper_util::rt::TokioIo;
 use ironhub_console::{HOME, find_cookie};
 use ironhub_domain::auth::Policy;
-use ironhub_domain::console::{OidcSettings, Person, Session};
+use ironhub_domain::console::{ConsoleSession, OidcSettings, Person};
 use ironhub_domain::time::UnixMs;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -141,7 +141,7 @@ async fn sign_in(head: &Parts, context: &HttpContext) -> anyhow::Result<Reply> {
     let next = BASE64.decode(next).ok().and_then(|next| String::from_utf8(next).ok());
     let next = next.filter(|next| is_page(next));
     let policy = owner.name.clone();
-    let session = Session { policy, role, person: Some(person), expires: UnixMs(u64::MAX) };
+    let session = ConsoleSession { policy, role, person: Some(person), expires: UnixMs(u64::MAX) };
     Ok(begin_session(
         redirect(next.as_deref().unwrap_or(HOME)),
         session,
@@ -153,7 +153,7 @@ async fn sign_in(head: &Parts, context: &HttpContext) -> anyhow::Result<Reply> {
 /// Browsers resolve `..` in many spellings, so only letters may follow the path of the console.
 fn is_page(address: &str) -> bool {
     let page = address.split('?').next().and_then(|path| path.strip_prefix(HOME));
-    page.is_some_and(|page| page.bytes().all(|it| it.is_ascii_lowercase()))
+    page.is_some_and(|page| page.bytes().all(|byte| byte.is_ascii_lowercase()))
 }
 
 /// People can often choose an address that nobody has verified, so it would prove nothing in the audit log.
@@ -163,7 +163,8 @@ fn read_person(claims: &Value) -> anyhow::Result<Person> {
     let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
     let email = claims["email"].as_str().filter(|_| is_verified);
     let name = email.or(claims["preferred_username"].as_str()).unwrap_or(subject);
-    let name = name.chars().filter(|it| !it.is_control()).take(TEXT_CHARS_MAX).collect();
+    let name =
+        name.chars().filter(|character| !character.is_control()).take(TEXT_CHARS_MAX).collect();
     Ok(Person { subject: subject.to_owned(), name })
 }
 
@@ -192,11 +193,12 @@ impl Provider {
     }
 
     async fn wait_for_turn(&self, head: &Parts) -> anyhow::Result<MutexGuard<'_, ()>> {
-        let network = head.extensions.get::<SocketAddr>().map(|it| match it.ip().to_canonical() {
-            IpAddr::V4(address) => u128::from(address.to_bits()),
-            // One machine often has a whole /64 network.
-            IpAddr::V6(address) => address.to_bits() >> 64,
-        });
+        let network =
+            head.extensions.get::<SocketAddr>().map(|client| match client.ip().to_canonical() {
+                IpAddr::V4(address) => u128::from(address.to_bits()),
+                // One machine often has a whole /64 network.
+                IpAddr::V6(address) => address.to_bits() >> 64,
+            });
         let turn = &self.turns[self.hasher.hash_one(network) as usize % EXCHANGES_MAX];
         timeout(REQUEST_TIME, turn.lock()).await.context("the hub is busy; try again")
     }
@@ -211,7 +213,8 @@ impl Provider {
             None => {
                 let issuer = oidc.issuer.trim_end_matches('/');
                 let url = format!("{issuer}/.well-known/openid-configuration");
-                let result = self.request(&url, None, None).await.map_err(|it| format!("{it:#}"));
+                let result =
+                    self.request(&url, None, None).await.map_err(|error| format!("{error:#}"));
                 last.insert((oidc.issuer.clone(), result, Instant::now()))
             }
         };

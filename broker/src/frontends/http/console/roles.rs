@@ -6,7 +6,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use ironhub_console::find_cookie;
 use ironhub_domain::HubError;
-use ironhub_domain::console::{Person, Role, SESSION_COOKIE, Session};
+use ironhub_domain::console::{ConsoleSession, Person, Role, SESSION_COOKIE};
 use serde_json::Value;
 use tracing::info;
 
@@ -75,7 +75,7 @@ pub(crate) async fn admit(
         return Ok(());
     };
     let (session, key) = open_session(cookie, head, context).await?;
-    let Session { policy, person, .. } = &session;
+    let ConsoleSession { policy, person, .. } = &session;
     let (person, subject) = audit::identify(person.as_ref());
     let needed = find_role(operation.name);
     if needed.is_none_or(|needed| session.role < needed) {
@@ -91,7 +91,7 @@ pub(crate) async fn admit(
     let token = token.ok_or_else(|| HubError::Internal("failed to sign a token".into()))?;
     head.headers.insert(AUTHORIZATION, token);
     let wants_keys =
-        session.role == Role::Owner && parameter(head, "keys").is_some_and(|it| it == "true");
+        session.role == Role::Owner && parameter(head, "keys").is_some_and(|value| value == "true");
     let hides_keys = contains(SHARED_KEYS, operation.name)
         || contains(DEVICE_KEYS, operation.name) && !wants_keys;
     if wants_keys && contains(DEVICE_KEYS, operation.name) {
@@ -121,7 +121,7 @@ fn find_role(operation: &str) -> Option<Role> {
 }
 
 fn contains(names: &str, name: &str) -> bool {
-    names.split(' ').any(|it| it == name)
+    names.split(' ').any(|listed| listed == name)
 }
 
 fn remove_keys(json: &mut Value) {
@@ -145,7 +145,8 @@ mod tests {
     fn each_role_has_the_permissions_of_its_operations() {
         for (role, names) in ROLES {
             for name in names.split(' ') {
-                let (_, operation) = rows().find(|(_, it)| it.name == name).expect(name);
+                let (_, operation) =
+                    rows().find(|(_, operation)| operation.name == name).expect(name);
                 let is_permitted = match operation.access {
                     Access::Policy(needed, _) | Access::PolicyOrDevice(needed, _) => {
                         role.permissions().contains(needed)

@@ -26,13 +26,13 @@ pub(crate) const BY_NAME: &str = "devices/{}/files/{}";
 
 /// The operations of devices on file uploads.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("POST", &["devices/{}/files"], "announce_upload", Access::Identity, |it| {
-        Box::pin(announce(it))
+    Operation::new("POST", &["devices/{}/files"], "announce_upload", Access::Identity, |call| {
+        Box::pin(announce(call))
     })
     .doc("Start a file upload", OBJECT)
     .body(Json("Object")),
-    Operation::new("GET", &[BY_NAME], "announce_upload", Access::Identity, |it| {
-        Box::pin(async move { start(it.name(), it).await })
+    Operation::new("GET", &[BY_NAME], "announce_upload", Access::Identity, |call| {
+        Box::pin(async move { start(call.name(), call).await })
     })
     .doc("Start a file upload, as SDKs did until 2017", OBJECT),
     Operation::new(
@@ -40,7 +40,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/files/notifications", "devices/{}/files/notifications/{}"],
         "finish_upload",
         Access::Identity,
-        |it| Box::pin(finish(it)),
+        |call| Box::pin(finish(call)),
     )
     .doc("Complete a file upload", DONE)
     .body(Json("Object")),

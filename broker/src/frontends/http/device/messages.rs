@@ -27,15 +27,15 @@ const ABANDON: &[&str] = &[
 
 /// The operations of devices on their messages.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", QUEUE, "receive_c2d", Access::Identity, |it| Box::pin(receive(it)))
+    Operation::new("GET", QUEUE, "receive_c2d", Access::Identity, |call| Box::pin(receive(call)))
         .doc("Receive the next message of a device", &[(200, Any), (204, Nothing)]),
-    Operation::new("DELETE", ONE, "complete_c2d", Access::Identity, |it| {
-        Box::pin(complete_or_reject(it))
+    Operation::new("DELETE", ONE, "complete_c2d", Access::Identity, |call| {
+        Box::pin(complete_or_reject(call))
     })
     .doc("Complete or reject a message", DONE)
     .query(&[("reject", "Text")]),
-    Operation::new("POST", ABANDON, "abandon_c2d", Access::Identity, |it| {
-        Box::pin(settle(Settlement::Abandon, it))
+    Operation::new("POST", ABANDON, "abandon_c2d", Access::Identity, |call| {
+        Box::pin(settle(Settlement::Abandon, call))
     })
     .doc("Abandon a message", DONE),
 ];

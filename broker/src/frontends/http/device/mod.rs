@@ -27,7 +27,9 @@ pub fn sender(matched: &Matched, is_of_policy: impl Fn() -> bool) -> Option<Iden
     let identity = matched.identity().ok();
     match matched.operation.access {
         Access::Identity | Access::EdgeHub => identity,
-        Access::PolicyOrDevice(..) if !is_of_policy() => identity.map(|it| it.device.into()),
+        Access::PolicyOrDevice(..) if !is_of_policy() => {
+            identity.map(|identity| identity.device.into())
+        }
         Access::PolicyOrDevice(..) | Access::Policy(..) | Access::Public | Access::Enrolled => None,
     }
 }

@@ -28,7 +28,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[Operation::new(
     &["devices/{}/messages/events", "devices/{}/modules/{}/messages/events"],
     "send_d2c",
     Access::Identity,
-    |it| Box::pin(send(it)),
+    |call| Box::pin(send(call)),
 )
 .doc("Send telemetry from a device", DONE)
 .body(Any)];

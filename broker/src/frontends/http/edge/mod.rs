@@ -27,12 +27,12 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/devicesAndModulesInTargetDeviceScope"],
         "list_scope",
         Access::EdgeHub,
-        |it| {
+        |call| {
             Box::pin(async move {
                 scope::page(
-                    &gateway(it.sender, it.context).await?,
-                    &read(it.body).await?,
-                    it.context,
+                    &gateway(call.sender, call.context).await?,
+                    &read(call.body).await?,
+                    call.context,
                 )
                 .await
             })
@@ -45,12 +45,12 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/getDeviceAndModuleOnBehalfOf"],
         "get_scope_identity",
         Access::EdgeHub,
-        |it| {
+        |call| {
             Box::pin(async move {
                 scope::entry(
-                    &gateway(it.sender, it.context).await?,
-                    read(it.body).await?,
-                    it.context,
+                    &gateway(call.sender, call.context).await?,
+                    read(call.body).await?,
+                    call.context,
                 )
                 .await
             })
@@ -64,9 +64,10 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/devicesAndModulesInDeviceScope"],
         "list_scope",
         Access::EdgeHub,
-        |it| {
+        |call| {
             Box::pin(async move {
-                scope::own_page(&gateway(it.sender, it.context).await?, it.head, it.context).await
+                scope::own_page(&gateway(call.sender, call.context).await?, call.head, call.context)
+                    .await
             })
         },
     )
@@ -77,9 +78,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/deviceAndModuleInDeviceScope"],
         "get_scope_identity",
         Access::EdgeHub,
-        |it| {
+        |call| {
             Box::pin(async move {
-                scope::own_entry(&gateway(it.sender, it.context).await?, it.head, it.context).await
+                scope::own_entry(
+                    &gateway(call.sender, call.context).await?,
+                    call.head,
+                    call.context,
+                )
+                .await
             })
         },
     )
@@ -90,13 +96,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/putModuleOnBehalfOf"],
         "put_module_below",
         Access::EdgeHub,
-        |it| {
+        |call| {
             Box::pin(async move {
                 modules::put(
-                    &gateway(it.sender, it.context).await?,
-                    it.head,
-                    read(it.body).await?,
-                    it.context,
+                    &gateway(call.sender, call.context).await?,
+                    call.head,
+                    read(call.body).await?,
+                    call.context,
                 )
                 .await
             })
@@ -111,12 +117,12 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/getModuleOnBehalfOf"],
         "get_module_below",
         Access::EdgeHub,
-        |it| {
+        |call| {
             Box::pin(async move {
                 modules::get(
-                    &gateway(it.sender, it.context).await?,
-                    &read(it.body).await?,
-                    it.context,
+                    &gateway(call.sender, call.context).await?,
+                    &read(call.body).await?,
+                    call.context,
                 )
                 .await
             })
@@ -129,12 +135,12 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/getModulesOnTargetDevice"],
         "list_modules_below",
         Access::EdgeHub,
-        |it| {
+        |call| {
             Box::pin(async move {
                 modules::list(
-                    &gateway(it.sender, it.context).await?,
-                    &read(it.body).await?,
-                    it.context,
+                    &gateway(call.sender, call.context).await?,
+                    &read(call.body).await?,
+                    call.context,
                 )
                 .await
             })
@@ -147,13 +153,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/deleteModuleOnBehalfOf"],
         "delete_module_below",
         Access::EdgeHub,
-        |it| {
+        |call| {
             Box::pin(async move {
                 modules::delete(
-                    &gateway(it.sender, it.context).await?,
-                    it.head,
-                    &read(it.body).await?,
-                    it.context,
+                    &gateway(call.sender, call.context).await?,
+                    call.head,
+                    &read(call.body).await?,
+                    call.context,
                 )
                 .await
             })

@@ -19,9 +19,13 @@ use crate::router::request::Credentials;
 
 /// Their paths start with the ID scope, so they must follow all others in the routing table.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("PUT", &["{}/registrations/{}/register"], "register", Access::Enrolled, |it| {
-        Box::pin(register(it))
-    })
+    Operation::new(
+        "PUT",
+        &["{}/registrations/{}/register"],
+        "register",
+        Access::Enrolled,
+        |call| Box::pin(register(call)),
+    )
     .doc("Register a device, and return the id of the operation", &[(202, Json("Object"))])
     .body(Json("Object"))
     .errors(&[409])
@@ -32,9 +36,9 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["{}/registrations/{}/operations/{}"],
         "poll_registration",
         Access::Enrolled,
-        |it| {
-            let action = DeviceAction::Poll { operation: it.name().to_owned() };
-            Box::pin(answer(it, action))
+        |call| {
+            let action = DeviceAction::Poll { operation: call.name().to_owned() };
+            Box::pin(answer(call, action))
         },
     )
     .doc("Get the result of a registration", OBJECT)
@@ -45,7 +49,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["{}/registrations/{}"],
         "look_up_registration",
         Access::Enrolled,
-        |it| Box::pin(answer(it, DeviceAction::Lookup)),
+        |call| Box::pin(answer(call, DeviceAction::Lookup)),
     )
     .doc("Get the registration state of a device, with its own credentials", OBJECT)
     .ends_with_client()

@@ -36,7 +36,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollments/query"],
         "query_enrollments",
         Policy(READ, Path("enrollments")),
-        |it| Box::pin(query(Individual, it)),
+        |call| Box::pin(query(Individual, call)),
     )
     .doc("List enrollments, page by page", &[(200, List("Object"))])
     .of_provisioning(),
@@ -45,7 +45,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollments"],
         "change_enrollments",
         Policy(READ_WRITE, Path("enrollments")),
-        |it| Box::pin(bulk(Individual, it)),
+        |call| Box::pin(bulk(Individual, call)),
     )
     .doc("Create, update or delete up to 100 enrollments", OBJECT)
     .body(Json("EnrollmentChanges"))
@@ -56,7 +56,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollments/{}"],
         "get_enrollment",
         Policy(READ, Path("enrollments")),
-        |it| Box::pin(get(Individual, it)),
+        |call| Box::pin(get(Individual, call)),
     )
     .doc("Get an enrollment, without its keys", ENROLLMENT)
     .of_provisioning(),
@@ -65,7 +65,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollments/{}"],
         "put_enrollment",
         Policy(READ_WRITE, Path("enrollments")),
-        |it| Box::pin(put(Individual, it)),
+        |call| Box::pin(put(Individual, call)),
     )
     .doc("Create an enrollment, or with If-Match replace it", ENROLLMENT)
     .body(Json("Enrollment"))
@@ -77,7 +77,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollments/{}"],
         "delete_enrollment",
         Policy(READ_WRITE, Path("enrollments")),
-        |it| Box::pin(delete(Individual, it)),
+        |call| Box::pin(delete(Individual, call)),
     )
     .doc("Delete an enrollment; its devices stay", DONE)
     .conditional()
@@ -88,7 +88,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollments/{}/attestationmechanism"],
         "get_enrollment_keys",
         Policy(READ_WRITE, Path("enrollments")),
-        |it| Box::pin(attestation(Individual, it)),
+        |call| Box::pin(attestation(Individual, call)),
     )
     .doc("Get the attestation of an enrollment, with its keys", OBJECT)
     .reads_keys()
@@ -98,7 +98,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollmentGroups/query"],
         "query_enrollment_groups",
         Policy(READ, Path("enrollmentGroups")),
-        |it| Box::pin(query(Group, it)),
+        |call| Box::pin(query(Group, call)),
     )
     .doc("List enrollment groups, page by page", &[(200, List("Object"))])
     .of_provisioning(),
@@ -107,7 +107,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollmentGroups"],
         "change_enrollment_groups",
         Policy(READ_WRITE, Path("enrollmentGroups")),
-        |it| Box::pin(bulk(Group, it)),
+        |call| Box::pin(bulk(Group, call)),
     )
     .doc("Create, update or delete up to 100 enrollment groups", OBJECT)
     .body(Json("EnrollmentChanges"))
@@ -118,7 +118,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollmentGroups/{}"],
         "get_enrollment_group",
         Policy(READ, Path("enrollmentGroups")),
-        |it| Box::pin(get(Group, it)),
+        |call| Box::pin(get(Group, call)),
     )
     .doc("Get an enrollment group, without its keys", ENROLLMENT)
     .of_provisioning(),
@@ -127,7 +127,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollmentGroups/{}"],
         "put_enrollment_group",
         Policy(READ_WRITE, Path("enrollmentGroups")),
-        |it| Box::pin(put(Group, it)),
+        |call| Box::pin(put(Group, call)),
     )
     .doc("Create an enrollment group, or with If-Match replace it", ENROLLMENT)
     .body(Json("Enrollment"))
@@ -139,7 +139,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollmentGroups/{}"],
         "delete_enrollment_group",
         Policy(READ_WRITE, Path("enrollmentGroups")),
-        |it| Box::pin(delete(Group, it)),
+        |call| Box::pin(delete(Group, call)),
     )
     .doc("Delete an enrollment group; its devices stay", DONE)
     .conditional()
@@ -150,7 +150,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["enrollmentGroups/{}/attestationmechanism"],
         "get_enrollment_group_keys",
         Policy(READ_WRITE, Path("enrollmentGroups")),
-        |it| Box::pin(attestation(Group, it)),
+        |call| Box::pin(attestation(Group, call)),
     )
     .doc("Get the attestation of an enrollment group, with its keys", OBJECT)
     .reads_keys()

@@ -35,28 +35,38 @@ const READS_MAX: usize = 16;
 const PEM_LINE_BYTES: usize = 48;
 
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["provisioning"], "get_provisioning", READER, |it| Box::pin(status(it)))
-        .doc("Get the ID scope, and the numbers of enrollments and registrations", OBJECT)
-        .of_provisioning(),
-    Operation::new("GET", &["provisioning/log"], "get_provisioning_log", READER, |it| {
-        Box::pin(log(it))
+    Operation::new("GET", &["provisioning"], "get_provisioning", READER, |call| {
+        Box::pin(status(call))
+    })
+    .doc("Get the ID scope, and the numbers of enrollments and registrations", OBJECT)
+    .of_provisioning(),
+    Operation::new("GET", &["provisioning/log"], "get_provisioning_log", READER, |call| {
+        Box::pin(log(call))
     })
     .doc("List the newest registration attempts, with the reasons of refusals", OBJECT)
     .query(&[("registrationId", "Text"), ("enrollmentGroupId", "Text"), ("top", "Top")])
     .of_provisioning(),
-    Operation::new("GET", &["provisioning/authority"], "get_device_authority", READER, |it| {
-        Box::pin(authority(it))
+    Operation::new("GET", &["provisioning/authority"], "get_device_authority", READER, |call| {
+        Box::pin(authority(call))
     })
     .doc("Get the certificate of the authority that issues device certificates", OBJECT)
     .of_provisioning(),
-    Operation::new("GET", &["provisioning/linkedHubs"], "list_linked_hubs", ADMINISTRATOR, |it| {
-        Box::pin(list_links(it))
-    })
+    Operation::new(
+        "GET",
+        &["provisioning/linkedHubs"],
+        "list_linked_hubs",
+        ADMINISTRATOR,
+        |call| Box::pin(list_links(call)),
+    )
     .doc("List the linked hubs", &[(200, List("Object"))])
     .of_provisioning(),
-    Operation::new("PUT", &["provisioning/linkedHubs/{}"], "put_linked_hub", ADMINISTRATOR, |it| {
-        Box::pin(link(it))
-    })
+    Operation::new(
+        "PUT",
+        &["provisioning/linkedHubs/{}"],
+        "put_linked_hub",
+        ADMINISTRATOR,
+        |call| Box::pin(link(call)),
+    )
     .doc("Link a hub to which devices can be assigned", OBJECT)
     .body(Json("LinkedHub"))
     .changes(Subject::Hub)
@@ -66,7 +76,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["provisioning/linkedHubs/{}"],
         "delete_linked_hub",
         ADMINISTRATOR,
-        |it| Box::pin(unlink(it)),
+        |call| Box::pin(unlink(call)),
     )
     .doc("Delete the link to a hub; its devices stay there", DONE)
     .changes(Subject::Hub)
@@ -100,11 +110,12 @@ async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
     if let Some(name) = group {
         let group = EnrollmentId { kind: EnrollmentKind::Group, name };
         let checks: Vec<_> =
-            attempts.into_iter().map(|it| keep_of_group(router, &group, it)).collect();
+            attempts.into_iter().map(|attempt| keep_of_group(router, &group, attempt)).collect();
         let found = stream::iter(checks).buffered(READS_MAX).filter_map(std::future::ready);
         attempts = Box::pin(found).take(max).collect().await;
     }
-    let entries: Vec<Value> = attempts.iter().map(|(node, it)| attempt_json(*node, it)).collect();
+    let entries: Vec<Value> =
+        attempts.iter().map(|(node, attempt)| attempt_json(*node, attempt)).collect();
     let missing: Vec<u64> = missing.iter().map(|missing| missing.node).collect();
     Ok(json_reply(&json!({ "entries": entries, "missingNodes": missing })))
 }
@@ -145,14 +156,14 @@ fn attempt_json(node: u64, attempt: &RegistrationAttempt) -> Value {
 async fn authority(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let current = router.call(GetDeviceAuthority {}).await?;
-    let old = router.leader().device_issuer().and_then(|it| it.old_certificate().cloned());
+    let old = router.leader().device_issuer().and_then(|issuer| issuer.old_certificate().cloned());
     let pem: String = [current].iter().chain(&old).map(|der| to_pem(der)).collect();
     Ok(json_reply(&json!({ "certificate": pem })))
 }
 
 fn to_pem(der: &[u8]) -> String {
     let lines: Vec<String> =
-        der.chunks(PEM_LINE_BYTES).map(|it| BASE64_STANDARD.encode(it)).collect();
+        der.chunks(PEM_LINE_BYTES).map(|line| BASE64_STANDARD.encode(line)).collect();
     format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
 }
 

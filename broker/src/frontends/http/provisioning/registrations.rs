@@ -26,27 +26,27 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["registrations/query", "registrations/{}/query"],
         "query_registrations",
         READER,
-        |it| Box::pin(query(it)),
+        |call| Box::pin(query(call)),
     )
     .doc(
         "List all registrations, or those of a group, page by page",
         &[(200, List("Registration"))],
     )
     .of_provisioning(),
-    Operation::new("GET", &["registrations/{}"], "get_registration", READER, |it| {
-        Box::pin(get(it))
+    Operation::new("GET", &["registrations/{}"], "get_registration", READER, |call| {
+        Box::pin(get(call))
     })
     .doc("Get a registration", STATE)
     .of_provisioning(),
-    Operation::new("DELETE", &["registrations/{}"], "delete_registration", WRITER, |it| {
-        Box::pin(delete(it))
+    Operation::new("DELETE", &["registrations/{}"], "delete_registration", WRITER, |call| {
+        Box::pin(delete(call))
     })
     .doc("Delete a registration and revoke its certificates; its device stays", DONE)
     .conditional()
     .changes(Subject::Device)
     .of_provisioning(),
-    Operation::new("POST", &["registrations/{}/revoke"], "revoke_certificates", WRITER, |it| {
-        Box::pin(revoke(it))
+    Operation::new("POST", &["registrations/{}/revoke"], "revoke_certificates", WRITER, |call| {
+        Box::pin(revoke(call))
     })
     .doc("Revoke one or all of the certificates that the hub issued to a device", STATE)
     .query(&[("serialNumber", "Text")])
@@ -65,7 +65,13 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
         |Slice { partition, after, max }| async move {
             let request = ListRegistrations { partition, group: group.clone(), after, max };
             let (found, last) = router.call(request).await?;
-            Ok((found.iter().map(|it| state_json(it, router).to_string()).collect(), last))
+            Ok((
+                found
+                    .iter()
+                    .map(|registration| state_json(registration, router).to_string())
+                    .collect(),
+                last,
+            ))
         },
     )
     .await

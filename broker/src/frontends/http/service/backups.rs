@@ -14,27 +14,30 @@ use crate::frontends::http::operation::{
 const ACCESS: Access = Access::Policy(OWNER, Path("backups"));
 
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["backups"], "get_backups", ACCESS, |it| Box::pin(list(it)))
+    Operation::new("GET", &["backups"], "get_backups", ACCESS, |call| Box::pin(list(call)))
         .at_leader()
         .doc("Get the time of the latest stored backup, and the ids of running ones", OBJECT),
-    Operation::new("POST", &["backups"], "begin_backup", ACCESS, |it| Box::pin(begin(it)))
+    Operation::new("POST", &["backups"], "begin_backup", ACCESS, |call| Box::pin(begin(call)))
         .at_leader()
         .doc("Begin a backup, and get its id", OBJECT)
         .changes(Subject::Hub),
-    Operation::new("GET", &["backups/{}/parts/{}"], "read_backup", ACCESS, |it| Box::pin(read(it)))
-        .at_leader()
-        .doc(
-            "Get the next part of a backup, or 204 after the last one",
-            &[(200, Any), (204, Nothing)],
-        ),
-    Operation::new("POST", &["backups/{}/stored"], "note_backup", ACCESS, |it| Box::pin(note(it)))
-        .at_leader()
-        .doc("Report that a backup is complete and stored", OBJECT)
-        .changes(Subject::Hub),
-    Operation::new("DELETE", &["backups/{}"], "cancel_backup", ACCESS, |it| Box::pin(cancel(it)))
-        .at_leader()
-        .doc("Cancel a running backup", OBJECT)
-        .changes(Subject::Hub),
+    Operation::new("GET", &["backups/{}/parts/{}"], "read_backup", ACCESS, |call| {
+        Box::pin(read(call))
+    })
+    .at_leader()
+    .doc("Get the next part of a backup, or 204 after the last one", &[(200, Any), (204, Nothing)]),
+    Operation::new("POST", &["backups/{}/stored"], "note_backup", ACCESS, |call| {
+        Box::pin(note(call))
+    })
+    .at_leader()
+    .doc("Report that a backup is complete and stored", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new("DELETE", &["backups/{}"], "cancel_backup", ACCESS, |call| {
+        Box::pin(cancel(call))
+    })
+    .at_leader()
+    .doc("Cancel a running backup", OBJECT)
+    .changes(Subject::Hub),
 ];
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {

@@ -18,8 +18,8 @@ use crate::frontends::http::{HttpContext, body};
 
 /// The operations on many identities.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("POST", &["devices"], "bulk_registry", Policy(WRITE, Path("devices")), |it| {
-        Box::pin(registry(it.body, it.context))
+    Operation::new("POST", &["devices"], "bulk_registry", Policy(WRITE, Path("devices")), |call| {
+        Box::pin(registry(call.body, call.context))
     })
     .doc(
         "Create, update or delete up to 100 identities",
@@ -32,7 +32,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/keys/regenerate"],
         "regenerate_keys",
         Policy(WRITE, Path("devices")),
-        |it| Box::pin(regenerate_keys(it.sender.may_read(), it.body, it.context)),
+        |call| Box::pin(regenerate_keys(call.sender.may_read(), call.body, call.context)),
     )
     .doc("Renew the keys of up to 100 identities", OBJECT)
     .body(Json("RegenerateKeys"))
@@ -50,12 +50,12 @@ async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply,
     let items = bulk::parse(&text)?;
     drop(text);
     let ids = items.iter().map(|item| {
-        item.as_ref().map_or_else(name_fault, |it| it.operation.identity().to_string())
+        item.as_ref().map_or_else(name_fault, |item| item.operation.identity().to_string())
     });
     let ids = ids.collect();
     let faults = context.router.call(ChangeRegistry { items }).await?;
     // Status 400 would claim that these items are wrong, and have changed nothing.
-    if let Some(fault) = faults.iter().find(|it| is_caused_by_leader(&it.error)) {
+    if let Some(fault) = faults.iter().find(|fault| is_caused_by_leader(&fault.error)) {
         return Err(fault.error.clone().into());
     }
     let mut reply = json_reply(&bulk::result_json(&faults));
@@ -86,7 +86,7 @@ async fn regenerate_keys(
     let (rotated, faults) =
         context.router.call(RegenerateKeys { request: request.clone() }).await?;
     let refused: Vec<String> = faults.iter().map(name_fault).collect();
-    let ids = rotated.iter().map(|it| it.identity.to_string()).chain(refused.clone());
+    let ids = rotated.iter().map(|rotation| rotation.identity.to_string()).chain(refused.clone());
     let reply = json_reply(&request.result_json(&rotated, &faults, may_read));
     Ok(Batch::new(ids.collect(), refused).attach(reply))
 }

@@ -37,7 +37,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["certificates"],
         "list_certificates",
         Policy(OWNER, Path("certificates")),
-        |it| Box::pin(list(it.context)),
+        |call| Box::pin(list(call.context)),
     )
     .doc("List certificate authorities", OBJECT),
     Operation::new(
@@ -45,7 +45,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["certificates/{}"],
         "get_certificate",
         Policy(OWNER, Resource::Certificate),
-        |it| Box::pin(get(it.id(), it.context)),
+        |call| Box::pin(get(call.id(), call.context)),
     )
     .doc("Get a certificate authority", OBJECT),
     Operation::new(
@@ -53,7 +53,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["certificates/{}"],
         "put_certificate",
         Policy(OWNER, Resource::Certificate),
-        |it| Box::pin(put(it.id(), it.head, it.body, it.context)),
+        |call| Box::pin(put(call.id(), call.head, call.body, call.context)),
     )
     .doc("Register a certificate authority", NEW_OR_UPDATED)
     .body(Json("Certificate"))
@@ -64,7 +64,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["certificates/{}"],
         "delete_certificate",
         Policy(OWNER, Resource::Certificate),
-        |it| Box::pin(delete(it.id(), it.head, it.context)),
+        |call| Box::pin(delete(call.id(), call.head, call.context)),
     )
     .doc("Delete a certificate authority", DONE)
     .conditional()
@@ -129,10 +129,10 @@ async fn create(authority: Authority, context: &HttpContext) -> Result<Authority
         result => return result,
     }
     let existing = context.router.authorities();
-    let same = existing.iter().find(|it| {
-        it.is_named(&authority.name)
-            && it.certificate == authority.certificate
-            && it.verified == authority.verified
+    let same = existing.iter().find(|known| {
+        known.is_named(&authority.name)
+            && known.certificate == authority.certificate
+            && known.verified == authority.verified
     });
     same.cloned().ok_or(HubError::CertificateAlreadyExists(authority.name))
 }

@@ -74,17 +74,17 @@ const ACCESS: Access = Access::Policy(OWNER, Path("cluster"));
 
 /// The operations on nodes.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["cluster"], "get_cluster", ACCESS, |it| Box::pin(status(it)))
+    Operation::new("GET", &["cluster"], "get_cluster", ACCESS, |call| Box::pin(status(call)))
         .doc("Get the nodes and partitions of the hub", OBJECT),
-    Operation::new("POST", &["cluster/nodes/{}/drain"], "drain_node", ACCESS, |it| {
-        Box::pin(drain(it, true))
+    Operation::new("POST", &["cluster/nodes/{}/drain"], "drain_node", ACCESS, |call| {
+        Box::pin(drain(call, true))
     })
     .at_leader()
     .doc("Move the leaderships of a node to other nodes, and keep them away", OBJECT)
     .query(&[("stop", "Text")])
     .changes(Subject::Hub),
-    Operation::new("POST", &["cluster/nodes/{}/undrain"], "undrain_node", ACCESS, |it| {
-        Box::pin(drain(it, false))
+    Operation::new("POST", &["cluster/nodes/{}/undrain"], "undrain_node", ACCESS, |call| {
+        Box::pin(drain(call, false))
     })
     .at_leader()
     .doc("Let a drained node lead again", OBJECT)
@@ -94,18 +94,18 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["cluster/partitions/{}/transfer/{}"],
         "transfer_partition",
         ACCESS,
-        |it| Box::pin(transfer(it)),
+        |call| Box::pin(transfer(call)),
     )
     .at_leader()
     .doc("Make a node the leader of a partition", OBJECT)
     .changes(Subject::Hub),
-    Operation::new("POST", &["cluster/partitions/{}/verify"], "verify_partition", ACCESS, |it| {
-        Box::pin(verify(it))
+    Operation::new("POST", &["cluster/partitions/{}/verify"], "verify_partition", ACCESS, |call| {
+        Box::pin(verify(call))
     })
     .at_leader()
     .doc("Compare the replicas of a partition", OBJECT),
-    Operation::new("POST", &["cluster/files/{}/verify"], "verify_files", ACCESS, |it| {
-        Box::pin(verify_files(it))
+    Operation::new("POST", &["cluster/files/{}/verify"], "verify_files", ACCESS, |call| {
+        Box::pin(verify_files(call))
     })
     .doc("Read one of 16 parts of the files on all nodes, and replace damaged copies", OBJECT),
 ];
@@ -120,7 +120,8 @@ async fn status(call: Call<'_>) -> Result<Reply, HttpError> {
 
 async fn drain(call: Call<'_>, draining: bool) -> Result<Reply, HttpError> {
     let cluster = cluster(&call)?;
-    let stops = call.head.uri.query().is_some_and(|query| query.split('&').any(|it| it == STOP));
+    let stops =
+        call.head.uri.query().is_some_and(|query| query.split('&').any(|pair| pair == STOP));
     cluster.drain(number("node", call.id())?, draining, stops).await?;
     Ok(json_reply(&json!({})))
 }

@@ -30,7 +30,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["configurations"],
         "list_configurations",
         Policy(READ, Path("configurations")),
-        |it| Box::pin(list(it.head, it.context)),
+        |call| Box::pin(list(call.head, call.context)),
     )
     .doc("List configurations", &[(200, List("Object"))])
     .query(&[("top", "Top")]),
@@ -39,7 +39,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["configurations/testQueries"],
         "test_configuration_queries",
         Policy(READ, Path("configurations")),
-        |it| Box::pin(test(it.body)),
+        |call| Box::pin(test(call.body)),
     )
     .doc("Test a target condition and metrics", OBJECT)
     .body(Json("Object")),
@@ -48,7 +48,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["configurations/{}"],
         "get_configuration",
         Policy(READ, Resource::Configuration),
-        |it| Box::pin(get(it.id(), it.context)),
+        |call| Box::pin(get(call.id(), call.context)),
     )
     .doc("Get a configuration", OBJECT),
     Operation::new(
@@ -56,7 +56,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["configurations/{}"],
         "put_configuration",
         Policy(WRITE, Resource::Configuration),
-        |it| Box::pin(put(it.id(), it.head, it.body, it.context)),
+        |call| Box::pin(put(call.id(), call.head, call.body, call.context)),
     )
     .doc("Create or update a configuration", OBJECT)
     .body(Json("Object"))
@@ -68,7 +68,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["configurations/{}"],
         "delete_configuration",
         Policy(WRITE, Resource::Configuration),
-        |it| Box::pin(delete(it.id(), it.head, it.context)),
+        |call| Box::pin(delete(call.id(), call.head, call.context)),
     )
     .doc("Delete a configuration", DONE)
     .conditional()
@@ -78,7 +78,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/applyConfigurationContent"],
         "apply_configuration_content",
         Policy(WRITE, Device("")),
-        |it| Box::pin(apply(it.id(), it.body, it.context)),
+        |call| Box::pin(apply(call.id(), call.body, call.context)),
     )
     .doc("Apply configuration content to one device", DONE)
     .body(Json("Object"))

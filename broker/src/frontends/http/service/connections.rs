@@ -20,7 +20,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["connections"],
         "list_connections",
         Policy(READ, Path("connections")),
-        |it| Box::pin(list(it)),
+        |call| Box::pin(list(call)),
     )
     .doc("List the connections of devices and modules, page by page", &[(200, Json("Connections"))])
     .query(&[("top", "Top"), ("continuation", "Text")]),
@@ -29,7 +29,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/connections"],
         "get_connections",
         Policy(READ, Device("/connections")),
-        |it| Box::pin(get(it)),
+        |call| Box::pin(get(call)),
     )
     .doc("Get the connections of a device and its modules", &[(200, Json("Connections"))]),
     Operation::new(
@@ -37,7 +37,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/disconnect", "devices/{}/modules/{}/disconnect"],
         "disconnect",
         Policy(WRITE, Device("/disconnect")),
-        |it| Box::pin(disconnect(it)),
+        |call| Box::pin(disconnect(call)),
     )
     .doc("Close the connection of a device or module, which may connect again", OBJECT)
     .changes(Subject::Device),

@@ -29,7 +29,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         LIST,
         "list_consumer_groups",
         Policy(SERVICE, Path("consumerGroups")),
-        |it| Box::pin(list(it)),
+        |call| Box::pin(list(call)),
     )
     .doc("List consumer groups", OBJECT),
     Operation::new(
@@ -37,12 +37,16 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         ONE,
         "get_consumer_group",
         Policy(SERVICE, Path("consumerGroups")),
-        |it| Box::pin(get(it)),
+        |call| Box::pin(get(call)),
     )
     .doc("Get a consumer group", OBJECT),
-    Operation::new("PUT", ONE, "put_consumer_group", Policy(OWNER, Path("consumerGroups")), |it| {
-        Box::pin(put(it))
-    })
+    Operation::new(
+        "PUT",
+        ONE,
+        "put_consumer_group",
+        Policy(OWNER, Path("consumerGroups")),
+        |call| Box::pin(put(call)),
+    )
     .doc("Create a consumer group", OBJECT)
     .changes(Subject::Hub),
     Operation::new(
@@ -50,7 +54,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         ONE,
         "delete_consumer_group",
         Policy(OWNER, Path("consumerGroups")),
-        |it| Box::pin(delete(it)),
+        |call| Box::pin(delete(call)),
     )
     .doc("Delete a consumer group and detach its receivers", DONE)
     .changes(Subject::Hub),

@@ -26,25 +26,25 @@ use crate::router::request::DeviceView;
 
 /// The operations on devices.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["devices"], "list_devices", Policy(READ, Path("devices")), |it| {
-        Box::pin(list(it.head, it.context))
+    Operation::new("GET", &["devices"], "list_devices", Policy(READ, Path("devices")), |call| {
+        Box::pin(list(call.head, call.context))
     })
     .doc("List devices, sorted by id", &[(200, List("Device"))])
     .query(&[("top", "Top"), ("after", "Id"), ("prefix", "Id")]),
-    Operation::new("GET", &["devices/{}"], "get_device", Policy(READ, Device("")), |it| {
-        Box::pin(get(it.id(), it.context))
+    Operation::new("GET", &["devices/{}"], "get_device", Policy(READ, Device("")), |call| {
+        Box::pin(get(call.id(), call.context))
     })
     .doc("Get a device", &[(200, Json("Device"))]),
-    Operation::new("PUT", &["devices/{}"], "put_device", Policy(WRITE, Device("")), |it| {
-        Box::pin(put(it))
+    Operation::new("PUT", &["devices/{}"], "put_device", Policy(WRITE, Device("")), |call| {
+        Box::pin(put(call))
     })
     .doc("Create a device, or update it with If-Match", &[(200, Json("Device"))])
     .body(Json("Device"))
     .conditional()
     .errors(&[409])
     .changes(Subject::Device),
-    Operation::new("DELETE", &["devices/{}"], "delete_device", Policy(WRITE, Device("")), |it| {
-        Box::pin(delete(it.id(), it.head, it.context))
+    Operation::new("DELETE", &["devices/{}"], "delete_device", Policy(WRITE, Device("")), |call| {
+        Box::pin(delete(call.id(), call.head, call.context))
     })
     .doc("Delete a device with its modules and messages", DONE)
     .conditional()
@@ -54,7 +54,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/disable"],
         "disable_device",
         Policy(WRITE, Device("")),
-        |it| Box::pin(set_status(it, "disabled")),
+        |call| Box::pin(set_status(call, "disabled")),
     )
     .doc("Disable a device, and change nothing else", DONE)
     .query(&[("reason", "Text")])
@@ -64,7 +64,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/enable"],
         "enable_device",
         Policy(WRITE, Device("")),
-        |it| Box::pin(set_status(it, "enabled")),
+        |call| Box::pin(set_status(call, "enabled")),
     )
     .doc("Enable a device, and change nothing else", DONE)
     .changes(Subject::Device),

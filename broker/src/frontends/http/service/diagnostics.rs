@@ -48,9 +48,13 @@ pub enum LogLevelChange {
 }
 
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &[DEVICE_LOG], "get_device_logs", Policy(READ, Path(DEVICE_LOG)), |it| {
-        Box::pin(get_all(it))
-    })
+    Operation::new(
+        "GET",
+        &[DEVICE_LOG],
+        "get_device_logs",
+        Policy(READ, Path(DEVICE_LOG)),
+        |call| Box::pin(get_all(call)),
+    )
     .doc(
         "Get the newest problems of all clients, or the entries of an address",
         &[(200, Json("DeviceLog"))],
@@ -61,25 +65,25 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/log"],
         "get_device_log",
         Policy(READ, Device("/log")),
-        |it| Box::pin(get_device(it)),
+        |call| Box::pin(get_device(call)),
     )
     .doc(
         "Get the recent connects, disconnects and refusals of a device",
         &[(200, Json("DeviceLog"))],
     )
     .query(&[("top", "Top")]),
-    Operation::new("GET", &["logLevel"], "get_log_level", LOG_LEVEL_ACCESS, |it| {
-        Box::pin(change_level(it, LogLevelChange::None))
+    Operation::new("GET", &["logLevel"], "get_log_level", LOG_LEVEL_ACCESS, |call| {
+        Box::pin(change_level(call, LogLevelChange::None))
     })
     .doc("Get the log level of each node", &[(200, Json("LogLevels"))]),
-    Operation::new("PUT", &["logLevel"], "put_log_level", LOG_LEVEL_ACCESS, |it| {
-        Box::pin(put_level(it))
+    Operation::new("PUT", &["logLevel"], "put_log_level", LOG_LEVEL_ACCESS, |call| {
+        Box::pin(put_level(call))
     })
     .doc("Change the log level of all nodes for some time", &[(200, Json("LogLevels"))])
     .body(Json("LogLevel"))
     .changes(Subject::Hub),
-    Operation::new("DELETE", &["logLevel"], "reset_log_level", LOG_LEVEL_ACCESS, |it| {
-        Box::pin(change_level(it, LogLevelChange::Reset))
+    Operation::new("DELETE", &["logLevel"], "reset_log_level", LOG_LEVEL_ACCESS, |call| {
+        Box::pin(change_level(call, LogLevelChange::Reset))
     })
     .doc("Return to the log level with which each node started", &[(200, Json("LogLevels"))])
     .changes(Subject::Hub),
@@ -114,7 +118,8 @@ async fn get_device(call: Call<'_>) -> Result<Reply, HttpError> {
     // The log must also work while the partition of the device has no leader.
     let connections = call.context.router.call(GetConnections { device }).await;
     let is_connected = connections.is_ok_and(|connections| !connections.is_empty());
-    let may_read_all = matches!(&call.sender, Sender::Service(it) if it.may(READ, DEVICE_LOG));
+    let may_read_all =
+        matches!(&call.sender, Sender::Service(service) if service.may(READ, DEVICE_LOG));
     let others = if may_read_all && !is_connected { &others.entries[..] } else { &[] };
     log.unidentified = Some(select_related(&log.entries, others));
     typed_reply(&log)
@@ -126,7 +131,7 @@ async fn list_refused_registrations(
     sender: &Sender,
     device: &str,
 ) -> DeviceLogPage {
-    let may_read = matches!(sender, Sender::Service(it) if it.may(READ, "provisioning"));
+    let may_read = matches!(sender, Sender::Service(service) if service.may(READ, "provisioning"));
     let Some(id) = RegistrationId::new(device).ok().filter(|_| may_read) else {
         return DeviceLogPage::default();
     };

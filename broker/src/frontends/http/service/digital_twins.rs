@@ -35,10 +35,12 @@ const ACCESS: Access = Access::Policy(SERVICE, Resource::DigitalTwin);
 
 /// The operations on digital twins.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["digitaltwins/{}"], "get_digital_twin", ACCESS, |it| Box::pin(get(it)))
-        .doc("Get a digital twin", OBJECT),
-    Operation::new("PATCH", &["digitaltwins/{}"], "patch_digital_twin", ACCESS, |it| {
-        Box::pin(update(it))
+    Operation::new("GET", &["digitaltwins/{}"], "get_digital_twin", ACCESS, |call| {
+        Box::pin(get(call))
+    })
+    .doc("Get a digital twin", OBJECT),
+    Operation::new("PATCH", &["digitaltwins/{}"], "patch_digital_twin", ACCESS, |call| {
+        Box::pin(update(call))
     })
     .doc("Update desired properties with a JSON Patch", &[(202, Nothing)])
     .body(Json("JsonPatch"))
@@ -49,7 +51,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["digitaltwins/{}/commands/{}", "digitaltwins/{}/components/{}/commands/{}"],
         "invoke_command",
         ACCESS,
-        |it| Box::pin(command(it)),
+        |call| Box::pin(command(call)),
     )
     .doc("Invoke a command, which is a direct method", &[(200, Json("Anything"))])
     .body(Json("Anything"))

@@ -19,16 +19,20 @@ const ACCESS: Access = Access::Policy(SERVICE, Path("messages/servicebound/feedb
 
 /// The operations on feedback.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["messages/serviceBound/feedback"], "receive_feedback", ACCESS, |it| {
-        Box::pin(receive(it.context))
-    })
+    Operation::new(
+        "GET",
+        &["messages/serviceBound/feedback"],
+        "receive_feedback",
+        ACCESS,
+        |call| Box::pin(receive(call.context)),
+    )
     .doc("Receive the next feedback", &[(200, List("Object")), (204, Nothing)]),
     Operation::new(
         "DELETE",
         &["messages/serviceBound/feedback/{}"],
         "complete_feedback",
         ACCESS,
-        |it| Box::pin(complete(it.id(), it.context)),
+        |call| Box::pin(complete(call.id(), call.context)),
     )
     .doc("Complete feedback", DONE),
     Operation::new(
@@ -36,7 +40,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["messages/serviceBound/feedback/{}/abandon"],
         "abandon_feedback",
         ACCESS,
-        |it| Box::pin(abandon(it.id(), it.context)),
+        |call| Box::pin(abandon(call.id(), call.context)),
     )
     .doc("Abandon feedback", DONE),
 ];

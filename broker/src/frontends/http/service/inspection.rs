@@ -27,16 +27,16 @@ const SEARCHES_MAX: usize = 8;
 const ACCESS: Access = Policy(SERVICE, Path("messages"));
 
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["devices/{}/activity"], "watch_device", ACCESS, |it| {
-        Box::pin(watch(it))
+    Operation::new("GET", &["devices/{}/activity"], "watch_device", ACCESS, |call| {
+        Box::pin(watch(call))
     })
     .doc("Record what happens between a device and the hub, and get the newest entries", OBJECT)
     .query(&[("after", "Text"), ("contains", "Text")]),
-    Operation::new("GET", &["messages"], "find_messages", ACCESS, |it| Box::pin(find(it)))
+    Operation::new("GET", &["messages"], "find_messages", ACCESS, |call| Box::pin(find(call)))
         .doc("Find stored messages, the newest first", OBJECT)
         .query(&[("deviceId", "Id"), ("messageId", "Text"), ("before", "Text"), ("top", "Top")]),
-    Operation::new("GET", &["devices/{}/traces/{}"], "trace_message", ACCESS, |it| {
-        Box::pin(trace(it))
+    Operation::new("GET", &["devices/{}/traces/{}"], "trace_message", ACCESS, |call| {
+        Box::pin(trace(call))
     })
     .doc("Get a message with the results of its routes and deliveries", OBJECT),
     Operation::new(
@@ -44,7 +44,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/commands"],
         "list_c2d",
         Policy(SERVICE, Device("/commands")),
-        |it| Box::pin(list_queue(it)),
+        |call| Box::pin(list_queue(call)),
     )
     .doc("List the messages in the queue of a device, without delivering them", OBJECT),
 ];
@@ -70,11 +70,11 @@ async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
         before: read(&call, "before", "an ISO 8601 time", UnixMs::parse_iso8601)?,
         max: top(call.head.uri.query().unwrap_or_default())?.min(MESSAGES_MAX),
     };
-    let partitions = match search.device.as_ref().map(|it| router.leader().state().partition_of(it))
-    {
-        Some(partition) => partition..partition + 1,
-        None => 0..router.partitions(),
-    };
+    let partitions =
+        match search.device.as_ref().map(|device| router.leader().state().partition_of(device)) {
+            Some(partition) => partition..partition + 1,
+            None => 0..router.partitions(),
+        };
     let mut results = stream::iter(partitions)
         .map(|partition| router.call(FindMessages { partition, search: search.clone() }))
         .buffer_unordered(SEARCHES_MAX);

@@ -24,19 +24,19 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["jobs/v2/query"],
         "query_jobs",
         Policy(SERVICE, Path("jobs/v2")),
-        |it| Box::pin(query(it.head, it.context)),
+        |call| Box::pin(query(call.head, call.context)),
     )
     .doc("List jobs", &[(200, List("Object"))])
     .query(&[("jobType", "Text"), ("jobStatus", "Text")]),
-    Operation::new("PUT", &["jobs/v2/{}"], "put_job", Policy(SERVICE, Resource::Job), |it| {
-        Box::pin(put(it.id(), it.body, it.context))
+    Operation::new("PUT", &["jobs/v2/{}"], "put_job", Policy(SERVICE, Resource::Job), |call| {
+        Box::pin(put(call.id(), call.body, call.context))
     })
     .doc("Create a job: update twins or call a method on many devices", OBJECT)
     .body(Json("Job"))
     .errors(&[409])
     .changes(Subject::Hub),
-    Operation::new("GET", &["jobs/v2/{}"], "get_job", Policy(SERVICE, Resource::Job), |it| {
-        Box::pin(get(it.id(), it.context))
+    Operation::new("GET", &["jobs/v2/{}"], "get_job", Policy(SERVICE, Resource::Job), |call| {
+        Box::pin(get(call.id(), call.context))
     })
     .doc("Get a job", OBJECT),
     Operation::new(
@@ -44,7 +44,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["jobs/v2/{}/cancel"],
         "cancel_job",
         Policy(SERVICE, Resource::Job),
-        |it| Box::pin(cancel(it.id(), it.context)),
+        |call| Box::pin(cancel(call.id(), call.context)),
     )
     .doc("Cancel a job", OBJECT)
     .errors(&[409])

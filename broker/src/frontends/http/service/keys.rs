@@ -85,22 +85,22 @@ const ACCESS: Access = Access::Policy(OWNER, Path("keys"));
 
 /// The operations on keys.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["keys"], "list_keys", ACCESS, |it| Box::pin(list(it)))
+    Operation::new("GET", &["keys"], "list_keys", ACCESS, |call| Box::pin(list(call)))
         .at_leader()
         .doc("List the keys of the hub with their ages", OBJECT),
-    Operation::new("POST", &["keys/{}/{}"], "renew_key", ACCESS, |it| Box::pin(change(it)))
+    Operation::new("POST", &["keys/{}/{}"], "renew_key", ACCESS, |call| Box::pin(change(call)))
         .at_leader()
         .doc("Renew a key, or end the old one", OBJECT)
         .changes(Subject::Hub),
-    Operation::new("POST", &["keys/lock-out"], "lock_out_nodes", ACCESS, |it| {
-        Box::pin(lock_out(it))
+    Operation::new("POST", &["keys/lock-out"], "lock_out_nodes", ACCESS, |call| {
+        Box::pin(lock_out(call))
     })
     .at_leader()
     .doc("Lock out all nodes except some, and replace the join token and node-ca", OBJECT)
     .query(&[("keep", "Text")])
     .changes(Subject::Hub),
-    Operation::new("GET", &["keys/hub-ca/devices"], "list_unverified_devices", ACCESS, |it| {
-        Box::pin(devices(it))
+    Operation::new("GET", &["keys/hub-ca/devices"], "list_unverified_devices", ACCESS, |call| {
+        Box::pin(devices(call))
     })
     .doc(
         "List devices that have not accepted the new certificate authority yet",

@@ -25,8 +25,8 @@ const QUEUE: &[&str] =
 
 /// The operations on cloud-to-device messages.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("POST", QUEUE, SEND, Policy(SERVICE, Device("/messages/devicebound")), |it| {
-        Box::pin(send(it))
+    Operation::new("POST", QUEUE, SEND, Policy(SERVICE, Device("/messages/devicebound")), |call| {
+        Box::pin(send(call))
     })
     .doc("Send a message to a device", DONE)
     .body(Any),
@@ -35,7 +35,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/commands", "devices/{}/modules/{}/commands"],
         "purge_c2d",
         Policy(SERVICE, Device("/commands")),
-        |it| Box::pin(purge(it)),
+        |call| Box::pin(purge(call)),
     )
     .doc("Delete all messages in the queue of a device", OBJECT)
     .changes(Subject::Device),

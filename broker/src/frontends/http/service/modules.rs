@@ -27,7 +27,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules"],
         "list_modules",
         PolicyOrDevice(READ, Device("/modules")),
-        |it| Box::pin(list(it)),
+        |call| Box::pin(list(call)),
     )
     .doc("List the modules of a device", &[(200, List("Module"))]),
     Operation::new(
@@ -35,7 +35,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}"],
         "get_module",
         PolicyOrDevice(READ, Device("")),
-        |it| Box::pin(get(it)),
+        |call| Box::pin(get(call)),
     )
     .doc("Get a module", &[(200, Json("Module"))]),
     Operation::new(
@@ -43,7 +43,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}"],
         "put_module",
         PolicyOrDevice(WRITE, Device("")),
-        |it| Box::pin(put(it)),
+        |call| Box::pin(put(call)),
     )
     .doc("Create a module, or update it with If-Match", &[(200, Json("Module"))])
     .body(Json("Module"))
@@ -55,7 +55,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}"],
         "delete_module",
         PolicyOrDevice(WRITE, Device("")),
-        |it| Box::pin(delete(it)),
+        |call| Box::pin(delete(call)),
     )
     .doc("Delete a module with its messages", DONE)
     .conditional()

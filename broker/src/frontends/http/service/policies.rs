@@ -48,32 +48,34 @@ const ACCESS: Access = Access::Policy(OWNER, Path("policies"));
 /// [choice: any subscription, resource group and hub name is accepted there, because the request has already reached its
 /// hub]
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["policies"], "list_policies", ACCESS, |it| Box::pin(list(it)))
+    Operation::new("GET", &["policies"], "list_policies", ACCESS, |call| Box::pin(list(call)))
         .doc("List shared access policies", OBJECT)
         .reads_keys(),
-    Operation::new("GET", &["policies/{}"], "get_policy", ACCESS, |it| Box::pin(get(it)))
+    Operation::new("GET", &["policies/{}"], "get_policy", ACCESS, |call| Box::pin(get(call)))
         .doc("Get a shared access policy", POLICY)
         .reads_keys(),
-    Operation::new("PUT", &["policies/{}"], "put_policy", ACCESS, |it| Box::pin(put(it)))
+    Operation::new("PUT", &["policies/{}"], "put_policy", ACCESS, |call| Box::pin(put(call)))
         .doc(
             "Create or update a shared access policy",
             &[(200, Json("Policy")), (201, Json("Policy"))],
         )
         .body(Json("Policy"))
         .changes(Subject::Hub),
-    Operation::new("DELETE", &["policies/{}"], "delete_policy", ACCESS, |it| Box::pin(delete(it)))
-        .doc("Delete a shared access policy", DONE)
-        .changes(Subject::Hub),
-    Operation::new("POST", &["policies/{}/regenerate"], "regenerate_policy_key", ACCESS, |it| {
-        Box::pin(regenerate(it))
+    Operation::new("DELETE", &["policies/{}"], "delete_policy", ACCESS, |call| {
+        Box::pin(delete(call))
+    })
+    .doc("Delete a shared access policy", DONE)
+    .changes(Subject::Hub),
+    Operation::new("POST", &["policies/{}/regenerate"], "regenerate_policy_key", ACCESS, |call| {
+        Box::pin(regenerate(call))
     })
     .doc("Renew a key of a shared access policy", POLICY)
     .body(Json("RegenerateKey"))
     .changes(Subject::Hub),
-    Operation::new("POST", &[KEYS], "list_policies", ACCESS, |it| Box::pin(list(it)))
+    Operation::new("POST", &[KEYS], "list_policies", ACCESS, |call| Box::pin(list(call)))
         .doc("List shared access policies", OBJECT)
         .reads_keys(),
-    Operation::new("POST", &[KEY], "get_policy", ACCESS, |it| Box::pin(get(it)))
+    Operation::new("POST", &[KEY], "get_policy", ACCESS, |call| Box::pin(get(call)))
         .doc("Get a shared access policy", POLICY)
         .reads_keys(),
 ];

@@ -33,8 +33,8 @@ const PAGE_ROWS_MAX: usize = 1000;
 
 /// Queries and device counts.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("POST", &["devices/query"], "query", Policy(SERVICE, Path("devices")), |it| {
-        Box::pin(query(it))
+    Operation::new("POST", &["devices/query"], "query", Policy(SERVICE, Path("devices")), |call| {
+        Box::pin(query(call))
     })
     .doc("Query devices, modules or jobs", &[(200, List("Anything"))])
     .body(Json("Query"))
@@ -44,7 +44,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["statistics/devices"],
         "device_statistics",
         Policy(READ, Path("statistics/devices")),
-        |it| Box::pin(devices(it.context)),
+        |call| Box::pin(devices(call.context)),
     )
     .doc("Get the number of devices", OBJECT),
     Operation::new(
@@ -52,7 +52,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["statistics/service"],
         "service_statistics",
         Policy(SERVICE, Path("statistics/service")),
-        |it| Box::pin(service(it.context)),
+        |call| Box::pin(service(call.context)),
     )
     .doc("Get the number of connected devices", OBJECT),
 ];

@@ -37,51 +37,62 @@ const ACCESS: Access = Access::Policy(OWNER, Path("routing"));
 
 /// The operations on routes, endpoints and enrichments.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["routing"], "get_routing", ACCESS, |it| Box::pin(get(it.context)))
+    Operation::new("GET", &["routing"], "get_routing", ACCESS, |call| Box::pin(get(call.context)))
         .doc("Get the routing configuration", OBJECT),
-    Operation::new("PUT", &["routing"], "put_routing", ACCESS, |it| {
-        Box::pin(put(it.head, it.body, it.context))
+    Operation::new("PUT", &["routing"], "put_routing", ACCESS, |call| {
+        Box::pin(put(call.head, call.body, call.context))
     })
     .doc("Replace the routing configuration", NEW_OR_UPDATED)
     .body(Json("Object"))
     .conditional()
     .changes(Subject::Hub),
-    Operation::new("GET", PARTS, "get_routing_part", ACCESS, |it| {
-        Box::pin(get_part(PartKind::of(it.matched.pattern), it.id(), it.context))
+    Operation::new("GET", PARTS, "get_routing_part", ACCESS, |call| {
+        Box::pin(get_part(PartKind::of(call.matched.pattern), call.id(), call.context))
     })
     .doc("Get a route, endpoint or enrichment", OBJECT),
-    Operation::new("PUT", PARTS, "put_routing_part", ACCESS, |it| {
-        Box::pin(put_part(PartKind::of(it.matched.pattern), it.id(), it.head, it.body, it.context))
+    Operation::new("PUT", PARTS, "put_routing_part", ACCESS, |call| {
+        Box::pin(put_part(
+            PartKind::of(call.matched.pattern),
+            call.id(),
+            call.head,
+            call.body,
+            call.context,
+        ))
     })
     .doc("Create or update a route, endpoint or enrichment", NEW_OR_UPDATED)
     .body(Json("Object"))
     .conditional()
     .changes(Subject::Hub),
-    Operation::new("DELETE", PARTS, "delete_routing_part", ACCESS, |it| {
-        Box::pin(delete_part(PartKind::of(it.matched.pattern), it.id(), it.head, it.context))
+    Operation::new("DELETE", PARTS, "delete_routing_part", ACCESS, |call| {
+        Box::pin(delete_part(
+            PartKind::of(call.matched.pattern),
+            call.id(),
+            call.head,
+            call.context,
+        ))
     })
     .doc("Delete a route, endpoint or enrichment", DONE)
     .conditional()
     .changes(Subject::Hub),
-    Operation::new("GET", &["routing/endpoints/{}/health"], "endpoint_health", ACCESS, |it| {
-        Box::pin(health(it.id(), it.context))
+    Operation::new("GET", &["routing/endpoints/{}/health"], "endpoint_health", ACCESS, |call| {
+        Box::pin(health(call.id(), call.context))
     })
     .doc("Get the health of endpoints", OBJECT),
-    Operation::new("POST", TEST_ALL, "test_routes", ACCESS, |it| {
-        Box::pin(test_all(it.body, it.context, TestAllRoutes::run))
+    Operation::new("POST", TEST_ALL, "test_routes", ACCESS, |call| {
+        Box::pin(test_all(call.body, call.context, TestAllRoutes::run))
     })
     .doc("Test a message against all routes", OBJECT)
     .body(Json("Object")),
-    Operation::new("POST", &["routing/explain"], "explain_routes", ACCESS, |it| {
+    Operation::new("POST", &["routing/explain"], "explain_routes", ACCESS, |call| {
         Box::pin(test_all(
-            it.body,
-            it.context,
+            call.body,
+            call.context,
             |trial, table, now| json!({ "routes": trial.explain(table, now) }),
         ))
     })
     .doc("Test a message against all routes, and explain the result of each", OBJECT)
     .body(Json("Object")),
-    Operation::new("POST", TEST_NEW, "test_route", ACCESS, |it| Box::pin(test_new(it.body)))
+    Operation::new("POST", TEST_NEW, "test_route", ACCESS, |call| Box::pin(test_new(call.body)))
         .doc("Test a message against one route", OBJECT)
         .body(Json("Object")),
 ];

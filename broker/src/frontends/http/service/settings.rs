@@ -19,10 +19,12 @@ const ACCESS: Access = Access::Policy(OWNER, Path("settings"));
 
 /// The operations on settings.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["settings"], "get_settings", ACCESS, |it| Box::pin(get(it.context)))
-        .doc("Get the settings of the hub", &[(200, Json("Settings"))]),
-    Operation::new("PATCH", &["settings"], "patch_settings", ACCESS, |it| {
-        Box::pin(patch(it.head, it.body, it.context))
+    Operation::new("GET", &["settings"], "get_settings", ACCESS, |call| {
+        Box::pin(get(call.context))
+    })
+    .doc("Get the settings of the hub", &[(200, Json("Settings"))]),
+    Operation::new("PATCH", &["settings"], "patch_settings", ACCESS, |call| {
+        Box::pin(patch(call.head, call.body, call.context))
     })
     .doc("Change settings of the hub", &[(200, Json("Settings"))])
     .body(Json("Settings"))

@@ -31,10 +31,10 @@ const PART_TIME: Duration = Duration::from_secs(2);
 const ACCESS: Access = Policy(READ, Path("status"));
 
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", &["status"], "get_status", ACCESS, |it| Box::pin(get(it)))
+    Operation::new("GET", &["status"], "get_status", ACCESS, |call| Box::pin(get(call)))
         .doc("Get the problems, figures, destinations and nodes of the hub", OBJECT),
-    Operation::new("GET", &["status/history"], "get_status_history", ACCESS, |it| {
-        Box::pin(get_history(it))
+    Operation::new("GET", &["status/history"], "get_status_history", ACCESS, |call| {
+        Box::pin(get_history(call))
     })
     .doc("Get the figures of the last hour, or with span=day of the last day", OBJECT)
     .query(&[("span", "Text")]),
@@ -119,20 +119,21 @@ fn sum_positions(
     group: &str,
     now: UnixMs,
 ) -> DestinationStatus {
-    let own =
-        positions.iter().filter(|it| it.stream == stream && it.group.eq_ignore_ascii_case(group));
+    let own = positions
+        .iter()
+        .filter(|position| position.stream == stream && position.group.eq_ignore_ascii_case(group));
     // A receiver may have moved to another node.
     let mut latest: Vec<&Position> = own.clone().collect();
-    latest.sort_by_key(|it| (it.readers > 0, it.last_active));
+    latest.sort_by_key(|position| (position.readers > 0, position.last_active));
     let latest: BTreeMap<u32, &Position> =
-        latest.into_iter().map(|it| (it.partition, it)).collect();
-    let oldest = latest.values().filter_map(|it| it.oldest).min();
+        latest.into_iter().map(|position| (position.partition, position)).collect();
+    let oldest = latest.values().filter_map(|position| position.oldest).min();
     DestinationStatus {
-        readers: own.clone().map(|it| it.readers).sum::<u32>(),
+        readers: own.clone().map(|position| position.readers).sum::<u32>(),
         partitions: latest.len(),
-        waiting: latest.values().map(|it| it.waiting).sum::<u64>(),
+        waiting: latest.values().map(|position| position.waiting).sum::<u64>(),
         delay_seconds: oldest.map_or(0.0, |oldest| now.0.saturating_sub(oldest.0) as f64 / 1000.0),
-        last_active_time: own.map(|it| it.last_active).max(),
+        last_active_time: own.map(|position| position.last_active).max(),
         ..DestinationStatus::default()
     }
 }

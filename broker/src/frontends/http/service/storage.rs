@@ -13,7 +13,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[Operation::new(
     &["storage/key/regenerate"],
     "regenerate_storage_key",
     Policy(OWNER, Path("storage")),
-    |it| Box::pin(regenerate(it)),
+    |call| Box::pin(regenerate(call)),
 )
 .at_leader()
 .doc("Replace the account key of the hub's own storage", DONE)

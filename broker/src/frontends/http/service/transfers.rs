@@ -20,20 +20,20 @@ const ACCESS: Access = Access::Policy(READ_WRITE, Path("jobs"));
 
 /// The operations on import and export jobs.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("POST", &["jobs/create"], "create_transfer", ACCESS, |it| {
-        Box::pin(create(it.body, it.context))
+    Operation::new("POST", &["jobs/create"], "create_transfer", ACCESS, |call| {
+        Box::pin(create(call.body, call.context))
     })
     .doc("Create an import or export job", OBJECT)
     .body(Json("Transfer"))
     .changes(Subject::Hub),
-    Operation::new("GET", &["jobs"], "list_transfers", ACCESS, |it| Box::pin(list(it.context)))
+    Operation::new("GET", &["jobs"], "list_transfers", ACCESS, |call| Box::pin(list(call.context)))
         .doc("List import and export jobs", &[(200, List("Object"))]),
-    Operation::new("GET", &["jobs/{}"], "get_transfer", ACCESS, |it| {
-        Box::pin(get(it.id(), it.context))
+    Operation::new("GET", &["jobs/{}"], "get_transfer", ACCESS, |call| {
+        Box::pin(get(call.id(), call.context))
     })
     .doc("Get an import or export job", OBJECT),
-    Operation::new("DELETE", &["jobs/{}"], "cancel_transfer", ACCESS, |it| {
-        Box::pin(cancel(it.id(), it.context))
+    Operation::new("DELETE", &["jobs/{}"], "cancel_transfer", ACCESS, |call| {
+        Box::pin(cancel(call.id(), call.context))
     })
     .doc("Cancel an import or export job", DONE)
     .changes(Subject::Hub),

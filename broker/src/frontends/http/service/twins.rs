@@ -31,19 +31,23 @@ const ACCESS: Access = Access::Policy(SERVICE, Resource::Twin);
 
 /// The operations on twins.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("GET", ONE, "get_twin", ACCESS, |it| Box::pin(get(it)))
+    Operation::new("GET", ONE, "get_twin", ACCESS, |call| Box::pin(get(call)))
         .doc("Get a twin", &[(200, Json("Twin"))]),
-    Operation::new("PATCH", ONE, "patch_twin", ACCESS, |it| Box::pin(change(Change::Patch, it)))
-        .doc("Update tags and desired properties", &[(200, Json("Twin"))])
-        .body(Json("Twin"))
-        .conditional()
-        .changes(Subject::Device),
-    Operation::new("PUT", ONE, "replace_twin", ACCESS, |it| Box::pin(change(Change::Replace, it)))
-        .doc("Replace tags or desired properties", &[(200, Json("Twin"))])
-        .body(Json("Twin"))
-        .conditional()
-        .changes(Subject::Device),
-    Operation::new("POST", METHODS, "invoke_method", ACCESS, |it| Box::pin(invoke(it)))
+    Operation::new("PATCH", ONE, "patch_twin", ACCESS, |call| {
+        Box::pin(change(Change::Patch, call))
+    })
+    .doc("Update tags and desired properties", &[(200, Json("Twin"))])
+    .body(Json("Twin"))
+    .conditional()
+    .changes(Subject::Device),
+    Operation::new("PUT", ONE, "replace_twin", ACCESS, |call| {
+        Box::pin(change(Change::Replace, call))
+    })
+    .doc("Replace tags or desired properties", &[(200, Json("Twin"))])
+    .body(Json("Twin"))
+    .conditional()
+    .changes(Subject::Device),
+    Operation::new("POST", METHODS, "invoke_method", ACCESS, |call| Box::pin(invoke(call)))
         .doc("Call a direct method", &[(200, Json("MethodAnswer"))])
         .body(Json("Method"))
         .errors(&[504])

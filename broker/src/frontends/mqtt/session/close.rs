@@ -6,13 +6,13 @@ use ironhub_domain::fault_injection::MqttFault;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::Session;
+use super::MqttSession;
 use crate::frontends::mqtt::errors::Cause;
 
 /// Time limit for closing the socket, because a TLS client may have stopped reading.
 const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(2);
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
     /// Publishes the will, ends the session and closes the socket. A newer session of the identity starts after the
     /// will, so that its messages have later positions.
     pub(crate) async fn close(self: Box<Self>, cause: &Cause) {

@@ -14,7 +14,7 @@ use super::repeats::DeliveredMessages;
 use crate::clock;
 use crate::defects::Defect;
 use crate::leader::actor::identities::Identities;
-use crate::leader::actor::sessions::Session;
+use crate::leader::actor::sessions::ActorSession;
 use crate::metrics::device as meters;
 
 /// Maximum number of messages that one command locks. It is the window of an MQTT session.
@@ -75,7 +75,7 @@ impl Flow {
     /// The flow of a resumed session. `has_stale` is true if a command of its former flow may still lock messages.
     pub(super) fn resume(
         identities: &Identities,
-        session: &Session,
+        session: &ActorSession,
         held: &[HeldDelivery],
         has_stale: bool,
     ) -> Self {
@@ -117,7 +117,7 @@ impl Flow {
     }
 
     /// Messages that were sent to the client and not settled.
-    pub(super) fn sent_messages(&self, session: &Session) -> Vec<HeldMessage> {
+    pub(super) fn sent_messages(&self, session: &ActorSession) -> Vec<HeldMessage> {
         if self.held.is_empty() {
             return Vec::new();
         }
@@ -144,7 +144,7 @@ impl Flow {
     pub(super) fn plan_locks(
         &mut self,
         identities: &Identities,
-        session: &Session,
+        session: &ActorSession,
     ) -> ControlFlow<Step, LockPlan> {
         if self.pending_command.is_some() {
             self.changed = true;
@@ -168,7 +168,8 @@ impl Flow {
         let mut locked = queue.entries.iter().filter(|entry| is_locked_by_session(entry));
         if !self.stale_released
             && (self.undelivered
-                || locked.any(|it| self.held.iter().all(|held| held.sequence != it.sequence)))
+                || locked
+                    .any(|locked| self.held.iter().all(|held| held.sequence != locked.sequence)))
         {
             // Locks of an earlier session, or messages that were lost on their way to this one.
             return Break(Step::ReleaseStale);
@@ -199,7 +200,7 @@ impl Flow {
     /// their locks were expired.
     pub(super) fn on_locked(
         &mut self,
-        session: &Session,
+        session: &ActorSession,
         mut locked: Result<Vec<Delivery>, HubError>,
         delivered: &mut DeliveredMessages,
     ) -> (Vec<(LockToken, Settlement)>, Step) {
@@ -223,7 +224,7 @@ impl Flow {
 
     fn send(
         &mut self,
-        session: &Session,
+        session: &ActorSession,
         deliveries: Vec<Delivery>,
         delivered: &mut DeliveredMessages,
     ) -> Step {
@@ -240,7 +241,7 @@ impl Flow {
             return Step::Release(self.sent_messages(session));
         }
         let locked: Vec<HeldMessage> =
-            deliveries.iter().map(|it| HeldMessage::new(it.into())).collect();
+            deliveries.iter().map(|delivery| HeldMessage::new(delivery.into())).collect();
         if session.push(SessionEvent::C2d(deliveries)).is_err() {
             return Step::ReleaseAndClose(self.sent_messages(session));
         }

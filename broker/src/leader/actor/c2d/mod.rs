@@ -22,7 +22,7 @@ use ironhub_domain::time::HubTime;
 
 use super::identities::Identities;
 use super::per_identity::PerIdentity;
-use super::sessions::Session;
+use super::sessions::ActorSession;
 use crate::clock;
 use crate::defects::Defect;
 use crate::leader::context::unexpected_outcome;
@@ -98,7 +98,7 @@ impl C2d {
     }
 
     /// Looks for messages that the live session can receive.
-    pub(super) fn deliver(&mut self, identities: &Identities, session: &Session) -> Step {
+    pub(super) fn deliver(&mut self, identities: &Identities, session: &ActorSession) -> Step {
         let module = session.module();
         let command = self.last_command + 1;
         let Some(flow) = self.flow_mut(module).filter(|_| session.features().c2d) else {
@@ -126,7 +126,7 @@ impl C2d {
     /// reported while their locks were expired, which must be settled now.
     pub(super) fn on_locked(
         &mut self,
-        session: &Session,
+        session: &ActorSession,
         pending: &PendingLock,
         outcome: Result<Outcome, HubError>,
     ) -> (Vec<(LockToken, Settlement)>, Step) {
@@ -149,7 +149,7 @@ impl C2d {
     }
 
     /// The unsettled messages that were sent to the client, or `None` if no messages can be locked for the session.
-    pub(super) fn sent_messages(&self, session: &Session) -> Option<Vec<HeldMessage>> {
+    pub(super) fn sent_messages(&self, session: &ActorSession) -> Option<Vec<HeldMessage>> {
         let flow = self.flow(session.module()).filter(|flow| flow.may_hold())?;
         Some(flow.sent_messages(session))
     }
@@ -192,7 +192,7 @@ impl C2d {
     pub(super) fn on_resumed(
         &mut self,
         identities: &Identities,
-        session: &Session,
+        session: &ActorSession,
         held: &[HeldDelivery],
     ) {
         let former = self.flows.take(session.module());
@@ -222,7 +222,7 @@ impl C2d {
         &self,
         identities: &Identities,
         module: Option<&ModuleId>,
-        session: Option<&Session>,
+        session: Option<&ActorSession>,
         known: LockToken,
         settlement: Settlement,
     ) -> (Command, PendingSettle) {
@@ -242,7 +242,7 @@ impl C2d {
     /// Returns `false` if the lock was renewed in the meantime, so that the message must be settled again.
     pub(super) fn on_settled(
         &mut self,
-        session: Option<&Session>,
+        session: Option<&ActorSession>,
         pending: PendingSettle,
         outcome: &Result<Outcome, HubError>,
     ) -> bool {
@@ -268,7 +268,7 @@ impl C2d {
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
-        session: Option<&Session>,
+        session: Option<&ActorSession>,
     ) -> Result<Option<Command>, HubError> {
         identities.check_may_act(module)?;
         let context = identities.context();
@@ -310,7 +310,7 @@ impl C2d {
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
-        session: Option<&Session>,
+        session: Option<&ActorSession>,
     ) -> Option<Command> {
         let identity = identities.id(module);
         let now = clock::hub_time();
@@ -325,7 +325,7 @@ impl C2d {
     /// Removes the flow of a session. Returns the messages for [`Self::release`], or `None` if there is nothing to release.
     pub(super) fn on_session_end(
         &mut self,
-        session: &Session,
+        session: &ActorSession,
         reason: Option<CloseReason>,
     ) -> Option<Vec<HeldMessage>> {
         let flow = self.flows.take(session.module()).filter(|flow| flow.may_hold())?;
@@ -354,7 +354,7 @@ impl C2d {
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
-        session: Option<&Session>,
+        session: Option<&ActorSession>,
         now: HubTime,
     ) -> Command {
         // An expired lock of an MQTT session is no failed attempt, because the client may still acknowledge the message.

@@ -133,7 +133,8 @@ impl DeviceActor {
         let context = self.identities.context();
         let queue =
             context.read(|store, group| records::c2d_queue(store, group, &identity)).ok()?;
-        let entry = queue.entries.iter().find(|it| it.lock.is_some_and(|it| it.token == lock))?;
+        let entry =
+            queue.entries.iter().find(|entry| entry.lock.is_some_and(|held| held.token == lock))?;
         Some(name_message(entry.message_id.as_deref(), entry.sequence))
     }
 

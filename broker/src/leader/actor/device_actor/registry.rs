@@ -53,7 +53,8 @@ impl DeviceActor {
             let view = outcome.and_then(|outcome| match outcome {
                 Outcome::Module(identity) => {
                     // The IoT Edge runtime updates its modules with unchanged keys at each start.
-                    if before.is_some_and(|it| it.authentication != identity.authentication) {
+                    if before.is_some_and(|before| before.authentication != identity.authentication)
+                    {
                         actor.identities.note_module_change(&identity.id);
                     }
                     actor.on_module_changed(&identity, ctx);

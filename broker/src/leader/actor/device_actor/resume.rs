@@ -9,7 +9,7 @@ use ironhub_domain::time::UnixMs;
 use super::{Ctx, DeviceActor};
 use crate::defects::Defect;
 use crate::leader::actor::login::{Proof, is_valid};
-use crate::leader::actor::sessions::{Session, SessionKey};
+use crate::leader::actor::sessions::{ActorSession, SessionKey};
 use crate::links::SessionPort;
 
 impl DeviceActor {
@@ -36,7 +36,7 @@ impl DeviceActor {
             let reason = if is_replaced { CloseReason::TakenOver } else { CloseReason::NodeLost };
             return Ok(Err(generation.err().unwrap_or(reason)));
         }
-        let finishing = self.sessions.current(module).and_then(Session::finish_reason);
+        let finishing = self.sessions.current(module).and_then(ActorSession::finish_reason);
         let (generation, proof) = match (generation, self.restore_proof(&request)?, finishing) {
             (Ok(generation), Some(proof), None) => (generation, proof),
             (generation, _, finishing) => {
@@ -50,7 +50,7 @@ impl DeviceActor {
             self.identities.to_origin(module.cloned(), generation, request.auth, request.model_id);
         // Sequence numbers of the presence are times in microseconds.
         let since = UnixMs(request.epoch / 1000);
-        let session = Session::new(port, origin, proof, request.client, since, request.start)
+        let session = ActorSession::new(port, origin, proof, request.client, since, request.start)
             .resume(request.desired_version.is_some());
         let pushed = match request.desired_version {
             Some(version) => self.twins.on_resumed(&self.identities, &session, version)?,

@@ -21,7 +21,7 @@ use crate::leader::actor::login::{GatewayKey, GatewayLogin, Proof};
 use crate::leader::actor::presence::Presence;
 use crate::leader::actor::reply::Reply;
 use crate::leader::actor::sessions::{
-    Admitted, ConnectAttempt, Finish, Session, SessionKey, SlowSession, stored,
+    ActorSession, Admitted, ConnectAttempt, Finish, SessionKey, SlowSession, stored,
 };
 use crate::metrics::device as meters;
 
@@ -67,7 +67,8 @@ impl DeviceActor {
             SessionStart::Resume | SessionStart::Clean => stored::load(&self.identities, module),
         };
         let origin = self.identities.to_origin(module.cloned(), generation, login.auth, model_id);
-        let session = Session::new(port, origin, login.proof, credentials.client, now(), start);
+        let session =
+            ActorSession::new(port, origin, login.proof, credentials.client, now(), start);
         let group = self.identities.group();
         match stored {
             Err(error) => reply.send(Err(error)),
@@ -87,7 +88,7 @@ impl DeviceActor {
 
     /// Whether the live or awaited session has a later login than one that was received at this time.
     fn has_later_login(&self, module: Option<&ModuleId>, received: HubTime) -> bool {
-        let live = self.sessions.current(module).and_then(Session::login_received);
+        let live = self.sessions.current(module).and_then(ActorSession::login_received);
         self.is_connected(module)
             && live
                 .or_else(|| Presence::stored_login(&self.identities, module))
@@ -96,7 +97,7 @@ impl DeviceActor {
 
     fn open(
         &mut self,
-        session: Session,
+        session: ActorSession,
         connected: Connected,
         received: HubTime,
         ctx: &mut Ctx,
@@ -317,14 +318,23 @@ impl DeviceActor {
         key: GatewayKey,
         ctx: &mut Ctx,
     ) {
-        if self.sessions.current(module).is_some_and(|it| it.proof() == Proof::Gateway(key)) {
+        if self
+            .sessions
+            .current(module)
+            .is_some_and(|session| session.proof() == Proof::Gateway(key))
+        {
             self.close_session(module, CloseReason::Rekeyed, ctx);
         }
     }
 
     /// Tells all parts that a session has ended, and then connects the clients that waited for this. `reason` is `None` if the
     /// session ended by itself.
-    fn on_session_end(&mut self, session: Session, reason: Option<CloseReason>, ctx: &mut Ctx) {
+    fn on_session_end(
+        &mut self,
+        session: ActorSession,
+        reason: Option<CloseReason>,
+        ctx: &mut Ctx,
+    ) {
         if let Some(reason) = reason {
             session.close(reason);
         }

@@ -121,7 +121,8 @@ impl DeviceActor {
             && self.identities.context().partition().has_lead()
         {
             let detail = format!("reported properties: {}", error.client_message());
-            let client = self.sessions.current(module.as_ref()).and_then(|it| it.to_view().client);
+            let client =
+                self.sessions.current(module.as_ref()).and_then(|session| session.to_view().client);
             let report = Report::new(Event::RequestRefused, error.into(), &detail);
             let identity = self.identities.id(module.as_ref());
             device_log::record(report.with_identity(identity).with_client(client));

@@ -119,7 +119,9 @@ fn verify_thumbprint(
 ) -> Result<VerifiedLogin, HubError> {
     let PeerCertificate { sha1, sha256, .. } = certificate;
     let mut registered = [&thumbprints.primary, &thumbprints.secondary].into_iter().flatten();
-    if !registered.any(|it| it.eq_ignore_ascii_case(sha1) || it.eq_ignore_ascii_case(sha256)) {
+    if !registered.any(|thumbprint| {
+        thumbprint.eq_ignore_ascii_case(sha1) || thumbprint.eq_ignore_ascii_case(sha256)
+    }) {
         return Err(HubError::Unauthorized(format!(
             "the thumbprints of the certificate, {sha1} and {sha256}, are not registered for {identity}"
         )));

@@ -27,7 +27,7 @@ pub(super) use connect::{Admitted, ConnectAttempt, ConnectReply, SessionKey};
 
 /// The live sessions of a device and its modules.
 #[derive(Default)]
-pub(super) struct Sessions(SessionTable<Box<Session>>);
+pub(super) struct Sessions(SessionTable<Box<ActorSession>>);
 
 /// The answer of a session that is asked to finish.
 pub(super) enum Finish {
@@ -40,7 +40,7 @@ pub(super) enum Finish {
 }
 
 impl Sessions {
-    pub(super) fn current(&self, module: Option<&ModuleId>) -> Option<&Session> {
+    pub(super) fn current(&self, module: Option<&ModuleId>) -> Option<&ActorSession> {
         self.0.current(module).map(|(_, session)| &**session)
     }
 
@@ -49,26 +49,32 @@ impl Sessions {
     }
 
     /// The session with this number, unless it is fenced.
-    pub(super) fn live(&self, module: Option<&ModuleId>, number: u64) -> Option<&Session> {
+    pub(super) fn live(&self, module: Option<&ModuleId>, number: u64) -> Option<&ActorSession> {
         self.0.live(module, number).map(|session| &**session)
     }
 
     /// The session of the device comes first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Session> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &ActorSession> {
         self.0.identities().filter_map(|module| self.current(module))
     }
 
     /// The identities whose session meets the condition.
-    pub(super) fn select(&self, condition: impl Fn(&Session) -> bool) -> Vec<Option<ModuleId>> {
-        self.iter().filter(|session| condition(session)).map(|it| it.module().cloned()).collect()
+    pub(super) fn select(
+        &self,
+        condition: impl Fn(&ActorSession) -> bool,
+    ) -> Vec<Option<ModuleId>> {
+        self.iter()
+            .filter(|session| condition(session))
+            .map(|session| session.module().cloned())
+            .collect()
     }
 
     /// Makes a session the live one of its identity. Also returns the session that it fences.
     pub(super) fn open(
         &mut self,
         identities: &Identities,
-        session: Session,
-    ) -> (SessionKey, Option<Box<Session>>) {
+        session: ActorSession,
+    ) -> (SessionKey, Option<Box<ActorSession>>) {
         let module = session.module().cloned();
         let number = identities.context().facts().next_session();
         let older = self.0.connect(module.clone(), number, Box::new(session));
@@ -120,12 +126,16 @@ impl Sessions {
     }
 
     /// Fences a session. Returns `None` if it was fenced before.
-    pub(super) fn end(&mut self, module: Option<&ModuleId>, number: u64) -> Option<Box<Session>> {
+    pub(super) fn end(
+        &mut self,
+        module: Option<&ModuleId>,
+        number: u64,
+    ) -> Option<Box<ActorSession>> {
         self.0.end(module, number)
     }
 }
 
-pub(super) struct Session {
+pub(super) struct ActorSession {
     port: Arc<dyn SessionPort>,
     origin: Origin,
     proof: Proof,
@@ -150,7 +160,7 @@ struct PendingClose {
 /// The queue of a session is full. The actor must close the session.
 pub(super) struct SlowSession;
 
-impl Session {
+impl ActorSession {
     pub(super) fn new(
         port: Arc<dyn SessionPort>,
         origin: Origin,

@@ -114,10 +114,10 @@ fn an_edge_device_is_created_with_the_modules_of_its_runtime() {
             let modules = tree.0.router.modules(&id(name)).await.unwrap();
             let modules: Vec<_> = modules.iter().map(|module| &module.identity).collect();
             assert_eq!(
-                modules.iter().map(|it| it.id.as_str()).collect::<Vec<_>>(),
+                modules.iter().map(|module| module.id.as_str()).collect::<Vec<_>>(),
                 [EDGE_AGENT, EDGE_HUB]
             );
-            assert!(modules.iter().all(|it| it.authentication == Authentication::None));
+            assert!(modules.iter().all(|module| module.authentication == Authentication::None));
         }
     });
 }
@@ -194,20 +194,24 @@ fn sessions_end_when_their_gateway_loses_its_permission() {
             let other = tree.device("other").await.device_scope.unwrap();
             match change {
                 "gateway disabled" => {
-                    tree.change("gw1", |it| it.status = DeviceStatus::Disabled).await
+                    tree.change("gw1", |device| device.status = DeviceStatus::Disabled).await
                 }
                 "gateway deleted" => router.delete_identity(&id("gw1"), None).await.unwrap(),
-                "gateway no edge device" => tree.change("gw2", |it| it.iot_edge = false).await,
+                "gateway no edge device" => {
+                    tree.change("gw2", |device| device.iot_edge = false).await
+                }
                 "key changed" => tree.set_key("gw1/$edgeHub", OTHER_KEY).await,
                 "module deleted" => {
                     let edge_hub = ModuleId::new(EDGE_HUB).unwrap();
                     router.delete_module(&id("gw1"), &edge_hub, None).await.unwrap();
                 }
-                "parent changed" => tree.change("gw2", |it| it.parent_scopes = vec![other]).await,
-                "parent removed" => {
-                    tree.change("leaf2", |it| it.device_scope = Some(String::new())).await
+                "parent changed" => {
+                    tree.change("gw2", |device| device.parent_scopes = vec![other]).await
                 }
-                _ => tree.change("leaf2", |it| it.status = DeviceStatus::Disabled).await,
+                "parent removed" => {
+                    tree.change("leaf2", |device| device.device_scope = Some(String::new())).await
+                }
+                _ => tree.change("leaf2", |device| device.status = DeviceStatus::Disabled).await,
             }
             let reason = client.sink.wait_for_close().await;
             assert!(matches!(reason, CloseReason::Rekeyed | CloseReason::Disabled), "{change}");
@@ -254,7 +258,9 @@ fn a_scope_lists_each_child_once_and_is_visible_to_gateways_above_it() {
                 let page = router.scope_page(&gateway, &gateway.id, at, size).await.unwrap();
                 assert!(page.devices.len() + page.modules.len() <= size);
                 found.extend(page.devices.iter().map(|device| device.id.to_string()));
-                found.extend(page.modules.iter().map(|it| format!("{}/{}", it.device, it.id)));
+                found.extend(
+                    page.modules.iter().map(|module| format!("{}/{}", module.device, module.id)),
+                );
                 at = page.position().clone();
             }
             let count = found.len();

@@ -14,7 +14,7 @@ use ironhub_domain::twin::{DesiredNotice, Twin};
 
 use super::identities::Identities;
 use super::per_identity::PerIdentity;
-use super::sessions::{Session, SlowSession};
+use super::sessions::{ActorSession, SlowSession};
 
 pub(super) use configurations::ConfigurationRun;
 
@@ -36,7 +36,7 @@ impl Twins {
     pub(super) fn on_subscribed(
         &mut self,
         identities: &Identities,
-        session: &Session,
+        session: &ActorSession,
     ) -> Result<(), SlowSession> {
         let mut twin = match identities.load_twin(session.module()) {
             Ok(twin) => twin,
@@ -62,18 +62,20 @@ impl Twins {
     pub(super) fn on_resumed(
         &mut self,
         identities: &Identities,
-        session: &Session,
+        session: &ActorSession,
         version: u64,
     ) -> Result<Result<(), SlowSession>, HubError> {
         let twin = Twin { desired_seen: version, ..identities.load_twin(session.module())? };
         self.0.get_or_default(session.module()).sent = twin.desired.version;
-        Ok(twin.missed_notice().map_or(Ok(()), |it| session.push(SessionEvent::Desired(it))))
+        Ok(twin
+            .missed_notice()
+            .map_or(Ok(()), |notice| session.push(SessionEvent::Desired(notice))))
     }
 
     /// Sends a change of the desired properties to the session, if it has subscribed.
     pub(super) fn notify(
         &mut self,
-        session: &Session,
+        session: &ActorSession,
         twin: &Twin,
         mut notice: DesiredNotice,
     ) -> Result<(), SlowSession> {

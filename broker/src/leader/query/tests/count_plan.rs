@@ -12,7 +12,7 @@ fn is_known(hub: &TestHub, text: &str) -> bool {
     let knows = |directory: &crate::leader::actor::Directory| {
         count_plan.devices(directory.context(), &selection).unwrap().is_some()
     };
-    hub.state.directories().iter().all(|it| knows(it))
+    hub.state.directories().iter().all(|directory| knows(directory))
 }
 
 fn rows(page: QueryPage) -> Vec<String> {

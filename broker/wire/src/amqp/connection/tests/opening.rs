@@ -278,7 +278,8 @@ fn replies_to_the_attach_of_a_link_that_the_client_has_already_detached() {
     peer.write(3, Performative::Attach(Box::new(Peer::attach_frame(1, Role::Receiver))));
     peer.write(3, Performative::Detach(Detach { handle: 1, closed: true, error: None }));
     peer.events();
-    let frames: Vec<Performative> = peer.read().into_iter().map(|(_, it, _)| it).collect();
+    let frames: Vec<Performative> =
+        peer.read().into_iter().map(|(_, performative, _)| performative).collect();
     let [Performative::Attach(attach), Performative::Detach(detach)] = &frames[..] else {
         panic!("{frames:?}")
     };
