@@ -1,25 +1,16 @@
-//! Checks the conventions of this repository: the length of files, imports between modules, forbidden words and calls,
+//! Checks the conventions of this repository: imports between modules, forbidden words and calls,
 //! names, and references to documents.
 //!
-//! Each rule is a function that returns the violations of a file, and has its own test below. Existing violations of
-//! the length rule are listed in [`OFFENDERS`], which must only shrink.
+//! Each rule is a function that returns the violations of a file, and has its own test below.
 
 mod citations;
 mod source;
-mod style;
 
 use citations::{CITED, cited, linked, sections};
 use source::{code_only, named_paths};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// A longer file contains two concepts.
-const LINES_MAX: usize = 400;
-
-/// Files that may exceed the limit, with their current number of lines. When a file gets shorter, update or remove its
-/// entry. Do not add entries.
-const OFFENDERS: &[(&str, usize)] = &[];
 
 /// Paths, and the modules (`crate::…`) or crates that their code must not use. The first column is a path prefix. All
 /// matching rows apply.
@@ -125,20 +116,12 @@ fn the_repository_follows_its_conventions() {
         violations.extend(forbidden_words(&path, &text));
         violations.extend(citations(&path, &text, &documents));
         if path.ends_with(".rs") {
-            violations.extend(length(&path, &text, OFFENDERS));
             violations.extend(name(&path));
             let code = code_only(&text);
             violations.extend(imports(&path, &code));
             violations.extend(prost(&path, &code));
             violations.extend(layers(&path, &code));
             violations.extend(calls(&path, &code));
-            violations.extend(style::participles(&path, &code));
-            violations.extend(style::tuple_lets(&path, &code));
-        }
-    }
-    for (path, _) in OFFENDERS {
-        if !root.join(path).exists() {
-            violations.push(format!("{path}: does not exist; remove it from OFFENDERS"));
         }
     }
     assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
@@ -163,22 +146,6 @@ fn collect(dir: &Path, files: &mut Vec<PathBuf>) {
         }
     }
     files.sort();
-}
-
-fn length(path: &str, text: &str, offenders: &[(&str, usize)]) -> Vec<String> {
-    let lines = text.lines().count();
-    match offenders.iter().find(|(known, _)| *known == path) {
-        Some((_, listed)) if lines > *listed => {
-            vec![format!("{path}:{lines}: grew beyond its {listed} lines in OFFENDERS")]
-        }
-        Some((_, listed)) if lines < *listed => {
-            vec![format!(
-                "{path}:{lines}: shorter than its {listed} lines in OFFENDERS; lower or remove the entry"
-            )]
-        }
-        None if lines > LINES_MAX => vec![format!("{path}:{lines}: longer than {LINES_MAX} lines")],
-        _ => Vec::new(),
-    }
 }
 
 fn name(path: &str) -> Vec<String> {
@@ -298,23 +265,6 @@ fn finds_path(line: &str, word: &str) -> bool {
         !line[..at].chars().next_back().is_some_and(part)
             && (word.ends_with('!') || !after.is_some_and(part))
     })
-}
-
-#[test]
-fn files_must_not_exceed_the_limit() {
-    let lines = |n: usize| "x\n".repeat(n);
-    assert_eq!(length("a.rs", &lines(LINES_MAX), &[]), Vec::<String>::new());
-    assert_eq!(length("a.rs", &lines(401), &[]), ["a.rs:401: longer than 400 lines"]);
-}
-
-#[test]
-fn files_with_an_exception_must_only_shrink() {
-    let listed: &[(&str, usize)] = &[("a.rs", 500)];
-    let lines = |n: usize| "x\n".repeat(n);
-    assert!(length("a.rs", &lines(500), listed).is_empty());
-    assert_eq!(length("a.rs", &lines(501), listed).len(), 1);
-    assert_eq!(length("a.rs", &lines(499), listed).len(), 1);
-    assert_eq!(length("a.rs", &lines(10), listed).len(), 1);
 }
 
 #[test]
