@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::request::Parts;
 use hyper::body::Body;
+use ironhub_domain::console::Role;
 
 use ironhub_domain::HubError;
 use ironhub_domain::auth::Permissions;
@@ -118,6 +119,11 @@ pub struct Operation {
     pub(super) ends_with_client: bool,
     /// Whether it belongs to provisioning, whose errors have another body.
     pub(super) of_provisioning: bool,
+    /// The lowest role of a console session that may use it. Without one, the console cannot use it. Exports, backups and the
+    /// keys of the hub must have none: they would bring keys to a browser.
+    pub(super) role: Option<Role>,
+    /// The keys in its responses. An operation with a role must name them.
+    pub(super) keys: Option<KeysOf>,
     pub(super) summary: &'static str,
     pub(super) body: Option<Content>,
     /// Names and schemas of the query parameters.
@@ -144,6 +150,15 @@ pub(super) const NEW_OR_UPDATED: &[(u16, Content)] =
     &[(200, Json("Object")), (201, Json("Object"))];
 
 /// Creates the entries of the tables.
+/// The owner of the keys in a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum KeysOf {
+    /// Keys of policies or enrollment groups. A browser never gets them.
+    Hub,
+    /// The role owner gets them with the query `keys=true`.
+    Device,
+}
+
 impl Operation {
     pub(super) const fn new(
         method: &'static str,
@@ -162,6 +177,8 @@ impl Operation {
             at_leader: false,
             ends_with_client: false,
             of_provisioning: false,
+            role: None,
+            keys: None,
             summary: "",
             body: None,
             query: &[],
@@ -199,6 +216,14 @@ impl Operation {
 
     pub(super) const fn changes(self, subject: Subject) -> Self {
         Self { changes: Some(subject), ..self }
+    }
+
+    pub(super) const fn role(self, role: Role) -> Self {
+        Self { role: Some(role), ..self }
+    }
+
+    pub(super) const fn returns(self, keys: KeysOf) -> Self {
+        Self { keys: Some(keys), ..self }
     }
 
     pub(super) const fn reads_keys(self) -> Self {

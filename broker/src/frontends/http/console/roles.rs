@@ -1,5 +1,4 @@
-//! The operations that a session of the console may use. All others are refused, so a new operation is closed until it is
-//! listed here. Exports, backups and the keys of the hub must stay closed: they would bring keys to a browser.
+//! Checks the role of a console session against [`Operation::role`], and removes keys from its responses.
 
 use http::request::Parts;
 use http_body_util::{BodyExt, Full};
@@ -14,45 +13,12 @@ use super::open_session;
 use crate::client::sas::{KeyForm, token};
 use crate::clock;
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::operation::Operation;
+use crate::frontends::http::operation::{KeysOf, Operation};
 use crate::frontends::http::service::request::parameter;
 use crate::frontends::http::{HttpContext, audit};
 
 /// Time for which the token of a request is valid. It never leaves the hub.
 const TOKEN_SECONDS: u64 = 60;
-
-/// The lowest role for each operation, by its name.
-const ROLES: &[(Role, &str)] = &[
-    (
-        Role::Viewer,
-        "openapi get_status get_status_history device_statistics list_devices get_device list_modules \
-         get_connections get_device_log get_device_logs",
-    ),
-    (
-        Role::Operator,
-        "query get_twin patch_twin replace_twin invoke_method send_c2d list_c2d purge_c2d disconnect \
-         disable_device enable_device watch_device find_messages trace_message \
-         query_jobs get_job put_job cancel_job \
-         list_configurations get_configuration put_configuration delete_configuration \
-         get_provisioning get_provisioning_log query_enrollments get_enrollment \
-         query_enrollment_groups get_enrollment_group query_registrations get_registration",
-    ),
-    (
-        Role::Owner,
-        "put_device delete_device put_module delete_module send_d2c \
-         get_routing put_routing put_routing_part delete_routing_part explain_routes test_route \
-         list_consumer_groups put_consumer_group delete_consumer_group \
-         list_policies put_policy delete_policy regenerate_policy_key get_settings patch_settings \
-         drain_node undrain_node verify_partition \
-         put_enrollment delete_enrollment get_enrollment_keys put_enrollment_group delete_enrollment_group \
-         delete_registration revoke_certificates list_linked_hubs put_linked_hub delete_linked_hub",
-    ),
-];
-/// Operations whose responses contain keys of policies or enrollment groups. A browser never gets them.
-const SHARED_KEYS: &str = "list_policies put_policy regenerate_policy_key put_enrollment_group";
-/// Operations whose responses contain keys of devices. An owner gets them with the query `keys=true`.
-const DEVICE_KEYS: &str =
-    "list_devices get_device put_device list_modules put_module put_enrollment get_enrollment_keys";
 
 /// The permitted request of a session. It is an extension of the request.
 #[derive(Clone)]
@@ -77,7 +43,7 @@ pub(crate) async fn admit(
     let (session, key) = open_session(cookie, head, context).await?;
     let ConsoleSession { policy, person, .. } = &session;
     let (person, subject) = audit::identify(person.as_ref());
-    let needed = find_role(operation.name);
+    let needed = operation.role;
     if needed.is_none_or(|needed| session.role < needed) {
         info!(target: "ironhub::audit", operation = operation.name, policy, person, subject, "refused for its role");
         return Err(HttpError::Role(match needed {
@@ -92,9 +58,9 @@ pub(crate) async fn admit(
     head.headers.insert(AUTHORIZATION, token);
     let wants_keys =
         session.role == Role::Owner && parameter(head, "keys").is_some_and(|value| value == "true");
-    let hides_keys = contains(SHARED_KEYS, operation.name)
-        || contains(DEVICE_KEYS, operation.name) && !wants_keys;
-    if wants_keys && contains(DEVICE_KEYS, operation.name) {
+    let shows_keys = wants_keys && operation.keys == Some(KeysOf::Device);
+    let hides_keys = operation.keys.is_some() && !shows_keys;
+    if shows_keys {
         info!(target: "ironhub::audit", path = head.uri.path(), policy, person, subject, "keys requested");
     }
     head.extensions.insert(Visit { person: session.person, hides_keys });
@@ -116,14 +82,6 @@ impl Visit {
     }
 }
 
-fn find_role(operation: &str) -> Option<Role> {
-    ROLES.iter().find(|(_, names)| contains(names, operation)).map(|(role, _)| *role)
-}
-
-fn contains(names: &str, name: &str) -> bool {
-    names.split(' ').any(|listed| listed == name)
-}
-
 fn remove_keys(json: &mut Value) {
     match json {
         Value::Array(elements) => elements.iter_mut().for_each(remove_keys),
@@ -143,22 +101,16 @@ mod tests {
 
     #[test]
     fn each_role_has_the_permissions_of_its_operations() {
-        for (role, names) in ROLES {
-            for name in names.split(' ') {
-                let (_, operation) =
-                    rows().find(|(_, operation)| operation.name == name).expect(name);
-                let is_permitted = match operation.access {
-                    Access::Policy(needed, _) | Access::PolicyOrDevice(needed, _) => {
-                        role.permissions().contains(needed)
-                    }
-                    Access::Public => true,
-                    _ => *role == Role::Owner,
-                };
-                assert!(is_permitted, "{name} for {role:?}");
-            }
-        }
-        for name in [SHARED_KEYS, DEVICE_KEYS].iter().flat_map(|names| names.split(' ')) {
-            assert!(find_role(name).is_some(), "{name} is misspelled");
+        for (_, operation) in rows() {
+            let Some(role) = operation.role else { continue };
+            let is_permitted = match operation.access {
+                Access::Policy(needed, _) | Access::PolicyOrDevice(needed, _) => {
+                    role.permissions().contains(needed)
+                }
+                Access::Public => true,
+                _ => role == Role::Owner,
+            };
+            assert!(is_permitted, "{} for {role:?}", operation.name);
         }
     }
 }

@@ -6,6 +6,7 @@ use base64::engine::general_purpose::GeneralPurposeConfig;
 use hyper::HeaderMap;
 use hyper::header::CONTENT_TYPE;
 use ironhub_api::requests::device::SendD2c;
+use ironhub_domain::console::Role;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::fault_injection::FaultRequest;
 use ironhub_domain::limits::{BATCH_MESSAGES_MAX, D2C_MESSAGE_BYTES_MAX};
@@ -30,6 +31,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[Operation::new(
     Access::Identity,
     |call| Box::pin(send(call)),
 )
+.role(Role::Owner)
 .doc("Send telemetry from a device", DONE)
 .body(Any)];
 

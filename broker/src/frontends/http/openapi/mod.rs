@@ -12,6 +12,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::CONTENT_TYPE;
+use ironhub_domain::console::Role;
 use serde_json::{Map, Value, json};
 
 use super::errors::{JSON, Reply};
@@ -29,6 +30,7 @@ pub(super) const OPERATIONS: &[Operation] =
     &[Operation::new("GET", &["openapi.json"], "openapi", Access::Public, |_| {
         Box::pin(async { Ok(reply()) })
     })
+    .role(Role::Viewer)
     .doc("Get this document", OBJECT)];
 
 fn reply() -> Reply {

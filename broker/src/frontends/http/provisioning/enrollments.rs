@@ -5,6 +5,7 @@ use ironhub_api::requests::provisioning::{
     DeleteEnrollment, EnrollmentView, GetEnrollment, ListEnrollments, PutEnrollment,
 };
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::provisioning::EnrollmentKind::{self, Group, Individual};
 use ironhub_domain::provisioning::service_api::{
     BULK_BYTES_MAX, EnrollmentChange, bulk_json, read_bulk, read_enrollment,
@@ -22,7 +23,8 @@ use crate::frontends::http::body::read_large;
 use crate::frontends::http::console::roles::Visit;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Call, Content, DONE, Json, List, OBJECT, Operation, Path, Policy, READ, READ_WRITE, Subject,
+    Call, Content, DONE, Json, KeysOf, List, OBJECT, Operation, Path, Policy, READ, READ_WRITE,
+    Subject,
 };
 use crate::frontends::http::service::request::{if_match, json_reply, no_content};
 use crate::net::x509::{UploadError, parse_enrolled, parse_signing};
@@ -38,6 +40,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Path("enrollments")),
         |call| Box::pin(query(Individual, call)),
     )
+    .role(Role::Operator)
     .doc("List enrollments, page by page", &[(200, List("Object"))])
     .of_provisioning(),
     Operation::new(
@@ -58,6 +61,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Path("enrollments")),
         |call| Box::pin(get(Individual, call)),
     )
+    .role(Role::Operator)
     .doc("Get an enrollment, without its keys", ENROLLMENT)
     .of_provisioning(),
     Operation::new(
@@ -67,6 +71,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ_WRITE, Path("enrollments")),
         |call| Box::pin(put(Individual, call)),
     )
+    .role(Role::Owner)
+    .returns(KeysOf::Device)
     .doc("Create an enrollment, or with If-Match replace it", ENROLLMENT)
     .body(Json("Enrollment"))
     .conditional()
@@ -79,6 +85,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ_WRITE, Path("enrollments")),
         |call| Box::pin(delete(Individual, call)),
     )
+    .role(Role::Owner)
     .doc("Delete an enrollment; its devices stay", DONE)
     .conditional()
     .changes(Subject::Device)
@@ -90,6 +97,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ_WRITE, Path("enrollments")),
         |call| Box::pin(attestation(Individual, call)),
     )
+    .role(Role::Owner)
+    .returns(KeysOf::Device)
     .doc("Get the attestation of an enrollment, with its keys", OBJECT)
     .reads_keys()
     .of_provisioning(),
@@ -100,6 +109,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Path("enrollmentGroups")),
         |call| Box::pin(query(Group, call)),
     )
+    .role(Role::Operator)
     .doc("List enrollment groups, page by page", &[(200, List("Object"))])
     .of_provisioning(),
     Operation::new(
@@ -120,6 +130,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Path("enrollmentGroups")),
         |call| Box::pin(get(Group, call)),
     )
+    .role(Role::Operator)
     .doc("Get an enrollment group, without its keys", ENROLLMENT)
     .of_provisioning(),
     Operation::new(
@@ -129,6 +140,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ_WRITE, Path("enrollmentGroups")),
         |call| Box::pin(put(Group, call)),
     )
+    .role(Role::Owner)
+    .returns(KeysOf::Hub)
     .doc("Create an enrollment group, or with If-Match replace it", ENROLLMENT)
     .body(Json("Enrollment"))
     .conditional()
@@ -141,6 +154,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ_WRITE, Path("enrollmentGroups")),
         |call| Box::pin(delete(Group, call)),
     )
+    .role(Role::Owner)
     .doc("Delete an enrollment group; its devices stay", DONE)
     .conditional()
     .changes(Subject::Hub)

@@ -9,6 +9,7 @@ use ironhub_api::requests::provisioning::{
     RegistrationAttempt,
 };
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::provisioning::linked_hub::read_link;
 use ironhub_domain::provisioning::{EnrollmentId, EnrollmentKind, LinkedHub, RegistrationId};
 use serde_json::{Value, json};
@@ -38,11 +39,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["provisioning"], "get_provisioning", READER, |call| {
         Box::pin(status(call))
     })
+    .role(Role::Operator)
     .doc("Get the ID scope, and the numbers of enrollments and registrations", OBJECT)
     .of_provisioning(),
     Operation::new("GET", &["provisioning/log"], "get_provisioning_log", READER, |call| {
         Box::pin(log(call))
     })
+    .role(Role::Operator)
     .doc("List the newest registration attempts, with the reasons of refusals", OBJECT)
     .query(&[("registrationId", "Text"), ("enrollmentGroupId", "Text"), ("top", "Top")])
     .of_provisioning(),
@@ -58,6 +61,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         ADMINISTRATOR,
         |call| Box::pin(list_links(call)),
     )
+    .role(Role::Owner)
     .doc("List the linked hubs", &[(200, List("Object"))])
     .of_provisioning(),
     Operation::new(
@@ -67,6 +71,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         ADMINISTRATOR,
         |call| Box::pin(link(call)),
     )
+    .role(Role::Owner)
     .doc("Link a hub to which devices can be assigned", OBJECT)
     .body(Json("LinkedHub"))
     .changes(Subject::Hub)
@@ -78,6 +83,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         ADMINISTRATOR,
         |call| Box::pin(unlink(call)),
     )
+    .role(Role::Owner)
     .doc("Delete the link to a hub; its devices stay there", DONE)
     .changes(Subject::Hub)
     .of_provisioning(),

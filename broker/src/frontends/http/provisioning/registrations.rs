@@ -3,6 +3,7 @@
 use ironhub_api::requests::provisioning::{
     DeleteRegistration, GetRegistration, ListRegistrations, RevokeCertificates,
 };
+use ironhub_domain::console::Role;
 use ironhub_domain::provisioning::{Registration, RegistrationId};
 use ironhub_domain::registry::IfMatch;
 use serde_json::Value;
@@ -28,6 +29,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         READER,
         |call| Box::pin(query(call)),
     )
+    .role(Role::Operator)
     .doc(
         "List all registrations, or those of a group, page by page",
         &[(200, List("Registration"))],
@@ -36,11 +38,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["registrations/{}"], "get_registration", READER, |call| {
         Box::pin(get(call))
     })
+    .role(Role::Operator)
     .doc("Get a registration", STATE)
     .of_provisioning(),
     Operation::new("DELETE", &["registrations/{}"], "delete_registration", WRITER, |call| {
         Box::pin(delete(call))
     })
+    .role(Role::Owner)
     .doc("Delete a registration and revoke its certificates; its device stays", DONE)
     .conditional()
     .changes(Subject::Device)
@@ -48,6 +52,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["registrations/{}/revoke"], "revoke_certificates", WRITER, |call| {
         Box::pin(revoke(call))
     })
+    .role(Role::Owner)
     .doc("Revoke one or all of the certificates that the hub issued to a device", STATE)
     .query(&[("serialNumber", "Text")])
     .changes(Subject::Hub)

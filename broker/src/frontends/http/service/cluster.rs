@@ -9,6 +9,7 @@ use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
 use ironhub_api::replies::keys::KeyStatus;
 use ironhub_api::replies::status::{Monitoring, StatusHistory};
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::device_log::Selection;
 use ironhub_domain::monitor::Span;
 use serde_json::json;
@@ -79,6 +80,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["cluster/nodes/{}/drain"], "drain_node", ACCESS, |call| {
         Box::pin(drain(call, true))
     })
+    .role(Role::Owner)
     .at_leader()
     .doc("Move the leaderships of a node to other nodes, and keep them away", OBJECT)
     .query(&[("stop", "Text")])
@@ -86,6 +88,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["cluster/nodes/{}/undrain"], "undrain_node", ACCESS, |call| {
         Box::pin(drain(call, false))
     })
+    .role(Role::Owner)
     .at_leader()
     .doc("Let a drained node lead again", OBJECT)
     .changes(Subject::Hub),
@@ -102,6 +105,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["cluster/partitions/{}/verify"], "verify_partition", ACCESS, |call| {
         Box::pin(verify(call))
     })
+    .role(Role::Owner)
     .at_leader()
     .doc("Compare the replicas of a partition", OBJECT),
     Operation::new("POST", &["cluster/files/{}/verify"], "verify_files", ACCESS, |call| {

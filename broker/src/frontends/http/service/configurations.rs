@@ -11,6 +11,7 @@ use ironhub_api::requests::configurations::{
 use ironhub_domain::configuration::{
     Configuration, ConfigurationId, ConfigurationRequest, DirectContent, MetricResults, TestQueries,
 };
+use ironhub_domain::console::Role;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::CONFIGURATION_JSON_BYTES_MAX;
 
@@ -32,6 +33,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Path("configurations")),
         |call| Box::pin(list(call.head, call.context)),
     )
+    .role(Role::Operator)
     .doc("List configurations", &[(200, List("Object"))])
     .query(&[("top", "Top")]),
     Operation::new(
@@ -50,6 +52,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Resource::Configuration),
         |call| Box::pin(get(call.id(), call.context)),
     )
+    .role(Role::Operator)
     .doc("Get a configuration", OBJECT),
     Operation::new(
         "PUT",
@@ -58,6 +61,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(WRITE, Resource::Configuration),
         |call| Box::pin(put(call.id(), call.head, call.body, call.context)),
     )
+    .role(Role::Operator)
     .doc("Create or update a configuration", OBJECT)
     .body(Json("Object"))
     .conditional()
@@ -70,6 +74,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(WRITE, Resource::Configuration),
         |call| Box::pin(delete(call.id(), call.head, call.context)),
     )
+    .role(Role::Operator)
     .doc("Delete a configuration", DONE)
     .conditional()
     .changes(Subject::Hub),

@@ -4,6 +4,7 @@ use ironhub_api::requests::connections::{
     ConnectionView, Disconnect, GetConnections, ListConnections,
 };
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::ids::DeviceId;
 use serde_json::{Value, json};
 
@@ -31,6 +32,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Device("/connections")),
         |call| Box::pin(get(call)),
     )
+    .role(Role::Viewer)
     .doc("Get the connections of a device and its modules", &[(200, Json("Connections"))]),
     Operation::new(
         "POST",
@@ -39,6 +41,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(WRITE, Device("/disconnect")),
         |call| Box::pin(disconnect(call)),
     )
+    .role(Role::Operator)
     .doc("Close the connection of a device or module, which may connect again", OBJECT)
     .changes(Subject::Device),
 ];

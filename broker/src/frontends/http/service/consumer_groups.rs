@@ -2,6 +2,7 @@
 //! offers this only in its management API, whose paths and JSON are also accepted].
 
 use ironhub_api::requests::hub::{DeleteConsumerGroup, ListConsumerGroups, PutConsumerGroup};
+use ironhub_domain::console::Role;
 use ironhub_domain::partition::ConsumerGroup;
 use serde_json::{Value, json};
 
@@ -31,6 +32,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(SERVICE, Path("consumerGroups")),
         |call| Box::pin(list(call)),
     )
+    .role(Role::Owner)
     .doc("List consumer groups", OBJECT),
     Operation::new(
         "GET",
@@ -47,6 +49,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(OWNER, Path("consumerGroups")),
         |call| Box::pin(put(call)),
     )
+    .role(Role::Owner)
     .doc("Create a consumer group", OBJECT)
     .changes(Subject::Hub),
     Operation::new(
@@ -56,6 +59,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(OWNER, Path("consumerGroups")),
         |call| Box::pin(delete(call)),
     )
+    .role(Role::Owner)
     .doc("Delete a consumer group and detach its receivers", DONE)
     .changes(Subject::Hub),
 ];

@@ -8,6 +8,7 @@ use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::registry::{DeleteDevice, GetDevice, ListDevices, PutDevice};
 use ironhub_client::percent;
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
@@ -20,7 +21,7 @@ use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Call, DONE, Device, Json, List, Operation, Path, Policy, READ, Subject, WRITE,
+    Call, DONE, Device, Json, KeysOf, List, Operation, Path, Policy, READ, Subject, WRITE,
 };
 use crate::router::request::DeviceView;
 
@@ -29,15 +30,21 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["devices"], "list_devices", Policy(READ, Path("devices")), |call| {
         Box::pin(list(call.head, call.context))
     })
+    .role(Role::Viewer)
+    .returns(KeysOf::Device)
     .doc("List devices, sorted by id", &[(200, List("Device"))])
     .query(&[("top", "Top"), ("after", "Id"), ("prefix", "Id")]),
     Operation::new("GET", &["devices/{}"], "get_device", Policy(READ, Device("")), |call| {
         Box::pin(get(call.id(), call.context))
     })
+    .role(Role::Viewer)
+    .returns(KeysOf::Device)
     .doc("Get a device", &[(200, Json("Device"))]),
     Operation::new("PUT", &["devices/{}"], "put_device", Policy(WRITE, Device("")), |call| {
         Box::pin(put(call))
     })
+    .role(Role::Owner)
+    .returns(KeysOf::Device)
     .doc("Create a device, or update it with If-Match", &[(200, Json("Device"))])
     .body(Json("Device"))
     .conditional()
@@ -46,6 +53,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("DELETE", &["devices/{}"], "delete_device", Policy(WRITE, Device("")), |call| {
         Box::pin(delete(call.id(), call.head, call.context))
     })
+    .role(Role::Owner)
     .doc("Delete a device with its modules and messages", DONE)
     .conditional()
     .changes(Subject::Device),
@@ -56,6 +64,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(WRITE, Device("")),
         |call| Box::pin(set_status(call, "disabled")),
     )
+    .role(Role::Operator)
     .doc("Disable a device, and change nothing else", DONE)
     .query(&[("reason", "Text")])
     .changes(Subject::Device),
@@ -66,6 +75,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(WRITE, Device("")),
         |call| Box::pin(set_status(call, "enabled")),
     )
+    .role(Role::Operator)
     .doc("Enable a device, and change nothing else", DONE)
     .changes(Subject::Device),
 ];

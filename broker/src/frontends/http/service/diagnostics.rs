@@ -3,6 +3,7 @@
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogEntry};
 use ironhub_api::requests::connections::GetConnections;
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::device_log::Selection;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::provisioning::RegistrationId;
@@ -55,6 +56,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Path(DEVICE_LOG)),
         |call| Box::pin(get_all(call)),
     )
+    .role(Role::Viewer)
     .doc(
         "Get the newest problems of all clients, or the entries of an address",
         &[(200, Json("DeviceLog"))],
@@ -67,6 +69,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Device("/log")),
         |call| Box::pin(get_device(call)),
     )
+    .role(Role::Viewer)
     .doc(
         "Get the recent connects, disconnects and refusals of a device",
         &[(200, Json("DeviceLog"))],

@@ -6,6 +6,7 @@ use ironhub_api::requests::inspection::{
     FindMessages, ListC2d, Search, SearchResult, TraceMessage, WatchDevice,
 };
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::event::MessageKey;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::time::UnixMs;
@@ -30,14 +31,17 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["devices/{}/activity"], "watch_device", ACCESS, |call| {
         Box::pin(watch(call))
     })
+    .role(Role::Operator)
     .doc("Record what happens between a device and the hub, and get the newest entries", OBJECT)
     .query(&[("after", "Text"), ("contains", "Text")]),
     Operation::new("GET", &["messages"], "find_messages", ACCESS, |call| Box::pin(find(call)))
+        .role(Role::Operator)
         .doc("Find stored messages, the newest first", OBJECT)
         .query(&[("deviceId", "Id"), ("messageId", "Text"), ("before", "Text"), ("top", "Top")]),
     Operation::new("GET", &["devices/{}/traces/{}"], "trace_message", ACCESS, |call| {
         Box::pin(trace(call))
     })
+    .role(Role::Operator)
     .doc("Get a message with the results of its routes and deliveries", OBJECT),
     Operation::new(
         "GET",
@@ -46,6 +50,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(SERVICE, Device("/commands")),
         |call| Box::pin(list_queue(call)),
     )
+    .role(Role::Operator)
     .doc("List the messages in the queue of a device, without delivering them", OBJECT),
 ];
 

@@ -5,6 +5,7 @@ use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use ironhub_api::requests::jobs::{CancelJob, CreateJob, GetJob, ListJobs};
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::job::{Job, JobId, JobRequest, JobStatus, JobType};
 use ironhub_domain::limits::JOB_JSON_BYTES_MAX;
 use ironhub_wire::query_string;
@@ -26,11 +27,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(SERVICE, Path("jobs/v2")),
         |call| Box::pin(query(call.head, call.context)),
     )
+    .role(Role::Operator)
     .doc("List jobs", &[(200, List("Object"))])
     .query(&[("jobType", "Text"), ("jobStatus", "Text")]),
     Operation::new("PUT", &["jobs/v2/{}"], "put_job", Policy(SERVICE, Resource::Job), |call| {
         Box::pin(put(call.id(), call.body, call.context))
     })
+    .role(Role::Operator)
     .doc("Create a job: update twins or call a method on many devices", OBJECT)
     .body(Json("Job"))
     .errors(&[409])
@@ -38,6 +41,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["jobs/v2/{}"], "get_job", Policy(SERVICE, Resource::Job), |call| {
         Box::pin(get(call.id(), call.context))
     })
+    .role(Role::Operator)
     .doc("Get a job", OBJECT),
     Operation::new(
         "POST",
@@ -46,6 +50,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(SERVICE, Resource::Job),
         |call| Box::pin(cancel(call.id(), call.context)),
     )
+    .role(Role::Operator)
     .doc("Cancel a job", OBJECT)
     .errors(&[409])
     .changes(Subject::Hub),

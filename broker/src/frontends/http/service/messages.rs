@@ -6,6 +6,7 @@ use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use ironhub_api::requests::twins::{PurgeC2d, SendC2d};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{AckMode, C2dMessage, C2dProperties};
+use ironhub_domain::console::Role;
 use ironhub_domain::event::AppProperty;
 use ironhub_domain::limits::C2D_MESSAGE_BYTES_MAX;
 use ironhub_domain::time::UnixMs;
@@ -28,6 +29,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", QUEUE, SEND, Policy(SERVICE, Device("/messages/devicebound")), |call| {
         Box::pin(send(call))
     })
+    .role(Role::Operator)
     .doc("Send a message to a device", DONE)
     .body(Any),
     Operation::new(
@@ -37,6 +39,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(SERVICE, Device("/commands")),
         |call| Box::pin(purge(call)),
     )
+    .role(Role::Operator)
     .doc("Delete all messages in the queue of a device", OBJECT)
     .changes(Subject::Device),
 ];

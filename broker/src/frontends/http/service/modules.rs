@@ -4,6 +4,7 @@ use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::device::CountOwnChange;
 use ironhub_api::requests::registry::{DeleteModule, GetModule, ListModules, PutModule};
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::registry::{AuthenticationRequest, PutMode};
 use serde_json::Value;
@@ -16,7 +17,7 @@ use crate::frontends::http::access::{Identified, Sender};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Call, DONE, Device, Json, List, Operation, PolicyOrDevice, READ, Subject, WRITE,
+    Call, DONE, Device, Json, KeysOf, List, Operation, PolicyOrDevice, READ, Subject, WRITE,
 };
 use crate::router::request::ModuleView;
 
@@ -29,6 +30,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         PolicyOrDevice(READ, Device("/modules")),
         |call| Box::pin(list(call)),
     )
+    .role(Role::Viewer)
+    .returns(KeysOf::Device)
     .doc("List the modules of a device", &[(200, List("Module"))]),
     Operation::new(
         "GET",
@@ -45,6 +48,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         PolicyOrDevice(WRITE, Device("")),
         |call| Box::pin(put(call)),
     )
+    .role(Role::Owner)
+    .returns(KeysOf::Device)
     .doc("Create a module, or update it with If-Match", &[(200, Json("Module"))])
     .body(Json("Module"))
     .conditional()
@@ -57,6 +62,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         PolicyOrDevice(WRITE, Device("")),
         |call| Box::pin(delete(call)),
     )
+    .role(Role::Owner)
     .doc("Delete a module with its messages", DONE)
     .conditional()
     .changes(Subject::Device),

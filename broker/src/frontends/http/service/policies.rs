@@ -9,6 +9,7 @@ use hyper::StatusCode;
 use ironhub_api::requests::hub::{DeletePolicy, PutPolicy, RegeneratePolicyKey};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
+use ironhub_domain::console::Role;
 use ironhub_domain::registry::PolicyKey;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,7 +20,7 @@ use crate::frontends::http::console::roles::Visit;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{
-    Access, Call, Content, DONE, Json, OBJECT, OWNER, Operation, Path, Subject,
+    Access, Call, Content, DONE, Json, KeysOf, OBJECT, OWNER, Operation, Path, Subject,
 };
 
 #[derive(Deserialize)]
@@ -49,12 +50,16 @@ const ACCESS: Access = Access::Policy(OWNER, Path("policies"));
 /// hub]
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["policies"], "list_policies", ACCESS, |call| Box::pin(list(call)))
+        .role(Role::Owner)
+        .returns(KeysOf::Hub)
         .doc("List shared access policies", OBJECT)
         .reads_keys(),
     Operation::new("GET", &["policies/{}"], "get_policy", ACCESS, |call| Box::pin(get(call)))
         .doc("Get a shared access policy", POLICY)
         .reads_keys(),
     Operation::new("PUT", &["policies/{}"], "put_policy", ACCESS, |call| Box::pin(put(call)))
+        .role(Role::Owner)
+        .returns(KeysOf::Hub)
         .doc(
             "Create or update a shared access policy",
             &[(200, Json("Policy")), (201, Json("Policy"))],
@@ -64,15 +69,20 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("DELETE", &["policies/{}"], "delete_policy", ACCESS, |call| {
         Box::pin(delete(call))
     })
+    .role(Role::Owner)
     .doc("Delete a shared access policy", DONE)
     .changes(Subject::Hub),
     Operation::new("POST", &["policies/{}/regenerate"], "regenerate_policy_key", ACCESS, |call| {
         Box::pin(regenerate(call))
     })
+    .role(Role::Owner)
+    .returns(KeysOf::Hub)
     .doc("Renew a key of a shared access policy", POLICY)
     .body(Json("RegenerateKey"))
     .changes(Subject::Hub),
     Operation::new("POST", &[KEYS], "list_policies", ACCESS, |call| Box::pin(list(call)))
+        .role(Role::Owner)
+        .returns(KeysOf::Hub)
         .doc("List shared access policies", OBJECT)
         .reads_keys(),
     Operation::new("POST", &[KEY], "get_policy", ACCESS, |call| Box::pin(get(call)))

@@ -6,6 +6,7 @@ use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use ironhub_api::requests::registry::{CountRegistry, RunQuery};
 use ironhub_api::views::{QueryPage, QueryRow};
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::json::{self, member};
 use serde_json::{Value, json};
 
@@ -36,6 +37,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["devices/query"], "query", Policy(SERVICE, Path("devices")), |call| {
         Box::pin(query(call))
     })
+    .role(Role::Operator)
     .doc("Query devices, modules or jobs", &[(200, List("Anything"))])
     .body(Json("Query"))
     .ends_with_client(),
@@ -46,6 +48,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Path("statistics/devices")),
         |call| Box::pin(devices(call.context)),
     )
+    .role(Role::Viewer)
     .doc("Get the number of devices", OBJECT),
     Operation::new(
         "GET",

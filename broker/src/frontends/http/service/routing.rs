@@ -7,6 +7,7 @@ use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::hub::{GetRouting, PutRouting};
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::limits::ROUTING_JSON_BYTES_MAX;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::routing::{Part, Routing, RoutingTable, TestAllRoutes, TestRoute};
@@ -38,10 +39,12 @@ const ACCESS: Access = Access::Policy(OWNER, Path("routing"));
 /// The operations on routes, endpoints and enrichments.
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["routing"], "get_routing", ACCESS, |call| Box::pin(get(call.context)))
+        .role(Role::Owner)
         .doc("Get the routing configuration", OBJECT),
     Operation::new("PUT", &["routing"], "put_routing", ACCESS, |call| {
         Box::pin(put(call.head, call.body, call.context))
     })
+    .role(Role::Owner)
     .doc("Replace the routing configuration", NEW_OR_UPDATED)
     .body(Json("Object"))
     .conditional()
@@ -59,6 +62,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             call.context,
         ))
     })
+    .role(Role::Owner)
     .doc("Create or update a route, endpoint or enrichment", NEW_OR_UPDATED)
     .body(Json("Object"))
     .conditional()
@@ -71,6 +75,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             call.context,
         ))
     })
+    .role(Role::Owner)
     .doc("Delete a route, endpoint or enrichment", DONE)
     .conditional()
     .changes(Subject::Hub),
@@ -90,9 +95,11 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             |trial, table, now| json!({ "routes": trial.explain(table, now) }),
         ))
     })
+    .role(Role::Owner)
     .doc("Test a message against all routes, and explain the result of each", OBJECT)
     .body(Json("Object")),
     Operation::new("POST", TEST_NEW, "test_route", ACCESS, |call| Box::pin(test_new(call.body)))
+        .role(Role::Owner)
         .doc("Test a message against one route", OBJECT)
         .body(Json("Object")),
 ];

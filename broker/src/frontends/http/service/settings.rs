@@ -3,6 +3,7 @@
 
 use http::request::Parts;
 use ironhub_api::requests::hub::{ChangeSettings, GetSettings};
+use ironhub_domain::console::Role;
 use ironhub_domain::hub_settings::HubSettings;
 
 use super::request::{if_match, json_reply};
@@ -22,10 +23,12 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["settings"], "get_settings", ACCESS, |call| {
         Box::pin(get(call.context))
     })
+    .role(Role::Owner)
     .doc("Get the settings of the hub", &[(200, Json("Settings"))]),
     Operation::new("PATCH", &["settings"], "patch_settings", ACCESS, |call| {
         Box::pin(patch(call.head, call.body, call.context))
     })
+    .role(Role::Owner)
     .doc("Change settings of the hub", &[(200, Json("Settings"))])
     .body(Json("Settings"))
     .conditional()

@@ -11,6 +11,7 @@ use ironhub_api::requests::hub::ListConsumerGroups;
 use ironhub_api::requests::inspection::{GetPositions, Position};
 use ironhub_api::requests::registry::CountRegistry;
 use ironhub_domain::HubError;
+use ironhub_domain::console::Role;
 use ironhub_domain::monitor::{Problem, Severity, Span};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::EndpointKind;
@@ -32,10 +33,12 @@ const ACCESS: Access = Policy(READ, Path("status"));
 
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["status"], "get_status", ACCESS, |call| Box::pin(get(call)))
+        .role(Role::Viewer)
         .doc("Get the problems, figures, destinations and nodes of the hub", OBJECT),
     Operation::new("GET", &["status/history"], "get_status_history", ACCESS, |call| {
         Box::pin(get_history(call))
     })
+    .role(Role::Viewer)
     .doc("Get the figures of the last hour, or with span=day of the last day", OBJECT)
     .query(&[("span", "Text")]),
 ];

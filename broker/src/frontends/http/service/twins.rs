@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::twins::{GetTwin, InvokeMethod, UpdateTwin};
+use ironhub_domain::console::Role;
 use ironhub_domain::json;
 use ironhub_domain::limits::{METHOD_PAYLOAD_BYTES_MAX, TWIN_JSON_BYTES_MAX};
 use ironhub_domain::method::MethodCall;
@@ -32,10 +33,12 @@ const ACCESS: Access = Access::Policy(SERVICE, Resource::Twin);
 /// The operations on twins.
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", ONE, "get_twin", ACCESS, |call| Box::pin(get(call)))
+        .role(Role::Operator)
         .doc("Get a twin", &[(200, Json("Twin"))]),
     Operation::new("PATCH", ONE, "patch_twin", ACCESS, |call| {
         Box::pin(change(Change::Patch, call))
     })
+    .role(Role::Operator)
     .doc("Update tags and desired properties", &[(200, Json("Twin"))])
     .body(Json("Twin"))
     .conditional()
@@ -43,11 +46,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("PUT", ONE, "replace_twin", ACCESS, |call| {
         Box::pin(change(Change::Replace, call))
     })
+    .role(Role::Operator)
     .doc("Replace tags or desired properties", &[(200, Json("Twin"))])
     .body(Json("Twin"))
     .conditional()
     .changes(Subject::Device),
     Operation::new("POST", METHODS, "invoke_method", ACCESS, |call| Box::pin(invoke(call)))
+        .role(Role::Operator)
         .doc("Call a direct method", &[(200, Json("MethodAnswer"))])
         .body(Json("Method"))
         .errors(&[504])
