@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::Environment;
 use crate::blob::Storage;
+use crate::leader::Leader;
 use crate::leader::dispatch::scopes;
 use crate::metrics;
 use crate::router::Router;
@@ -28,13 +29,14 @@ type WritePolicies = dyn Fn(&PolicySet) -> anyhow::Result<()>;
 /// Follows the leadership of all partitions, on the current thread.
 pub(super) fn start(
     environment: &Environment,
+    leader: &Leader,
     router: &Router,
     started: watch::Receiver<Option<Rc<Started>>>,
 ) {
     let idle = environment.config.passivate_after;
     let patience = environment.config.cluster.isolation;
     for number in 0..router.partitions() {
-        let leader = router.leader().clone();
+        let leader = leader.clone();
         actix_rt::spawn(async move {
             let maintain = || leader.maintain_partition(number, idle, patience);
             scopes::follow(leader.state(), number + 1, maintain).await;
@@ -42,20 +44,22 @@ pub(super) fn start(
     }
     let environment = environment.clone();
     let router = router.clone();
+    let leader = leader.clone();
     actix_rt::spawn(async move {
-        let lead = || lead_system(&environment, &router, started.clone());
-        scopes::follow(router.leader().state(), 0, lead).await;
+        let lead = || lead_system(&environment, &leader, &router, started.clone());
+        scopes::follow(leader.state(), 0, lead).await;
     });
 }
 
 /// Does everything that exists once in a hub, until dropped.
 async fn lead_system(
     environment: &Environment,
+    leader: &Leader,
     router: &Router,
     mut started: watch::Receiver<Option<Rc<Started>>>,
 ) {
-    let Some(router) = router.as_system_leader() else { return };
-    let leader = router.leader();
+    let Some(leader) = leader.as_system_leader() else { return };
+    let router = router.acting_as(leader.clone());
     let load_files = || {
         if let Some(Err(error)) =
             leader.state().services.load().as_ref().map(|services| services.load_shared_files())

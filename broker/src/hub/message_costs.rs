@@ -205,7 +205,7 @@ async fn method(hub: &TestHub, draining: watch::Receiver<bool>, count: u16) {
             client.send(&packets::publish(&topic, 0, 0, false, false, b"{}")).await;
         };
         // A failed call must end the test, because the device would wait for it for ever.
-        let invoke = async { hub.router.invoke_method(device(), call).await.unwrap() };
+        let invoke = async { hub.leader.invoke_method(device(), call).await.unwrap() };
         assert_eq!(tokio::join!(invoke, respond).0.status, 200);
     }
 }

@@ -26,12 +26,12 @@ use crate::frontends::http::{HttpContext, Provider};
 use crate::frontends::mqtt::MqttContext;
 use crate::frontends::websocket::WebSockets;
 use crate::frontends::{Frontends, https_host, tls_entrance};
-use crate::leader::NodeServices;
 use crate::leader::blob_state::PartitionBlobs;
 use crate::leader::context::NodeFacts;
 use crate::leader::delivery::Deliveries;
 use crate::leader::event_source::HubEvents;
 use crate::leader::system::stored_settings;
+use crate::leader::{Leader, NodeServices};
 use crate::net::accept::AcceptOptions;
 use crate::net::admission::Gate;
 use crate::net::gradual_close::LeavingPace;
@@ -94,6 +94,7 @@ struct Parts {
     workers: Vec<Arbiter>,
     facts: Arc<NodeFacts>,
     state: Arc<HubState>,
+    leader: Leader,
     router: Router,
     gate: Arc<Gate>,
     /// Tells all sessions that the hub stops.
@@ -127,6 +128,7 @@ impl Parts {
         state.provisioning.set_outbound(config.outbound.clone());
         state.links.limit_buffers(config.memory_max);
         Self {
+            leader: Leader::new(state.clone()),
             router: Router::start(state.clone(), config.cluster.isolation),
             gate: Gate::within(config.admission, condition.memory.clone()),
             drain: watch::Sender::new(false),
@@ -155,9 +157,8 @@ impl Parts {
 
     /// Answers for the partitions that this node leads, and connects to the other leaders.
     fn join_other_nodes(&self) {
-        let Self { environment, router, .. } = self;
-        let leader = router.leader();
-        leading::start(environment, router, self.started.subscribe());
+        let Self { environment, leader, router, .. } = self;
+        leading::start(environment, leader, router, self.started.subscribe());
         actix_rt::spawn(leader.clone().follow_system());
         actix_rt::spawn(leader.clone().keep_lease());
         let mut threads = vec![Arbiter::current()];
@@ -182,7 +183,7 @@ impl Parts {
             let is_coming =
                 missing.iter().any(|partition| partition.leadership().borrow().leader == node);
             let is_late = began.elapsed() >= GATHER_TIME && !is_coming;
-            if self.router.leader().has_facts() && (missing.is_empty() || is_late) {
+            if self.leader.has_facts() && (missing.is_empty() || is_late) {
                 for partition in missing.iter().map(|partition| partition.group().0) {
                     tracing::error!(
                         partition,
@@ -242,8 +243,7 @@ impl Parts {
     async fn open_storage(&self) -> anyhow::Result<Arc<Storage>> {
         let Environment { config, files, lease_clock, .. } = &self.environment;
         let settings = config.storage(&self.facts.hub_host);
-        let state =
-            PartitionBlobs::new(self.router.leader().clone(), lease_clock.clone(), clock::now())?;
+        let state = PartitionBlobs::new(self.leader.clone(), lease_clock.clone(), clock::now())?;
         let blob = Arc::new(Storage::open(&settings, state, files.clone(), clock::now()).await?);
         // An upload URL ends with its device, and with the credential with which the device has requested it.
         let router = self.router.clone();
@@ -265,7 +265,7 @@ impl Parts {
         let Self { environment, facts, router, gate, .. } = self;
         let Environment { config, tickets, .. } = environment;
         let draining = self.drain.subscribe();
-        let events = Arc::new(HubEvents::new(info.clone(), router.leader().clone())?);
+        let events = Arc::new(HubEvents::new(info.clone(), self.leader.clone())?);
         let mut amqp = AmqpOptions::new(router.clone(), events, draining.clone());
         amqp.handshake_timeout = config.handshake_timeout;
         amqp.pace = self.pace.clone();

@@ -66,7 +66,7 @@ impl Disks {
 }
 
 pub struct TestHub {
-    pub router: Leader,
+    pub leader: Leader,
     frontend: Router,
     pub state: Arc<HubState>,
     pub store: Arc<dyn StateStore>,
@@ -112,7 +112,7 @@ impl TestHub {
             partition.led().await.unwrap();
             hub.state.lead(group, partition.led_term());
         }
-        hub.router = hub.router.as_system_leader().unwrap();
+        hub.leader = hub.leader.as_system_leader().unwrap();
         hub.state.load_facts().unwrap();
         hub
     }
@@ -156,15 +156,15 @@ impl TestHub {
             workers,
             Arc::new(network),
         );
-        let router = Leader::new(state.clone());
-        actix_rt::spawn(router.clone().follow_system());
+        let leader = Leader::new(state.clone());
+        actix_rt::spawn(leader.clone().follow_system());
         let frontend = Router::start(state.clone(), Duration::from_secs(600));
-        Self { router, frontend, state, store, watermarks, node }
+        Self { leader, frontend, state, store, watermarks, node }
     }
 
     /// Starts the background work of the device partitions.
     pub fn maintain_partitions(&self) -> tokio::task::JoinHandle<()> {
-        let leader = self.router.clone();
+        let leader = self.leader.clone();
         actix_rt::spawn(async move {
             let maintain =
                 |number| leader.maintain_partition(number, Duration::MAX, Duration::ZERO);
@@ -174,8 +174,8 @@ impl TestHub {
 
     /// Starts to apply configurations.
     pub fn roll_out(&self) {
-        let leader = self.router.clone();
-        actix_rt::spawn(async move { leader.keep_rolled_out().await });
+        let leader = self.leader.clone();
+        actix_rt::spawn(async move { leader.configurator().keep_rolled_out().await });
     }
 
     /// Returns when all active devices have checked their sessions.
@@ -184,7 +184,7 @@ impl TestHub {
             directory.review_sessions().await;
         }
         // Actors process their messages in order, so this request is answered after the check.
-        self.router.identity(&device().device).await.unwrap();
+        self.leader.registry().identity(&device().device).await.unwrap();
     }
 
     /// Creates the router for a frontend.
@@ -218,21 +218,21 @@ impl TestHub {
     pub async fn create(&self, device: &str) {
         let mut request = DeviceRequest::new(DeviceId::new(device).unwrap());
         request.authentication = AuthenticationRequest::Sas(keys(KEY));
-        self.router.call(PutDevice { mode: PutMode::Create, request }).await.unwrap();
+        self.leader.call(PutDevice { mode: PutMode::Create, request }).await.unwrap();
     }
 
     pub async fn put_module(&self, mode: PutMode, authentication: AuthenticationRequest) {
         let device = DeviceId::new("d").unwrap();
         let id = ModuleId::new("m").unwrap();
         let request = ModuleRequest { device, id, authentication, managed_by: None };
-        self.router.put_module(mode, request).await.unwrap();
+        self.leader.registry().put_module(mode, request).await.unwrap();
     }
 
     pub async fn update_device(&self, change: impl FnOnce(&mut DeviceRequest)) {
         let mut request = DeviceRequest::new(DeviceId::new("d").unwrap());
         request.authentication = AuthenticationRequest::Sas(keys(KEY));
         change(&mut request);
-        self.router.call(PutDevice { mode: PutMode::Update(IfMatch::Any), request }).await.unwrap();
+        self.leader.call(PutDevice { mode: PutMode::Update(IfMatch::Any), request }).await.unwrap();
     }
 
     pub async fn connect(&self, identity: &IdentityId) -> Client {
@@ -262,7 +262,7 @@ impl TestHub {
     }
 
     pub async fn send_c2d(&self, identity: &IdentityId, body: &str) -> u64 {
-        self.router
+        self.leader
             .call(SendC2d { identity: identity.clone(), message: message(body) })
             .await
             .unwrap()
@@ -271,14 +271,14 @@ impl TestHub {
     pub async fn set_tags(&self, identity: &IdentityId, json: &str) {
         let body = format!(r#"{{"tags":{json}}}"#);
         let update = TwinUpdate::parse_patch(body.as_bytes()).unwrap();
-        self.router.update_twin(identity, update, IfMatch::Any).await.unwrap();
+        self.leader.devices().update_twin(identity, update, IfMatch::Any).await.unwrap();
     }
 
     pub async fn set_desired(&self, identity: &IdentityId, json: &str) -> u64 {
         let body = format!(r#"{{"properties":{{"desired":{json}}}}}"#);
         let update = TwinUpdate::parse_patch(body.as_bytes()).unwrap();
         let request = UpdateTwin { identity: identity.clone(), update, if_match: IfMatch::Any };
-        let view = self.router.call(request).await.unwrap();
+        let view = self.leader.call(request).await.unwrap();
         view.twin.desired.version
     }
 }

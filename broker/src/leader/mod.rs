@@ -28,10 +28,11 @@ use std::sync::atomic::Ordering;
 use futures_util::TryFutureExt;
 use ironhub_api::Request;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::PolicySet;
+use ironhub_domain::auth::{Authority, PolicySet};
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::partition::{Command, Outcome};
 
+use crate::config::LiveSettings;
 use crate::leader::actor::DeviceHandle;
 use crate::leader::context::NodeFacts;
 use crate::leader::query::Queries;
@@ -133,6 +134,31 @@ impl Leader {
 
     fn facts(&self) -> &NodeFacts {
         self.state.facts()
+    }
+
+    /// The certificate authorities that can sign device certificates.
+    pub fn authorities(&self) -> Arc<Vec<Authority>> {
+        self.facts().authorities.load_full()
+    }
+
+    /// Largest payload of a direct method, for requests and for responses, in bytes.
+    pub fn method_payload_bytes_max(&self) -> usize {
+        self.facts().settings.load().method_payload_bytes_max()
+    }
+
+    /// The number of device partitions.
+    pub(crate) fn partitions(&self) -> u32 {
+        self.facts().partitions
+    }
+
+    /// Whether the node is shutting down. Sessions are then closed, so failed calls are not the fault of devices.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.facts().stopping.load(Ordering::Relaxed)
+    }
+
+    /// The current settings, for readers that follow their changes.
+    pub fn live_settings(&self) -> &LiveSettings {
+        &self.facts().settings
     }
 }
 

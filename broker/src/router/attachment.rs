@@ -28,7 +28,7 @@ impl Attachment {
         let links = &leader.state().links;
         let Some(link) = &target.link else {
             let (local, reply) =
-                leader.attach(links.network.node(), target.term, request, port).await?;
+                leader.logins().attach(links.network.node(), target.term, request, port).await?;
             return Ok((local.map(Self::Local), reply));
         };
         let remote = link.add_session(port);

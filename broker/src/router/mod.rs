@@ -30,10 +30,14 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ironhub_api::Request;
+use ironhub_api::replies::status::HealthReport;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, CredentialMark, IdSpace, PolicySet, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::partition::Stream;
+use ironhub_domain::provisioning::{Hubs, LinkedHub};
+use ironhub_domain::routing::EndpointKind;
 use tokio::sync::watch;
 
 use self::request::{ConnectRequest, EdgeDeviceLogin};
@@ -42,8 +46,10 @@ use self::waiting_room::WaitingRoom;
 use crate::config::LiveSettings;
 use crate::device_log::Report;
 pub use crate::leader::HubState;
+use crate::leader::event_source::Cursor;
 use crate::leader::{Answer, Leader};
 use crate::links::NodeReplies;
+use crate::net::certificates::devices::DeviceIssuer;
 use crate::net::gradual_close::GradualClose;
 pub(crate) use provisioning::Admission;
 pub use session::DeviceSession;
@@ -79,7 +85,12 @@ impl Router {
 
     /// The router for the tasks of the system partition's leader, in its present term. `None` if another node leads.
     pub(crate) fn as_system_leader(&self) -> Option<Self> {
-        Some(Self { leader: self.leader.as_system_leader()?, ..self.clone() })
+        Some(self.acting_as(self.leader.as_system_leader()?))
+    }
+
+    /// The router for the requests of `leader`, which may be bound to a term.
+    pub(crate) fn acting_as(&self, leader: Leader) -> Self {
+        Self { leader, ..self.clone() }
     }
 
     /// Passes a request to the node that answers it. The documentation of the request lists no errors that every request
@@ -134,11 +145,6 @@ impl Router {
 
     fn route(&self, identity: &IdentityId) -> &Arc<PartitionSessions> {
         &self.routes[self.leader.state().partition_of(&identity.device) as usize]
-    }
-
-    /// The hub on this node, for its own tasks.
-    pub(crate) fn leader(&self) -> &Leader {
-        &self.leader
     }
 
     /// Asks all sessions of this node to end, because it stops. With `pace`, each session works until its turn.
@@ -208,12 +214,12 @@ impl Router {
 
     /// Whether a device is in the registry, as far as this node has applied it.
     pub(crate) fn is_registered(&self, device: &DeviceId) -> bool {
-        self.leader.is_registered(device)
+        self.leader.logins().is_registered(device)
     }
 
     /// Writes a report to the device log whose identity the client has not proved.
     pub(crate) fn record_claim(&self, report: Report) {
-        self.run_after_reply(|router| router.leader.record_claim(report));
+        self.run_after_reply(|router| router.leader.logins().record_claim(report));
     }
 
     /// Delays work for the device log that reads the registry, so that the time of a refusal does not reveal whether a
@@ -233,7 +239,7 @@ impl Router {
     /// comes from [`Connected`](request::Connected).
     pub fn is_valid(&self, identity: &IdentityId, credential: CredentialMark) -> bool {
         // The leader closes the session if the replica on this node cannot tell.
-        self.leader.is_valid(identity, credential).unwrap_or(true)
+        self.leader.logins().is_valid(identity, credential).unwrap_or(true)
     }
 
     /// Waits until [`Router::is_valid`] knows a credential that the leader has just accepted.
@@ -242,6 +248,106 @@ impl Router {
             // After a failure, the client is disconnected later and logs in again.
             let _ = self.leader.catch_up(self.route(identity).group).await;
         }
+    }
+}
+
+/// Operations on this node that need no request.
+impl Router {
+    /// Whether this node has the current facts.
+    pub(crate) fn has_facts(&self) -> bool {
+        self.leader.has_facts()
+    }
+
+    /// Runs the check of a token's scope. If it must look for similar ids, the replicas of this node catch up first.
+    pub(crate) async fn check_with_ids(
+        &self,
+        check: impl Fn(&dyn RegisteredIds) -> Result<(), HubError>,
+    ) -> Result<(), HubError> {
+        self.leader.logins().check_with_ids(check).await
+    }
+
+    /// The hubs to which devices can be assigned, in the order of their host names.
+    pub(crate) fn linked_hubs(&self) -> Arc<Vec<LinkedHub>> {
+        self.leader.provisioner().linked_hubs()
+    }
+
+    /// This hub, and these linked ones.
+    pub(crate) fn hubs<'a>(&'a self, linked: &'a [LinkedHub]) -> Hubs<'a> {
+        self.leader.provisioner().hubs(linked)
+    }
+
+    /// The authority that issues the certificates of devices, if the hub has created it.
+    pub(crate) fn device_issuer(&self) -> Option<Arc<DeviceIssuer>> {
+        self.leader.provisioner().device_issuer()
+    }
+
+    /// Waits until the replicas of all device partitions on this node have every acknowledged change.
+    pub(crate) async fn catch_up_all(&self) -> Result<(), HubError> {
+        self.leader.catch_up_all().await
+    }
+
+    /// Gives the authority a new key, or else forgets its old certificate. Only on the node that leads the system partition.
+    pub(crate) async fn change_device_authority(&self, is_renewal: bool) -> Result<(), HubError> {
+        self.leader.provisioner().change_device_authority(is_renewal).await
+    }
+
+    /// Notifies watchers of a change to credentials that the router does not keep, such as the storage key.
+    pub(crate) fn credentials_changed(&self) {
+        self.leader.credentials_changed()
+    }
+
+    /// Puts the changed keys in the data directory into force on this node, and issues the certificates that follow from them.
+    pub(crate) async fn load_own_files(&self) -> Result<(), HubError> {
+        self.leader.load_own_files().await
+    }
+
+    /// Returns when every node has the facts and the term of this leader, or answers nothing until it has them.
+    pub(crate) async fn spread_facts(&self) -> Result<(), HubError> {
+        self.leader.spread_facts().await
+    }
+
+    /// The health of an endpoint on all nodes.
+    pub(crate) async fn endpoint_health(&self, name: &str) -> HealthReport {
+        self.leader.inspector().endpoint_health(name).await
+    }
+
+    /// Whether the hub has ever stored a message, as far as this node has applied it.
+    pub(crate) fn has_messages(&self) -> bool {
+        self.leader.inspector().has_messages()
+    }
+
+    /// The name, the event log and the kind of each endpoint. The built-in one comes first.
+    pub(crate) fn list_endpoints(&self) -> Vec<(String, Stream, EndpointKind)> {
+        self.leader.inspector().list_endpoints()
+    }
+
+    /// Notifies the receiver when consumer groups or the event logs of endpoints may have changed on this node.
+    pub(crate) fn watch_event_logs(&self) -> watch::Receiver<u64> {
+        self.leader.watch_event_logs()
+    }
+
+    /// Whether this node would learn of the eviction of a receiver of this partition.
+    pub(crate) fn has_contact(&self, partition: u32) -> bool {
+        self.leader.event_logs().has_contact(partition)
+    }
+
+    /// Waits a while for [contact](Self::has_contact), and then for evictions that this node has missed.
+    pub(crate) async fn wait_for_contact(&self, partition: u32) -> Result<(), HubError> {
+        self.leader.event_logs().wait_for_contact(partition).await
+    }
+
+    /// The device partition to which a device belongs.
+    pub(crate) fn partition_of(&self, device: &DeviceId) -> u32 {
+        self.leader.state().partition_of(device)
+    }
+
+    pub(crate) fn has_other_nodes(&self) -> bool {
+        self.leader.state().links.has_others()
+    }
+
+    /// The position that receivers of this group report for the status.
+    pub(crate) fn open_cursor(&self, stream: Stream, group: &str, partition: u32) -> Arc<Cursor> {
+        self.leader.state().cursors.open(stream, group, partition)
     }
 }
 

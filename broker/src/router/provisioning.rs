@@ -122,14 +122,15 @@ impl Router {
         if !self.live_settings().load().provisioning.is_enabled {
             return Err(RefusalCause::TurnedOff.because("provisioning.enabled is false"));
         }
-        let guess = self.leader.guess_enrollment(id);
+        let guess = self.leader.provisioner().guess_enrollment(id);
         let is_search = guess.is_none() && credentials.token.is_some();
         let source =
             credentials.client.filter(|_| is_search).map(|client| Source::of(client.address.ip()));
         if let Some(source) = source {
             self.wait_for_search(source).await?;
         }
-        let result = self.leader.check_applicant(id_scope, id, credentials, guess.as_ref());
+        let result =
+            self.leader.provisioner().check_applicant(id_scope, id, credentials, guess.as_ref());
         if let Some(source) = source.filter(|_| result.is_err()) {
             self.waiting_room.suspects.note_refusal(source, Instant::now());
         }
@@ -149,16 +150,20 @@ impl Router {
         let _turn = turn.transpose().map_err(|_| RefusalCause::Unavailable.because(why))?;
         match self.call(compare).await? {
             (true, _) => result,
-            (false, current) => {
-                self.leader.check_applicant(id_scope, id, credentials, current.as_ref())
-            }
+            (false, current) => self.leader.provisioner().check_applicant(
+                id_scope,
+                id,
+                credentials,
+                current.as_ref(),
+            ),
         }
     }
 
     /// Waits until a token from this address may be tried with the keys of all groups.
     async fn wait_for_search(&self, source: Source) -> Result<(), Refusal> {
         let now = Instant::now();
-        let turn = self.waiting_room.suspects.admit(source, self.leader.count_groups(), now);
+        let turn =
+            self.waiting_room.suspects.admit(source, self.leader.provisioner().count_groups(), now);
         let why = "this address has sent a wrong token, and too many such addresses wait";
         let turn = turn.ok_or_else(|| RefusalCause::Throttled.because(why))?;
         if turn > now {
@@ -211,7 +216,10 @@ impl Router {
 
     /// Whether the hub's authority for devices is the issuer that a certificate names.
     pub(crate) fn has_issued(&self, certificate: &PeerCertificate) -> bool {
-        self.leader.device_issuer().is_some_and(|issuer| issuer.find_expiry(certificate).is_some())
+        self.leader
+            .provisioner()
+            .device_issuer()
+            .is_some_and(|issuer| issuer.find_expiry(certificate).is_some())
     }
 
     /// Issues the next certificate of a device that is connected with `certificate`. Returns its chain in DER.
@@ -322,12 +330,12 @@ impl Router {
         metrics::provisioning::count_request(label);
         let id = Some(id.clone());
         let attempt = RegistrationAttempt { time: clock::now(), id, client, result: Ok(text) };
-        self.leader.record_attempt(attempt);
+        self.leader.provisioner().record_attempt(attempt);
     }
 
     fn record_refusal(&self, id: Option<RegistrationId>, client: Option<Client>, refusal: Refusal) {
         metrics::provisioning::count_request(refusal.cause.label());
         let attempt = RegistrationAttempt { time: clock::now(), id, client, result: Err(refusal) };
-        self.leader.record_attempt(attempt);
+        self.leader.provisioner().record_attempt(attempt);
     }
 }

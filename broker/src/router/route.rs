@@ -129,7 +129,7 @@ impl PartitionSessions {
             ),
             None => {
                 let node = self.leader.state().links.network.node();
-                self.leader.note_resumed(node, 0, self.group, target.term);
+                self.leader.logins().note_resumed(node, 0, self.group, target.term);
             }
         }
         loop {

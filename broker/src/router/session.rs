@@ -70,6 +70,7 @@ impl DeviceSession {
                 let OpenSession { identity, credentials, .. } = &request;
                 return Err(route
                     .leader
+                    .logins()
                     .refusal(identity, credentials, error, Instant::now())
                     .await);
             }

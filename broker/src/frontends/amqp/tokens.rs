@@ -209,7 +209,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Returns whether input may be processed. This node authorizes services itself, and its policies may be outdated after
     /// a pause, or without contact to the majority. Devices are authorized by their leaders.
     pub(super) fn check_facts(&mut self) -> bool {
-        let must_wait = !self.context.options.router.leader().has_facts()
+        let must_wait = !self.context.options.router.has_facts()
             && self.connection.is_open()
             && (self.services.is_some() || !self.devices.any_open());
         self.facts_due = must_wait.then(|| Instant::now() + FACTS_CHECK);

@@ -38,7 +38,7 @@ pub async fn authorize(
 ) -> Result<Principal, HubError> {
     let router = &context.router;
     let principal = principal(headers, router.hub_host(), &router.policies(), clock::now())?;
-    router.leader().check_with_ids(|ids| principal.check(permission, path, ids)).await?;
+    router.check_with_ids(|ids| principal.check(permission, path, ids)).await?;
     context.login.complete(Identity::Policy(&principal.policy))?;
     Ok(principal)
 }

@@ -49,7 +49,7 @@ fn nothing_is_lost_reordered_or_applied_twice() {
             devices.iter().map(|(client, identity)| work(cluster, client, identity, &is_over));
         let (counts, ()) = tokio::join!(join_all(work), faults);
         for group in 1..=2 {
-            cluster.node(1).router.catch_up(group).await.unwrap();
+            cluster.node(1).leader.catch_up(group).await.unwrap();
         }
         let events = cluster.node(1).events(0).await;
         for ((client, identity), count) in devices.iter().zip(counts) {
@@ -87,7 +87,7 @@ async fn work(
             client.session.patch_reported(Bytes::from_static(br#"{"a":1}"#), None).unwrap();
         let body = sent.to_string();
         let request = SendC2d { identity: identity.clone(), message: message(&body) };
-        match cluster.node(rand::random_range(1..=3)).router.call(request).await {
+        match cluster.node(rand::random_range(1..=3)).leader.call(request).await {
             Ok(_) => receive(client, &body).await,
             Err(HubError::OutcomeUnknown | HubError::NoLeader { .. }) => {}
             Err(error) => panic!("{identity}: {error}"),

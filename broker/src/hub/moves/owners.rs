@@ -21,7 +21,7 @@ fn a_receiver_that_registers_late_does_not_evict_a_newer_one() {
     check(&[(Defect::NewerReceiverEvicted, "newer receiver has lost")], async |cluster| {
         let key = || ReceiverKey::new(0, "$Default", 0);
         let claim = || Claim { name: None, epoch: Some(1) };
-        let router = &cluster.node(3).router;
+        let router = &cluster.node(3).leader;
         let admit = async || {
             router.call(AdmitReceiver { key: key(), claim: claim() }).await.unwrap().unwrap()
         };
@@ -40,14 +40,14 @@ fn a_receiver_that_registers_late_does_not_evict_a_newer_one() {
 #[test]
 fn a_node_that_is_cut_off_does_not_use_a_deleted_policy() {
     check(&[(Defect::FactsNotSpread, "policy is in use")], async |cluster| {
-        let cut_off = &cluster.node(3).router;
+        let cut_off = &cluster.node(3).leader;
         until(|| cut_off.has_facts()).await;
         cluster.change(|faults| {
             faults.without_raft.insert(3);
             faults.without_links.insert(3);
         });
-        cluster.node(2).router.call(DeletePolicy { name: "device".into() }).await.unwrap();
-        assert!(cluster.node(2).router.policies().get("device").is_none(), "the policy is in use");
+        cluster.node(2).leader.call(DeletePolicy { name: "device".into() }).await.unwrap();
+        assert!(cluster.node(2).leader.policies().get("device").is_none(), "the policy is in use");
         assert!(!cut_off.has_facts(), "the policy is in use on the node that is cut off");
     });
 }
@@ -57,7 +57,7 @@ fn a_leader_without_a_quorum_answers_no_read() {
     check(&[(Defect::ReadBarrierSkipped, "former leader has answered")], async |cluster| {
         // No node has a quorum, so the answer cannot come from a successor.
         cluster.change(|faults| faults.without_raft.extend([2, 3]));
-        let read = cluster.node(2).router.call(GetDevice { device: device().device.clone() });
+        let read = cluster.node(2).leader.call(GetDevice { device: device().device.clone() });
         assert!(read.await.is_err(), "the former leader has answered");
     });
 }
@@ -67,7 +67,7 @@ fn a_leader_without_a_quorum_passes_a_read_to_its_successor() {
     check(&[(Defect::ReadBarrierSkipped, "former leader has answered")], async |cluster| {
         let former = cluster.node(2);
         cluster.change(|faults| faults.without_raft.extend([2]));
-        former.router.call(GetDevice { device: device().device.clone() }).await.unwrap();
+        former.leader.call(GetDevice { device: device().device.clone() }).await.unwrap();
         // Not `is_led`: the engine refuses the read before it publishes the end of its term.
         let leader = former.state.links.leaders.get(cluster.group());
         assert!(
@@ -86,7 +86,7 @@ fn a_count_on_a_node_that_lags_includes_every_acknowledged_device() {
             tokio::time::sleep(Duration::from_millis(100)).await;
             cluster.change(|faults| faults.without_raft.clear());
         };
-        let count = crate::leader::Answer::answer(&cluster.node(1).router, CountRegistry {});
+        let count = crate::leader::Answer::answer(&cluster.node(1).leader, CountRegistry {});
         assert_eq!(tokio::join!(count, heal).0.unwrap().devices, 2, "a device is missing");
     });
 }
@@ -94,11 +94,11 @@ fn a_count_on_a_node_that_lags_includes_every_acknowledged_device() {
 #[test]
 fn a_former_leader_of_the_system_partition_changes_nothing() {
     check(&[(Defect::FormerLeaderCalls, "was accepted")], async |cluster| {
-        let task = cluster.node(1).router.as_system_leader().unwrap();
+        let task = cluster.node(1).leader.as_system_leader().unwrap();
         let send = || task.call(SendC2d { identity: device().clone(), message: message("1") });
         send().await.unwrap();
         cluster.move_leader(0, 3).await;
-        cluster.node(3).router.as_system_leader().unwrap().spread_facts().await.unwrap();
+        cluster.node(3).leader.as_system_leader().unwrap().spread_facts().await.unwrap();
         let refusal = send().await.expect_err("the request was accepted");
         assert!(matches!(refusal, HubError::NoLeader { .. }), "{refusal}");
     });

@@ -132,7 +132,7 @@ fn the_device_stays_connected_and_learns_what_it_has_missed() {
 fn a_running_method_is_answered_through_the_next_leader() {
     check(&[(Defect::MethodRunTwice, "the call again")], async |cluster| {
         let client = connect(cluster, |client| client.want(METHODS)).await;
-        let caller = cluster.node(1).router.clone();
+        let caller = cluster.node(1).leader.clone();
         let called = actix_rt::spawn(async move { caller.invoke_method(device(), reboot()).await });
         let request = client.method().await;
         cluster.move_leader(cluster.group(), 3).await;
@@ -150,7 +150,7 @@ fn a_running_method_is_answered_through_the_next_leader() {
 fn a_leader_without_a_quorum_does_not_report_the_device_of_a_call_as_disconnected() {
     check(&[], async |cluster| {
         let client = connect(cluster, |client| client.want(METHODS)).await;
-        let caller = cluster.node(2).router.clone();
+        let caller = cluster.node(2).leader.clone();
         let called = actix_rt::spawn(async move { caller.invoke_method(device(), reboot()).await });
         client.method().await;
         cluster.change(|faults| faults.without_raft.extend([2]));
@@ -165,7 +165,7 @@ fn a_call_does_not_report_a_device_as_offline_while_its_session_moves() {
     check(&[], async |cluster| {
         let _client = connect(cluster, |client| client.want(METHODS)).await;
         move_without_resume(cluster).await;
-        let called = cluster.node(3).router.invoke_method(device(), reboot()).await;
+        let called = cluster.node(3).leader.invoke_method(device(), reboot()).await;
         assert_eq!(called.err(), Some(HubError::SessionUnreachable));
     });
 }
@@ -181,7 +181,7 @@ fn a_call_does_not_report_a_device_as_offline_before_its_subscriptions_have_move
         cluster.release(TO_NEXT);
         cluster.wires.wait_for_traffic(FROM_NEXT).await;
         let call = MethodCall { connect_timeout: Duration::from_secs(1), ..reboot() };
-        let called = cluster.node(3).router.invoke_method(device(), call).await;
+        let called = cluster.node(3).leader.invoke_method(device(), call).await;
         assert_eq!(called.err(), Some(HubError::SessionUnreachable));
     });
 }

@@ -71,7 +71,7 @@ async fn stop_workers(
         }
     }
     // The links must still write the ends of the last sessions.
-    if router.leader().state().links.has_others() {
+    if router.has_other_nodes() {
         tokio::time::sleep(5 * CHECK).await;
     }
     for worker in workers {

@@ -98,7 +98,7 @@ impl Drop for TestCluster {
 
 fn join_other_nodes(hub: &TestHub) {
     for group in 0..=PARTITIONS {
-        let leader = hub.router.clone();
+        let leader = hub.leader.clone();
         actix_rt::spawn(async move {
             let maintain = || async {
                 if let Some(number) = group.checked_sub(1) {
@@ -108,7 +108,7 @@ fn join_other_nodes(hub: &TestHub) {
             scopes::follow(leader.state(), group, maintain).await;
         });
     }
-    actix_rt::spawn(hub.router.clone().keep_lease());
+    actix_rt::spawn(hub.leader.clone().keep_lease());
     actix_rt::spawn(hub.state.links.clone().connect(vec![Arbiter::current(); 2]));
 }
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::{Leader, has_modules};
+use super::{Configurator, Leader, has_modules};
 use crate::leader::context::configuration_target;
 use crate::leader::query::Queries;
 
@@ -35,10 +35,10 @@ struct Entry {
 impl Counts {
     pub(super) async fn results(
         &self,
-        router: &Leader,
+        leader: &Leader,
         configuration: &Configuration,
     ) -> MetricResults {
-        let mut results = match self.current(router, configuration) {
+        let mut results = match self.current(leader, configuration) {
             Ok(fresh) => return fresh,
             Err(counting) => counting,
         };
@@ -54,7 +54,7 @@ impl Counts {
     /// Returns current results, or a receiver for them.
     fn current(
         &self,
-        router: &Leader,
+        leader: &Leader,
         configuration: &Configuration,
     ) -> Result<MetricResults, watch::Receiver<Option<(Instant, MetricResults)>>> {
         let mut entries = self.entries.lock();
@@ -76,14 +76,14 @@ impl Counts {
         let etag = configuration.etag();
         let entry = Entry { etag: etag.clone(), results: results.clone(), is_counting: true };
         entries.insert(id.to_owned(), entry);
-        let router = router.clone();
+        let leader = leader.clone();
         let configuration = configuration.clone();
         tokio::spawn(async move {
-            let counted = router.count(&configuration).await;
-            let Ok(system) = router.system() else { return };
+            let counted = leader.configurator().count(&configuration).await;
+            let Ok(system) = leader.system() else { return };
             let mut entries = system.counts.entries.lock();
             let _ = sender.send(Some((Instant::now(), counted)));
-            match router.configuration(&configuration.id) {
+            match leader.configurator().configuration(&configuration.id) {
                 Ok(now) if now.etag() == etag => {
                     if let Some(entry) = entries.get_mut(configuration.id.as_str())
                         && entry.etag == etag
@@ -99,11 +99,11 @@ impl Counts {
     }
 }
 
-impl Leader {
+impl Configurator<'_> {
     /// Calculates the metrics. Those that fail are omitted.
-    async fn count(&self, configuration: &Configuration) -> MetricResults {
+    async fn count(self, configuration: &Configuration) -> MetricResults {
         let id = &configuration.id;
-        let queries = self.current_queries().await;
+        let queries = self.leader.current_queries().await;
         let targeted = match configuration_target(configuration) {
             Ok(target) => queries.count_targets(&target).await.ok(),
             Err(_) => None,

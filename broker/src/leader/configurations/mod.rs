@@ -64,16 +64,28 @@ impl ConfigurationDocument {
     }
 }
 
+/// Stores configurations, and rolls them out to twins.
+#[derive(Clone, Copy)]
+pub(crate) struct Configurator<'a> {
+    leader: &'a Leader,
+}
+
 impl Leader {
+    pub(crate) fn configurator(&self) -> Configurator<'_> {
+        Configurator { leader: self }
+    }
+}
+
+impl Configurator<'_> {
     /// The configurations in the order of their ids.
-    pub fn configurations(&self) -> Result<Vec<Configuration>, HubError> {
-        let all = self.state.configuration_documents()?;
+    pub(crate) fn configurations(self) -> Result<Vec<Configuration>, HubError> {
+        let all = self.leader.state.configuration_documents()?;
         Ok(all.into_iter().filter_map(|document| document.stored.configuration).collect())
     }
 
     /// Returns one configuration, or `ConfigurationNotFound`.
-    pub fn configuration(&self, id: &ConfigurationId) -> Result<Configuration, HubError> {
-        let document = self.state.configuration_document(id.as_str())?;
+    pub(crate) fn configuration(self, id: &ConfigurationId) -> Result<Configuration, HubError> {
+        let document = self.leader.state.configuration_document(id.as_str())?;
         let found = document.and_then(|document| document.stored.configuration);
         found.ok_or_else(|| HubError::ConfigurationNotFound(id.as_str().to_owned()))
     }
@@ -82,13 +94,13 @@ impl Leader {
     /// Twins that change after this function has returned follow the new configuration immediately. Errors:
     /// `ConfigurationAlreadyExists`, `ConfigurationNotFound`, `PreconditionFailed`, `TooManyConfigurations`,
     /// `InvalidArgument`.
-    pub async fn put_configuration(
-        &self,
+    pub(crate) async fn put_configuration(
+        self,
         request: ConfigurationRequest,
         if_match: Option<&IfMatch>,
     ) -> Result<Configuration, HubError> {
         for _ in 0..ATTEMPTS_MAX {
-            let documents = self.state.configuration_documents()?;
+            let documents = self.leader.state.configuration_documents()?;
             // With equal priorities, the newer configuration wins, so all creation times must differ.
             let newest =
                 documents.iter().filter_map(|document| document.stored.configuration.as_ref());
@@ -117,9 +129,12 @@ impl Leader {
 
     /// Imports a configuration: creates it, or updates it if the precondition of the line is met. Returns the same
     /// errors as [`Self::put_configuration`].
-    pub async fn import_configuration(&self, item: &ConfigurationItem) -> Result<(), HubError> {
+    pub(crate) async fn import_configuration(
+        self,
+        item: &ConfigurationItem,
+    ) -> Result<(), HubError> {
         for _ in 0..ATTEMPTS_MAX {
-            let document = self.state.configuration_document(item.request.id.as_str())?;
+            let document = self.leader.state.configuration_document(item.request.id.as_str())?;
             let exists = document.is_some_and(|document| document.stored.configuration.is_some());
             let precondition = exists.then_some(&item.precondition);
             match self.put_configuration(item.request.clone(), precondition).await {
@@ -135,13 +150,13 @@ impl Leader {
 
     /// Deletes a configuration. Its values are removed from the twins in the background. Errors:
     /// `ConfigurationNotFound`, `PreconditionFailed`.
-    pub async fn delete_configuration(
-        &self,
+    pub(crate) async fn delete_configuration(
+        self,
         id: &ConfigurationId,
         if_match: Option<&IfMatch>,
     ) -> Result<(), HubError> {
         for _ in 0..ATTEMPTS_MAX {
-            let document = self.state.configuration_document(id.as_str())?;
+            let document = self.leader.state.configuration_document(id.as_str())?;
             let existing =
                 document.as_ref().and_then(|document| document.stored.configuration.as_ref());
             delete(existing, id, if_match)?;
@@ -158,7 +173,7 @@ impl Leader {
 
     /// Stores the document, if it still has this ETag, or if it still does not exist.
     async fn store_configuration(
-        &self,
+        self,
         stored: &StoredConfiguration,
         etag: Option<String>,
     ) -> Result<(), HubError> {
@@ -166,14 +181,17 @@ impl Leader {
             None => PutMode::Create,
             Some(etag) => PutMode::Update(IfMatch::parse(&etag)),
         };
-        self.put_body(stored, mode).await
+        self.leader.system_records().put_body(stored, mode).await
     }
 
     /// The metrics of a configuration, which are at most a few seconds old. Metrics that take longer to calculate are
     /// missing at first.
-    pub async fn configuration_results(&self, configuration: &Configuration) -> MetricResults {
-        match self.system() {
-            Ok(system) => system.counts.results(self, configuration).await,
+    pub(crate) async fn configuration_results(
+        self,
+        configuration: &Configuration,
+    ) -> MetricResults {
+        match self.leader.system() {
+            Ok(system) => system.counts.results(self.leader, configuration).await,
             Err(_) => MetricResults::default(),
         }
     }

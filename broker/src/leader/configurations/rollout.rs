@@ -17,7 +17,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::query::{Condition, Dialect, Source, Target};
 use ironhub_domain::registry::IfMatch;
 
-use super::{ConfigurationDocument, Leader};
+use super::{ConfigurationDocument, Configurator, };
 use crate::leader::context::configuration_target;
 use crate::leader::{internal_error, run_blocking};
 use crate::metrics::configurations as meters;
@@ -29,11 +29,11 @@ const UPDATES_AT_ONCE: usize = 16;
 /// Delay before a failed rollout is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-impl Leader {
+impl Configurator<'_> {
     /// Rolls out changed configurations, until dropped.
-    pub(crate) async fn keep_rolled_out(&self) {
-        let mut changes = self.watch_documents(DocumentKind::Configuration);
-        let mut moved = Box::pin(self.wait_for_moves());
+    pub(crate) async fn keep_rolled_out(self) {
+        let mut changes = self.leader.watch_documents(DocumentKind::Configuration);
+        let mut moved = Box::pin(self.leader.wait_for_moves());
         let mut everything = true;
         loop {
             changes.mark_unchanged();
@@ -41,7 +41,7 @@ impl Leader {
                 Ok(()) => tokio::select! {
                     _ = changes.changed() => everything = false,
                     () = &mut moved => {
-                        moved.set(self.wait_for_moves());
+                        moved.set(self.leader.wait_for_moves());
                         everything = true;
                     }
                 },
@@ -55,14 +55,14 @@ impl Leader {
     }
 
     /// Rolls out the configurations that are not complete, or all.
-    async fn roll_out_all(&self, everything: bool) -> Result<(), HubError> {
-        for document in self.state.configuration_documents()? {
+    async fn roll_out_all(self, everything: bool) -> Result<(), HubError> {
+        for document in self.leader.state.configuration_documents()? {
             if document.stored.rolled_out && !everything {
                 continue;
             }
             let id = document.stored.id.clone();
             // A leader that does not know the configuration yet would find nothing to do.
-            self.spread_facts().await?;
+            self.leader.spread_facts().await?;
             meters::set_rolling_out(true);
             let done = self.roll_out(&document).await;
             meters::set_rolling_out(false);
@@ -76,18 +76,20 @@ impl Leader {
 
     /// Marks the rollout as complete. If the configuration was changed in the meantime, the mark is not stored, and the
     /// change starts the next rollout.
-    async fn mark_rolled_out(&self, document: ConfigurationDocument) -> Result<(), HubError> {
+    async fn mark_rolled_out(self, document: ConfigurationDocument) -> Result<(), HubError> {
         let ConfigurationDocument { mut stored, etag } = document;
         stored.rolled_out = true;
         let result = if stored.configuration.is_some() {
             self.store_configuration(&stored, Some(etag)).await
         } else {
-            self.delete_document(
-                DocumentKind::Configuration,
-                stored.id.as_str(),
-                IfMatch::parse(&etag),
-            )
-            .await
+            self.leader
+                .system_records()
+                .delete_document(
+                    DocumentKind::Configuration,
+                    stored.id.as_str(),
+                    IfMatch::parse(&etag),
+                )
+                .await
         };
         match result {
             Err(error) if super::is_conflict(&error) => Ok(()),
@@ -96,7 +98,7 @@ impl Leader {
     }
 
     /// Returns whether it has reached all partitions.
-    async fn roll_out(&self, document: &ConfigurationDocument) -> Result<bool, HubError> {
+    async fn roll_out(self, document: &ConfigurationDocument) -> Result<bool, HubError> {
         let mut is_complete = true;
         if let Some(configuration) = &document.stored.configuration {
             let target = configuration_target(configuration).map_err(internal_error)?;
@@ -114,9 +116,9 @@ impl Leader {
 
     /// Updates all twins of the target. If some fail, the others are still updated, and the first error is returned.
     /// Returns whether it has reached all partitions.
-    async fn visit(&self, target: &Target) -> Result<bool, HubError> {
+    async fn visit(self, target: &Target) -> Result<bool, HubError> {
         let mut is_complete = true;
-        let queries = self.current_queries().await;
+        let queries = self.leader.current_queries().await;
         let mut after = None;
         let mut outcome = Ok(());
         loop {
@@ -124,7 +126,8 @@ impl Leader {
                 // The rollout continues with the next partition. This one gets everything when it has a leader
                 // again. Its id is the index of the next one.
                 Err(HubError::NoLeader { partition })
-                    if partition > 0 && self.state.links.leaders.get(partition).is_none() =>
+                    if partition > 0
+                        && self.leader.state.links.leaders.get(partition).is_none() =>
                 {
                     is_complete = false;
                     (Vec::new(), Some(Cursor { partition, after: None }))
@@ -132,7 +135,7 @@ impl Leader {
                 targets => targets?,
             };
             let results: Vec<_> = stream::iter(self.outdated_twins(found).await?)
-                .map(|identity| self.call(ConfigureTwin { identity }))
+                .map(|identity| self.leader.call(ConfigureTwin { identity }))
                 .buffer_unordered(UPDATES_AT_ONCE)
                 .collect()
                 .await;
@@ -145,10 +148,10 @@ impl Leader {
     }
 
     async fn outdated_twins(
-        &self,
+        self,
         mut identities: Vec<IdentityId>,
     ) -> Result<Vec<IdentityId>, HubError> {
-        let state = self.state.clone();
+        let state = self.leader.state.clone();
         run_blocking(move || {
             identities.retain(|identity| {
                 let context = state.context(&identity.device);
@@ -160,8 +163,8 @@ impl Leader {
         .await
     }
 
-    pub(in crate::leader) async fn configure(&self, identity: IdentityId) -> Result<(), HubError> {
-        let configured = match self.existing_actor(&identity.device) {
+    pub(in crate::leader) async fn configure(self, identity: IdentityId) -> Result<(), HubError> {
+        let configured = match self.leader.existing_actor(&identity.device) {
             Ok(handle) => {
                 let module = identity.module;
                 handle.ask(|actor, reply, ctx| actor.configure(module, reply, ctx)).await

@@ -7,21 +7,21 @@ use ironhub_api::requests::connections::{ConnectionPage, ConnectionView};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
-use crate::leader::Leader;
+use super::Devices;
 use crate::leader::actor::Directory;
 use crate::leader::dispatch::calls::RETRY_PAUSE;
 
 /// A node that attaches no session for this time has no more.
 const RESUME_TIME: Duration = Duration::from_secs(1);
 
-impl Leader {
+impl Devices<'_> {
     pub(in crate::leader) async fn list_connections(
-        &self,
+        self,
         partition: u32,
         after: Option<&DeviceId>,
         max: usize,
     ) -> Result<ConnectionPage, HubError> {
-        let directory = self.state.directory_at(partition)?;
+        let directory = self.leader.state.directory_at(partition)?;
         self.wait_for_sessions(&directory).await;
         let devices = directory.ids_in_use(after, max);
         let views = try_join_all(devices.iter().map(|device| self.connections(device))).await?;
@@ -30,10 +30,10 @@ impl Leader {
     }
 
     pub(in crate::leader) async fn connections(
-        &self,
+        self,
         device: &DeviceId,
     ) -> Result<Vec<ConnectionView>, HubError> {
-        let directory = self.state.directory(device);
+        let directory = self.leader.state.directory(device);
         self.wait_for_sessions(&directory).await;
         let Some(handle) = directory.active(device) else {
             return Ok(Vec::new());
@@ -42,8 +42,8 @@ impl Leader {
     }
 
     /// Gives the running nodes a moment to attach their sessions to a new leader.
-    pub(in crate::leader) async fn wait_for_sessions(&self, directory: &Directory) {
-        let network = &self.state.links.network;
+    pub(in crate::leader) async fn wait_for_sessions(self, directory: &Directory) {
+        let network = &self.leader.state.links.network;
         let context = directory.context();
         while context.awaits_sessions()
             && network.others().iter().chain([&network.node()]).any(|node| {
@@ -56,11 +56,11 @@ impl Leader {
     }
 
     pub(in crate::leader) async fn disconnect(
-        &self,
+        self,
         identity: IdentityId,
     ) -> Result<bool, HubError> {
         let IdentityId { device, module } = identity;
-        let handle = self.existing_actor(&device)?;
+        let handle = self.leader.existing_actor(&device)?;
         handle
             .ask(move |actor, reply, ctx| drop(reply.send(actor.disconnect(module.as_ref(), ctx))))
             .await

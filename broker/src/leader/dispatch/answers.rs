@@ -89,131 +89,131 @@ impl Leader {
 }
 
 answers! { leader:
-    GetDevice { device } => leader.identity(&device).await;
-    PutDevice { mode, request } => leader.put(mode, request).await;
-    DeleteDevice { device, if_match } => leader.delete_identity(&device, if_match).await;
-    ListDevices { top, after } => leader.list_identities(top, after).await;
-    GetModule { device, module } => leader.module(&device, &module).await;
-    ListModules { device } => leader.modules(&device).await;
-    PutModule { mode, request } => leader.put_module(mode, request).await;
+    GetDevice { device } => leader.registry().identity(&device).await;
+    PutDevice { mode, request } => leader.registry().put(mode, request).await;
+    DeleteDevice { device, if_match } => leader.registry().delete_identity(&device, if_match).await;
+    ListDevices { top, after } => leader.registry().list_identities(top, after).await;
+    GetModule { device, module } => leader.registry().module(&device, &module).await;
+    ListModules { device } => leader.registry().modules(&device).await;
+    PutModule { mode, request } => leader.registry().put_module(mode, request).await;
     DeleteModule { device, module, if_match } => {
-        leader.delete_module(&device, &module, if_match).await
+        leader.registry().delete_module(&device, &module, if_match).await
     };
-    ChangeRegistry { items } => Ok(leader.bulk(items).await);
-    RegenerateKeys { request } => Ok(leader.regenerate_keys(&request).await);
+    ChangeRegistry { items } => Ok(leader.registry().bulk(items).await);
+    RegenerateKeys { request } => Ok(leader.registry().regenerate_keys(&request).await);
     RunQuery { policy, text, rows_max, continuation } => {
         leader.current_queries().await.page(&policy, &text, rows_max, continuation.as_deref()).await
     };
     CountRegistry {} => leader.current_queries().await.counts();
 
-    GetTwin { identity } => leader.twin(&identity).await;
+    GetTwin { identity } => leader.devices().twin(&identity).await;
     UpdateTwin { identity, update, if_match } => {
-        leader.update_twin(&identity, update, if_match).await
+        leader.devices().update_twin(&identity, update, if_match).await
     };
-    SendC2d { identity, message } => leader.send_c2d(&identity, message).await;
-    PurgeC2d { identity } => leader.purge_c2d(&identity).await;
+    SendC2d { identity, message } => leader.devices().send_c2d(&identity, message).await;
+    PurgeC2d { identity } => leader.devices().purge_c2d(&identity).await;
     InvokeMethod { identity, call } => leader.invoke_method(&identity, call).await;
 
-    Authenticate { identity, credentials } => leader.authenticate(&identity, &credentials).await;
+    Authenticate { identity, credentials } => leader.logins().authenticate(&identity, &credentials).await;
     AuthenticateClient { identity, credentials } => {
-        leader.authenticate_client(&identity, &credentials).await
+        leader.gateways().authenticate_client(&identity, &credentials).await
     };
-    SendD2c { identity, auth, messages } => leader.send_d2c(&identity, auth, messages).await;
-    ReceiveC2d { identity } => leader.receive_c2d(&identity).await;
+    SendD2c { identity, auth, messages } => leader.devices().send_d2c(&identity, auth, messages).await;
+    ReceiveC2d { identity } => leader.devices().receive_c2d(&identity).await;
     SettleC2d { identity, lock, settlement } => {
-        leader.settle_c2d(&identity, lock, settlement).await
+        leader.devices().settle_c2d(&identity, lock, settlement).await
     };
-    OpenUpload { device, ticket } => leader.open_upload(&device, ticket).await;
-    GetUpload { device, correlation_id } => leader.upload(&device, &correlation_id).await;
+    OpenUpload { device, ticket } => leader.devices().open_upload(&device, ticket).await;
+    GetUpload { device, correlation_id } => leader.devices().upload(&device, &correlation_id).await;
     CloseUpload { device, correlation_id, result, notify } => {
-        leader.close_upload(&device, &correlation_id, result, notify).await
+        leader.devices().close_upload(&device, &correlation_id, result, notify).await
     };
-    CountOwnChange { device } => leader.count_own_change(&device);
+    CountOwnChange { device } => leader.devices().count_own_change(&device);
 
     ListConnections { partition, after, max } => {
-        leader.list_connections(partition, after.as_ref(), max).await
+        leader.devices().list_connections(partition, after.as_ref(), max).await
     };
-    GetConnections { device } => leader.connections(&device).await;
-    Disconnect { identity } => leader.disconnect(identity).await;
+    GetConnections { device } => leader.devices().connections(&device).await;
+    Disconnect { identity } => leader.devices().disconnect(identity).await;
 
-    WatchDevice { device, after, word } => leader.watch_device(&device, after, &word).await;
-    FindMessages { partition, search } => leader.find_messages(partition, search).await;
-    TraceMessage { device, key } => leader.trace_message(device, key).await;
-    ListC2d { device } => leader.list_c2d(device).await;
-    GetPositions { partition } => leader.positions(partition).await;
+    WatchDevice { device, after, word } => leader.inspector().watch_device(&device, after, &word).await;
+    FindMessages { partition, search } => leader.inspector().find_messages(partition, search).await;
+    TraceMessage { device, key } => leader.inspector().trace_message(device, key).await;
+    ListC2d { device } => leader.inspector().list_c2d(device).await;
+    GetPositions { partition } => leader.inspector().positions(partition).await;
     GetReceipts { key } => Ok(leader.state.health.find_receipts(key));
 
-    PutPolicy { policy } => leader.set_policy(policy).await;
-    RegeneratePolicyKey { name, key } => leader.regenerate_policy_key(&name, key).await;
-    DeletePolicy { name } => leader.delete_policy(&name).await;
-    PutAuthority { authority, if_match } => leader.put_authority(authority, if_match).await;
-    DeleteAuthority { name, if_match } => leader.delete_authority(&name, if_match).await;
-    ListConsumerGroups {} => leader.consumer_groups();
-    PutConsumerGroup { name } => leader.put_consumer_group(&name).await;
-    DeleteConsumerGroup { name } => leader.delete_consumer_group(&name).await;
-    GetRouting {} => leader.routing();
-    PutRouting { routing, if_match } => leader.put_routing(routing, if_match).await;
+    PutPolicy { policy } => leader.system_records().set_policy(policy).await;
+    RegeneratePolicyKey { name, key } => leader.system_records().regenerate_policy_key(&name, key).await;
+    DeletePolicy { name } => leader.system_records().delete_policy(&name).await;
+    PutAuthority { authority, if_match } => leader.system_records().put_authority(authority, if_match).await;
+    DeleteAuthority { name, if_match } => leader.system_records().delete_authority(&name, if_match).await;
+    ListConsumerGroups {} => leader.system_records().consumer_groups();
+    PutConsumerGroup { name } => leader.system_records().put_consumer_group(&name).await;
+    DeleteConsumerGroup { name } => leader.system_records().delete_consumer_group(&name).await;
+    GetRouting {} => leader.system_records().routing();
+    PutRouting { routing, if_match } => leader.system_records().put_routing(routing, if_match).await;
 
-    ListConfigurations {} => leader.configurations();
-    GetConfiguration { id } => leader.configuration(&id);
+    ListConfigurations {} => leader.configurator().configurations();
+    GetConfiguration { id } => leader.configurator().configuration(&id);
     PutConfiguration { request, if_match } => {
-        leader.put_configuration(request, if_match.as_ref()).await
+        leader.configurator().put_configuration(request, if_match.as_ref()).await
     };
     DeleteConfiguration { id, if_match } => {
-        leader.delete_configuration(&id, if_match.as_ref()).await
+        leader.configurator().delete_configuration(&id, if_match.as_ref()).await
     };
-    CountConfiguration { configuration } => Ok(leader.configuration_results(&configuration).await);
-    ApplyContent { device, content } => leader.apply_configuration_content(&device, content).await;
+    CountConfiguration { configuration } => Ok(leader.configurator().configuration_results(&configuration).await);
+    ApplyContent { device, content } => leader.configurator().apply_configuration_content(&device, content).await;
 
-    CreateJob { request } => leader.create_job(request).await;
-    GetJob { id } => leader.job(&id).await;
-    ListJobs { job_type, status } => leader.jobs(|job| {
+    CreateJob { request } => leader.jobs().create_job(request).await;
+    GetJob { id } => leader.jobs().job(&id).await;
+    ListJobs { job_type, status } => leader.jobs().jobs(|job| {
         job_type.is_none_or(|wanted| wanted == job.action.job_type())
             && status.is_none_or(|wanted| wanted == job.status)
     }).await;
-    CancelJob { id } => leader.cancel_job(&id).await;
-    CreateTransfer { request } => leader.create_transfer(request).await;
-    ListTransfers {} => leader.transfers();
-    GetTransfer { id } => leader.transfer(&id);
-    CancelTransfer { id } => leader.cancel_transfer(&id).await;
+    CancelJob { id } => leader.jobs().cancel_job(&id).await;
+    CreateTransfer { request } => leader.jobs().create_transfer(request).await;
+    ListTransfers {} => leader.jobs().transfers();
+    GetTransfer { id } => leader.jobs().transfer(&id);
+    CancelTransfer { id } => leader.jobs().cancel_transfer(&id).await;
 
-    GetSettings {} => leader.settings();
-    ChangeSettings { changes, if_match } => leader.change_settings(&changes, if_match).await;
+    GetSettings {} => leader.system_records().settings();
+    ChangeSettings { changes, if_match } => leader.system_records().change_settings(&changes, if_match).await;
 
-    ReadJobs {} => leader.stored_jobs();
-    ReadJob { id } => leader.stored_job(&id);
-    ChangeJob { id, event } => leader.change_job(&id, event).await;
-    StoreMissingEvent { id } => leader.store_missing_event(&id).await;
-    DeleteJob { id } => leader.delete_job(&id).await;
-    CountJob { id } => leader.job_statistics(&id).await;
-    UpdateJobRows { job, action } => leader.update_job_rows(&job, action).await;
+    ReadJobs {} => leader.jobs().stored_jobs();
+    ReadJob { id } => leader.jobs().stored_job(&id);
+    ChangeJob { id, event } => leader.jobs().change_job(&id, event).await;
+    StoreMissingEvent { id } => leader.jobs().store_missing_event(&id).await;
+    DeleteJob { id } => leader.jobs().delete_job(&id).await;
+    CountJob { id } => leader.jobs().job_statistics(&id).await;
+    UpdateJobRows { job, action } => leader.jobs().update_job_rows(&job, action).await;
     FindTargets { condition, from, max } => {
         let target = Target::of_job(&condition)?;
         leader.current_queries().await.targets(&target, from, max).await
     };
-    AddTargets { job, job_type, identities } => leader.target_job(&job, job_type, identities).await;
+    AddTargets { job, job_type, identities } => leader.jobs().target_job(&job, job_type, identities).await;
     ListUnfinished { partition, job, after, max } => {
-        leader.unfinished_targets(partition, job, after, max).await
+        leader.jobs().unfinished_targets(partition, job, after, max).await
     };
     UpdateDeviceJob { job, identity, update } => {
-        leader.update_device_job(&job, &identity, update).await
+        leader.jobs().update_device_job(&job, &identity, update).await
     };
     UpdateTwinOfJob { job, identity, twin } => {
-        leader.update_twin_of_job(&job, &identity, &twin).await
+        leader.jobs().update_twin_of_job(&job, &identity, &twin).await
     };
-    CallMethodOfJob { identity, call } => leader.call_method_of_job(&identity, call).await;
+    CallMethodOfJob { identity, call } => leader.jobs().call_method_of_job(&identity, call).await;
 
-    AdvanceTransfer { id, event } => leader.advance_transfer(&id, event).await;
-    ReadEntries { partition, after } => leader.read_entries(partition, after).await;
-    ImportIdentity { operation } => leader.carry_out(operation).await;
-    IsImported { operation } => leader.is_already_applied(&operation);
-    IsOrphaned { operation } => leader.is_orphaned(&operation).await;
-    RemoveParent { operation } => leader.remove_parent(&operation).await;
+    AdvanceTransfer { id, event } => leader.jobs().advance_transfer(&id, event).await;
+    ReadEntries { partition, after } => leader.registry().read_entries(partition, after).await;
+    ImportIdentity { operation } => leader.registry().carry_out(operation).await;
+    IsImported { operation } => leader.jobs().is_already_applied(&operation);
+    IsOrphaned { operation } => leader.gateways().is_orphaned(&operation).await;
+    RemoveParent { operation } => leader.gateways().remove_parent(&operation).await;
     ReleaseDevice { device } => {
-        leader.release_device(&device);
+        leader.jobs().release_device(&device);
         Ok(())
     };
-    ImportConfiguration { item } => leader.import_configuration(&item).await;
+    ImportConfiguration { item } => leader.configurator().import_configuration(&item).await;
 
     TakeNotices { kind } => Ok(leader.system()?.notices.take(leader, kind, clock::now()));
     SettleNotices { kind, lock, settlement } => {
@@ -224,57 +224,57 @@ answers! { leader:
         Ok(())
     };
 
-    CompareEnrollment { id, etag } => leader.compare_enrollment(&id, etag.as_deref());
-    RegisterDevice { applicant, request } => Ok(leader.register_device(&applicant, &request).await);
-    GetAssignment { applicant, operation } => Ok(leader.assignment(&applicant, operation.as_deref()));
+    CompareEnrollment { id, etag } => leader.provisioner().compare_enrollment(&id, etag.as_deref());
+    RegisterDevice { applicant, request } => Ok(leader.provisioner().register_device(&applicant, &request).await);
+    GetAssignment { applicant, operation } => Ok(leader.provisioner().assignment(&applicant, operation.as_deref()));
     RenewCertificate { id, device, sha256, csr } => {
-        Ok(leader.renew_certificate(&RenewCertificate { id, device, sha256, csr }).await)
+        Ok(leader.provisioner().renew_certificate(&RenewCertificate { id, device, sha256, csr }).await)
     };
-    GetEnrollment { id } => leader.enrollment(&id);
-    PutEnrollment { enrollment, mode } => leader.put_enrollment(enrollment, mode).await;
+    GetEnrollment { id } => leader.provisioner().enrollment(&id);
+    PutEnrollment { enrollment, mode } => leader.provisioner().put_enrollment(enrollment, mode).await;
     DeleteEnrollment { id, if_match } => {
-        leader.delete_record(id.kind.document_kind(), &id.name, if_match).await
+        leader.provisioner().delete_record(id.kind.document_kind(), &id.name, if_match).await
     };
     ListEnrollments { partition, after, max } => {
-        leader.list_enrollments(partition, after, max).await
+        leader.provisioner().list_enrollments(partition, after, max).await
     };
-    GetRegistration { id } => leader.registration(&id);
-    DeleteRegistration { id, if_match } => leader.delete_registration(&id, if_match).await;
+    GetRegistration { id } => leader.provisioner().registration(&id);
+    DeleteRegistration { id, if_match } => leader.provisioner().delete_registration(&id, if_match).await;
     ListRegistrations { partition, group, after, max } => {
-        leader.list_registrations(partition, group, after, max).await
+        leader.provisioner().list_registrations(partition, group, after, max).await
     };
-    RevokeCertificates { id, serial } => leader.revoke_certificates(&id, serial.as_deref()).await;
-    PutLinkedHub { hub } => leader.link_hub(hub).await;
+    RevokeCertificates { id, serial } => leader.provisioner().revoke_certificates(&id, serial.as_deref()).await;
+    PutLinkedHub { hub } => leader.provisioner().link_hub(hub).await;
     DeleteLinkedHub { host } => {
-        leader.delete_document(DocumentKind::LinkedHub, &host, IfMatch::Any).await
+        leader.system_records().delete_document(DocumentKind::LinkedHub, &host, IfMatch::Any).await
     };
-    GetDeviceAuthority {} => leader.device_authority().await;
-    CountProvisioning {} => leader.count_provisioning();
-    ListAttempts { id, max } => Ok(leader.list_attempts(id.as_ref(), max));
+    GetDeviceAuthority {} => leader.provisioner().device_authority().await;
+    CountProvisioning {} => leader.provisioner().count_provisioning();
+    ListAttempts { id, max } => Ok(leader.provisioner().list_attempts(id.as_ref(), max));
 
-    GetGateway { device, credential } => leader.gateway(&device, credential).await;
-    CheckBelow { gateway, device } => leader.check_below(&gateway, &device).await;
+    GetGateway { device, credential } => leader.gateways().gateway(&device, credential).await;
+    CheckBelow { gateway, device } => leader.gateways().check_below(&gateway, &device).await;
     ReadScope { gateway, edge, from, entries_max } => {
-        leader.scope_identities(&gateway, &edge, from, entries_max).await
+        leader.gateways().scope_identities(&gateway, &edge, from, entries_max).await
     };
     ReadScopeIdentity { gateway, edge, identity } => {
-        leader.scope_entry(&gateway, &edge, &identity).await
+        leader.gateways().scope_entry(&gateway, &edge, &identity).await
     };
-    LogInEdgeDevice { device, credentials } => leader.log_in_edge_device(device, &credentials).await;
+    LogInEdgeDevice { device, credentials } => leader.gateways().log_in_edge_device(device, &credentials).await;
 
     GetAppliedIndex { group } => Ok(*leader.state.partition(group).applied_index().borrow());
-    StoreDevice { mode, request } => leader.store_device(mode, request).await;
-    StoreOperation { operation } => leader.store_operation(operation).await;
+    StoreDevice { mode, request } => leader.registry().store_device(mode, request).await;
+    StoreOperation { operation } => leader.registry().store_operation(operation).await;
     VerifyCredentials { identity, credentials } => {
-        leader.verify_credentials(&identity, &credentials).await
+        leader.logins().verify_credentials(&identity, &credentials).await
     };
-    CheckCredential { identity, credential } => leader.is_valid(&identity, credential);
-    ReviewChildren { partition, scope } => leader.review_children(partition, &scope).await;
+    CheckCredential { identity, credential } => leader.logins().is_valid(&identity, credential);
+    ReviewChildren { partition, scope } => leader.gateways().review_children(partition, &scope).await;
     DispatchMethod { identity, call, id, repeated_after } => {
-        leader.dispatch_method(identity, call, id, repeated_after).await
+        leader.devices().dispatch_method(identity, call, id, repeated_after).await
     };
-    ConfigureTwin { identity } => leader.configure(identity).await;
-    ChangeJobRows { partition, command } => leader.change_job_rows(partition, command).await;
+    ConfigureTwin { identity } => leader.configurator().configure(identity).await;
+    ChangeJobRows { partition, command } => leader.jobs().change_job_rows(partition, command).await;
     StoreJobEvent { key, job, correlation_id } => {
         let context = leader.state.context(&key);
         context.store_job_event(&key.into(), &job, &correlation_id).await
@@ -286,7 +286,7 @@ answers! { leader:
         leader.change_partition(partition, &Command::DeleteStream(stream)).await.map(drop)
     };
     ChangeBlob { partition, command } => leader.change_blob(partition, command).await;
-    GetRecentActivity { partition, identities } => leader.recent_activity(partition, identities);
+    GetRecentActivity { partition, identities } => leader.registry().recent_activity(partition, identities);
 
     RenewFacts { node } => leader.grant_lease(node);
     LoadFacts { version } => leader.load_version(version).await;
@@ -296,13 +296,13 @@ answers! { leader:
         Ok(leader.services()?.administer(Administer { method, target, token }).await)
     };
 
-    AdmitReceiver { key, claim } => leader.admit_receiver(key, claim).await;
-    HoldReceiver { key, claim, admission } => leader.hold_receiver(key, claim, admission).await;
-    GetEventLog { partition, stream } => Ok(leader.open_reader(partition, stream)?.bounds());
+    AdmitReceiver { key, claim } => leader.event_logs().admit_receiver(key, claim).await;
+    HoldReceiver { key, claim, admission } => leader.event_logs().hold_receiver(key, claim, admission).await;
+    GetEventLog { partition, stream } => Ok(leader.event_logs().open_reader(partition, stream)?.bounds());
     FindPosition { partition, stream, position } => {
-        leader.find_position(partition, stream, position).await
+        leader.event_logs().find_position(partition, stream, position).await
     };
     ReadEvents { partition, stream, sequence, bytes_max } => {
-        leader.read_events(partition, stream, sequence, bytes_max).await
+        leader.event_logs().read_events(partition, stream, sequence, bytes_max).await
     };
 }

@@ -324,7 +324,7 @@ impl Leader {
             if is_current && context.partition().has_lead() {
                 return context.clone();
             }
-            context.for_query(store.clone(), self.fetch_activity(context.number()))
+            context.for_query(store.clone(), self.registry().fetch_activity(context.number()))
         }))
     }
 }

@@ -118,7 +118,7 @@ impl Server {
             }
             ToLeader::Control { session, control } => self.control(session, control),
             ToLeader::Resumed { group, term } => {
-                self.leader.note_resumed(self.node, self.number, group, term);
+                self.leader.logins().note_resumed(self.node, self.number, group, term);
             }
         }
     }
@@ -153,7 +153,7 @@ impl Server {
         let is_login = matches!(request, Attach::Open(_));
         let server = self.clone();
         let task = actix_rt::spawn(async move {
-            let attached = server.leader.attach(server.node, term, request, port).await;
+            let attached = server.leader.logins().attach(server.node, term, request, port).await;
             let reply = attached.map(|(session, reply)| {
                 // Without a slot, the session has ended in the meantime.
                 if let Some(slot) = server.sessions.borrow_mut().get_mut(&number) {

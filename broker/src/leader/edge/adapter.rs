@@ -5,19 +5,19 @@ use ironhub_api::views::{Credentials, EdgeDeviceLogin};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
-use super::Leader;
+use super::{Gateways, };
 use crate::device_log::{self, Cause, Event, Report};
 use crate::leader::actor::{GatewayKey, GatewayLogin};
 
-impl Leader {
+impl Gateways<'_> {
     /// Verifies that the credentials are those of an edge device.
-    pub async fn log_in_edge_device(
-        &self,
+    pub(crate) async fn log_in_edge_device(
+        self,
         device: DeviceId,
         credentials: &Credentials,
     ) -> Result<EdgeDeviceLogin, HubError> {
         let identity = IdentityId::device(device.clone());
-        let connected = self.authenticate(&identity, credentials).await?;
+        let connected = self.leader.logins().authenticate(&identity, credentials).await?;
         let credential = connected.credential;
         let expires = connected.token_expires;
         let login = EdgeDeviceLogin { device, credential, expires };
@@ -30,7 +30,7 @@ impl Leader {
 
     /// Returns the login with which an adapter connects an identity, which must be below the adapter's edge device.
     pub(in crate::leader) async fn check_adapter(
-        &self,
+        self,
         identity: &IdentityId,
         adapter: &EdgeDeviceLogin,
     ) -> Result<GatewayLogin, HubError> {
@@ -46,7 +46,7 @@ impl Leader {
 
     /// Writes the refused connect of an adapter to the device log.
     pub(in crate::leader) fn record_adapter(
-        &self,
+        self,
         identity: IdentityId,
         credentials: &Credentials,
         error: &HubError,
@@ -59,7 +59,9 @@ impl Leader {
             HubError::NoLeader { .. } => return,
             error => device_log::report_error(Event::ConnectionRefused, error),
         };
-        self.record_claim(report.with_identity(identity).with_client(credentials.client));
+        self.leader
+            .logins()
+            .record_claim(report.with_identity(identity).with_client(credentials.client));
     }
 }
 

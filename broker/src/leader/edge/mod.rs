@@ -32,10 +32,22 @@ pub(super) struct GatewayAccess {
     pub(super) login: GatewayLogin,
 }
 
+/// Decides which devices an IoT Edge gateway or an adapter may act for.
+#[derive(Clone, Copy)]
+pub(crate) struct Gateways<'a> {
+    leader: &'a Leader,
+}
+
 impl Leader {
-    /// Like [`Leader::authenticate`], for protocols in which gateways connect the devices and modules below them.
-    pub async fn authenticate_client(
-        &self,
+    pub(crate) fn gateways(&self) -> Gateways<'_> {
+        Gateways { leader: self }
+    }
+}
+
+impl Gateways<'_> {
+    /// Like [`Logins::authenticate`], for protocols in which gateways connect the devices and modules below them.
+    pub(crate) async fn authenticate_client(
+        self,
         identity: &IdentityId,
         credentials: &Credentials,
     ) -> Result<Connected, HubError> {
@@ -47,13 +59,15 @@ impl Leader {
                 let auth = AuthMethod { scope, kind: AuthType::SymmetricKey };
                 Ok(Connected { auth, gateway: Some(Box::new(gateway)), ..connected })
             }
-            Ok(None) => self.authenticate(identity, credentials).await,
-            Err(error) => Err(self.refusal(identity, credentials, error, since).await),
+            Ok(None) => self.leader.logins().authenticate(identity, credentials).await,
+            Err(error) => {
+                Err(self.leader.logins().refusal(identity, credentials, error, since).await)
+            }
         }
     }
 
     async fn access_to_registered(
-        &self,
+        self,
         identity: &IdentityId,
         credentials: &Credentials,
     ) -> Result<Option<GatewayAccess>, HubError> {
@@ -69,7 +83,7 @@ impl Leader {
     ///
     /// Only the registry determines the hierarchy. The `auth-chain` of the client is ignored.
     pub(super) async fn gateway_access(
-        &self,
+        self,
         identity: &IdentityId,
         credentials: &Credentials,
     ) -> Result<Option<GatewayAccess>, HubError> {
@@ -112,14 +126,14 @@ impl Leader {
 
     /// Verifies that the token is signed with a key of this device's `$edgeHub`.
     async fn log_in(
-        &self,
+        self,
         device: DeviceId,
         credentials: &Credentials,
     ) -> Result<GatewayAccess, HubError> {
         let gateway = IdentityId::module(device, ModuleId::new(EDGE_HUB)?);
         let verify =
             VerifyCredentials { identity: gateway.clone(), credentials: credentials.clone() };
-        let connected = self.call(verify).await?;
+        let connected = self.leader.call(verify).await?;
         let key = gateway_key(&gateway.device, connected.credential)?;
         let login = GatewayLogin { key, expires: connected.token_expires };
         Ok(GatewayAccess { gateway, connected, login })
@@ -127,7 +141,7 @@ impl Leader {
 
     /// Whether the gateway with this key may connect `identity`, according to the current registry.
     pub(super) async fn may_connect(
-        &self,
+        self,
         identity: &IdentityId,
         key: GatewayKey,
     ) -> Result<bool, HubError> {
@@ -139,7 +153,7 @@ impl Leader {
         };
         if let Some(credential) = key.device_credential() {
             let identity = IdentityId::device(gateway.clone());
-            return self.call(CheckCredential { identity, credential }).await;
+            return self.leader.call(CheckCredential { identity, credential }).await;
         }
         match self.get_module(gateway, &ModuleId::new(EDGE_HUB)?).await {
             Ok(edge_hub) => Ok(key.is_one_of(&edge_hub.identity.keys())),
@@ -150,8 +164,8 @@ impl Leader {
 
     /// Returns the edge device whose `$edgeHub` has this credential. Returns `Unauthorized` unless the device is an
     /// enabled edge device and the credential is the module's own key.
-    pub async fn gateway(
-        &self,
+    pub(crate) async fn gateway(
+        self,
         device: &DeviceId,
         credential: CredentialMark,
     ) -> Result<DeviceIdentity, HubError> {
@@ -163,8 +177,8 @@ impl Leader {
     }
 
     /// Checks that the gateway may manage the modules of a device: the device must be enabled and below the gateway.
-    pub async fn check_below(
-        &self,
+    pub(crate) async fn check_below(
+        self,
         gateway: &DeviceIdentity,
         device: &DeviceId,
     ) -> Result<(), HubError> {
@@ -177,7 +191,7 @@ impl Leader {
     }
 
     /// The gateways above a device. Their records are read one by one.
-    async fn ancestors(&self, device: &DeviceIdentity) -> Result<Ancestors, HubError> {
+    async fn ancestors(self, device: &DeviceIdentity) -> Result<Ancestors, HubError> {
         let mut ancestors = Ancestors::new(device);
         while let Some(needed) = ancestors.needs().cloned() {
             ancestors.take(self.record(&needed).await?.as_ref());
@@ -187,15 +201,15 @@ impl Leader {
 
     /// Asks the leader of a device for one of its modules.
     pub(super) async fn get_module(
-        &self,
+        self,
         device: &DeviceId,
         module: &ModuleId,
     ) -> Result<ModuleView, HubError> {
-        self.call(GetModule { device: device.clone(), module: module.clone() }).await
+        self.leader.call(GetModule { device: device.clone(), module: module.clone() }).await
     }
 
-    async fn record(&self, device: &DeviceId) -> Result<Option<DeviceIdentity>, HubError> {
-        match self.call(GetDevice { device: device.clone() }).await {
+    async fn record(self, device: &DeviceId) -> Result<Option<DeviceIdentity>, HubError> {
+        match self.leader.call(GetDevice { device: device.clone() }).await {
             Ok(view) => Ok(Some(view.identity)),
             Err(HubError::DeviceNotFound(_)) => Ok(None),
             Err(error) => Err(error),

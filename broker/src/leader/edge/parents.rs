@@ -7,25 +7,25 @@ use ironhub_domain::registry::scope::{edge_device, parent};
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode, RegistryOperation};
 use tokio::sync::MutexGuard;
 
-use super::Leader;
+use super::{Gateways, };
 
-impl Leader {
+impl<'a> Gateways<'a> {
     /// Lets gateways get their parents one after the other. Otherwise, two concurrent changes could each pass
-    /// [`Leader::check_parent`] and make a cycle together.
+    /// [`Gateways::check_parent`] and make a cycle together.
     pub(in crate::leader) async fn lock_hierarchy(
-        &self,
+        self,
         request: &DeviceRequest,
-    ) -> Result<Option<MutexGuard<'_, ()>>, HubError> {
+    ) -> Result<Option<MutexGuard<'a, ()>>, HubError> {
         if !request.iot_edge || parent(request).is_none() {
             return Ok(None);
         }
-        Ok(Some(self.system()?.hierarchy.lock().await))
+        Ok(Some(self.leader.system()?.hierarchy.lock().await))
     }
 
     /// Returns an error if the new parent is not an existing edge device, or is below the device. An unchanged parent
     /// may be missing, because clients send back the identity that they have read.
     pub(in crate::leader) async fn check_parent(
-        &self,
+        self,
         request: &DeviceRequest,
     ) -> Result<(), HubError> {
         if let Some(scope) = parent(request)
@@ -42,7 +42,7 @@ impl Leader {
     /// Returns an error if the new parent is the device itself or below it. In such a cycle, `$edgeHub` would request
     /// scopes forever.
     pub(in crate::leader) async fn check_cycle(
-        &self,
+        self,
         request: &DeviceRequest,
     ) -> Result<(), HubError> {
         // An imported edge device brings its scope along, and gateways above it may already refer to this scope.
@@ -64,13 +64,13 @@ impl Leader {
     }
 
     /// Returns the edge device that currently has this scope.
-    async fn edge_device(&self, scope: &String) -> Result<Option<DeviceIdentity>, HubError> {
+    async fn edge_device(self, scope: &String) -> Result<Option<DeviceIdentity>, HubError> {
         let Some(device) = edge_device(scope) else { return Ok(None) };
         Ok(self.record(&device).await?.filter(|device| device.own_scope() == Some(scope)))
     }
 
     /// Whether an imported device has a parent that does not exist, or does not exist yet.
-    pub async fn is_orphaned(&self, operation: &RegistryOperation) -> Result<bool, HubError> {
+    pub(crate) async fn is_orphaned(self, operation: &RegistryOperation) -> Result<bool, HubError> {
         let RegistryOperation::PutDevice { request, .. } = operation else { return Ok(false) };
         match parent(request) {
             Some(scope) => Ok(self.edge_device(scope).await?.is_none()),
@@ -78,10 +78,10 @@ impl Leader {
         }
     }
 
-    /// Removes the missing parent of an imported device ([`Leader::is_orphaned`]) and returns the error for the import.
+    /// Removes the missing parent of an imported device ([`Gateways::is_orphaned`]) and returns the error for the import.
     /// Returns `None` if the device was deleted or has another parent by now.
-    pub async fn remove_parent(
-        &self,
+    pub(crate) async fn remove_parent(
+        self,
         operation: &RegistryOperation,
     ) -> Result<Option<HubError>, HubError> {
         let RegistryOperation::PutDevice { request, .. } = operation else { return Ok(None) };
@@ -94,7 +94,7 @@ impl Leader {
         let etag = IfMatch::Tags(vec![device.etag.clone()]);
         let device = DeviceRequest::from_device(device);
         let orphan = DeviceRequest { device_scope: None, parent_scopes: Vec::new(), ..device };
-        match self.put(PutMode::Update(etag), orphan).await {
+        match self.leader.registry().put(PutMode::Update(etag), orphan).await {
             Ok(_) => Ok(Some(not_found(scope))),
             Err(HubError::PreconditionFailed { .. } | HubError::DeviceNotFound(_)) => Ok(None),
             Err(error) => Err(error),

@@ -14,7 +14,7 @@ use ironhub_api::requests::steps::ReviewChildren;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
-use super::Leader;
+use super::{Gateways, };
 use crate::leader::actor::GatewayKey;
 use crate::leader::context::GatewayChange;
 use crate::leader::dispatch::calls::{LEADER_TIME, RETRY_PAUSE};
@@ -24,20 +24,21 @@ const CHILDREN_AT_ONCE: usize = 256;
 /// Above this number of running checks, no further changes are taken until one ends.
 const REVIEWS_AT_ONCE: usize = 256;
 
-impl Leader {
+impl Gateways<'_> {
     /// Checks sessions after each change of a gateway, until dropped.
     ///
     /// A busy device can delay its own check, but not those of others.
-    pub(in crate::leader) async fn follow_gateways(&self) {
+    pub(in crate::leader) async fn follow_gateways(self) {
         tokio::join!(self.follow_changes(), self.follow_moves());
     }
 
-    async fn follow_moves(&self) {
-        let mut moved = self.wait_for_moves();
+    async fn follow_moves(self) {
+        let mut moved = self.leader.wait_for_moves();
         loop {
             moved.await;
-            moved = self.wait_for_moves();
+            moved = self.leader.wait_for_moves();
             let devices = self
+                .leader
                 .state
                 .directories()
                 .into_iter()
@@ -47,11 +48,11 @@ impl Leader {
         }
     }
 
-    async fn follow_changes(&self) {
+    async fn follow_changes(self) {
         let mut reviews = FuturesUnordered::new();
         loop {
             tokio::select! {
-                changes = self.facts().gateways.next(), if reviews.len() < REVIEWS_AT_ONCE => {
+                changes = self.leader.facts().gateways.next(), if reviews.len() < REVIEWS_AT_ONCE => {
                     reviews.extend(changes.into_iter().map(|change| self.review_change(change)));
                 }
                 Some(()) = reviews.next(), if !reviews.is_empty() => {}
@@ -59,7 +60,7 @@ impl Leader {
         }
     }
 
-    async fn review_change(&self, change: GatewayChange) {
+    async fn review_change(self, change: GatewayChange) {
         let began = Instant::now();
         while let Err(error) = self.review_below(change.clone()).await {
             let is_temporary = matches!(error, HubError::Busy | HubError::NoLeader { .. });
@@ -73,13 +74,14 @@ impl Leader {
     }
 
     /// A partition that fails does not keep the others from their checks.
-    async fn review_below(&self, change: GatewayChange) -> Result<(), HubError> {
+    async fn review_below(self, change: GatewayChange) -> Result<(), HubError> {
         let mut outcome = self.review_gateway_sessions(&change.device).await;
         let mut scopes: Vec<String> = change.scope.into_iter().collect();
         let mut seen: HashSet<String> = scopes.iter().cloned().collect();
         while let Some(scope) = scopes.pop() {
-            let reviews = (0..self.parts())
-                .map(|partition| self.call(ReviewChildren { partition, scope: scope.clone() }));
+            let reviews = (0..self.parts()).map(|partition| {
+                self.leader.call(ReviewChildren { partition, scope: scope.clone() })
+            });
             for review in join_all(reviews).await {
                 match review {
                     Ok(below) => {
@@ -94,7 +96,7 @@ impl Leader {
 
     /// Checks the sessions of the children of an edge device in one partition. Returns their own scopes.
     pub(in crate::leader) async fn review_children(
-        &self,
+        self,
         partition: u32,
         scope: &str,
     ) -> Result<Vec<String>, HubError> {
@@ -116,8 +118,10 @@ impl Leader {
     }
 
     /// Closes the sessions of a device and its modules whose gateway may no longer connect them.
-    async fn review_gateway_sessions(&self, device: &DeviceId) -> Result<(), HubError> {
-        let Some(active) = self.state.directory(device).active(device) else { return Ok(()) };
+    async fn review_gateway_sessions(self, device: &DeviceId) -> Result<(), HubError> {
+        let Some(active) = self.leader.state.directory(device).active(device) else {
+            return Ok(());
+        };
         for (module, key) in
             active.ask(|actor, reply, _| drop(reply.send(Ok(actor.gateway_sessions())))).await?
         {
@@ -135,7 +139,7 @@ impl Leader {
     }
 
     /// If the gateway cannot be checked for longer than a move of its leader takes, the session must not continue either.
-    async fn may_continue(&self, identity: &IdentityId, key: GatewayKey) -> bool {
+    async fn may_continue(self, identity: &IdentityId, key: GatewayKey) -> bool {
         let began = Instant::now();
         loop {
             match self.may_connect(identity, key).await {

@@ -9,7 +9,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::limits::SCOPE_PAGE_MAX;
 use serde_json::Value;
 
-use super::{Leader, not_below};
+use super::{Gateways,  not_below};
 use crate::partition::reader::hub_error;
 use crate::partition::{index, records};
 
@@ -21,10 +21,10 @@ pub(super) struct Children {
     pub(super) last: Option<DeviceId>,
 }
 
-impl Leader {
-    /// Like [`Leader::scope_page`], with the position of the next page.
-    pub async fn scope_identities(
-        &self,
+impl Gateways<'_> {
+    /// Like [`Gateways::scope_page`], with the position of the next page.
+    pub(crate) async fn scope_identities(
+        self,
         gateway: &DeviceIdentity,
         edge: &DeviceId,
         from: ScopePosition,
@@ -36,12 +36,12 @@ impl Leader {
     }
 
     /// Returns a page of the scope of `edge`: the device itself, its children, and their modules. The page has at most
-    /// [`SCOPE_PAGE_MAX`] entries. The next page starts at [`ScopePage::position`], unless [`Leader::is_scope_end`]
+    /// [`SCOPE_PAGE_MAX`] entries. The next page starts at [`ScopePage::position`], unless [`Gateways::is_scope_end`]
     /// returns `true` for this position.
     ///
     /// Returns `Unauthorized` unless `edge` is the gateway, or an enabled edge device below it.
-    pub async fn scope_page(
-        &self,
+    pub(crate) async fn scope_page(
+        self,
         gateway: &DeviceIdentity,
         edge: &DeviceId,
         from: ScopePosition,
@@ -55,7 +55,7 @@ impl Leader {
         while page.room() > 0 && !self.is_scope_end(page.position()) {
             if page.position().part == 0 {
                 let edge = page.edge().clone();
-                let modules = self.call(ListModules { device: edge.id.clone() }).await?;
+                let modules = self.leader.call(ListModules { device: edge.id.clone() }).await?;
                 page.take(edge, modules.into_iter().map(|module| module.identity).collect());
             } else {
                 self.take_children(&mut page).await?;
@@ -67,7 +67,7 @@ impl Leader {
         Ok(page)
     }
 
-    pub fn is_scope_end(&self, at: &ScopePosition) -> bool {
+    pub(crate) fn is_scope_end(self, at: &ScopePosition) -> bool {
         at.part > self.parts()
     }
 
@@ -75,8 +75,8 @@ impl Leader {
     /// the identity connected.
     ///
     /// Returns `Unauthorized` unless the identity is `edge` or below it, and `edge` is the gateway or below it.
-    pub async fn scope_entry(
-        &self,
+    pub(crate) async fn scope_entry(
+        self,
         gateway: &DeviceIdentity,
         edge: &DeviceId,
         identity: &IdentityId,
@@ -99,10 +99,10 @@ impl Leader {
     }
 
     /// Adds children from the partition of the current position to the page.
-    async fn take_children(&self, page: &mut ScopePage) -> Result<(), HubError> {
+    async fn take_children(self, page: &mut ScopePage) -> Result<(), HubError> {
         let Some(scope) = page.edge().own_scope().cloned() else { return Ok(()) };
         let part = page.position().part;
-        self.catch_up(part).await?;
+        self.leader.catch_up(part).await?;
         let mut after = page.position().after.as_ref().map(|after| after.device.clone());
         while page.room() > 0 {
             let found = self.children(part, &scope, after, page.room(), true).await?;
@@ -121,20 +121,20 @@ impl Leader {
     /// after `after`. `with_modules` adds their modules, and also those of `after`, because one device can have more
     /// modules than fit into a page.
     pub(super) async fn children(
-        &self,
+        self,
         part: u32,
         scope: &str,
         after: Option<DeviceId>,
         max: usize,
         with_modules: bool,
     ) -> Result<Children, HubError> {
-        let directory = self.state.directory_at(part.wrapping_sub(1)).ok();
+        let directory = self.leader.state.directory_at(part.wrapping_sub(1)).ok();
         let value = index::index_value(&Value::from(scope));
         let (Some(directory), Some(value)) = (directory, value) else {
             return Ok(Children::default());
         };
         let context = directory.context().clone();
-        let queries = self.queries();
+        let queries = self.leader.queries();
         let children = queries.read(move || {
             let store = context.store();
             let group = context.partition().group();
@@ -157,7 +157,7 @@ impl Leader {
     }
 
     /// The number of device partitions of the hub.
-    pub(super) fn parts(&self) -> u32 {
-        self.facts().partitions
+    pub(super) fn parts(self) -> u32 {
+        self.leader.facts().partitions
     }
 }

@@ -16,7 +16,7 @@ use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::EventSource;
+use super::{EventLogs, EventSource};
 use crate::leader::{Answer, Leader, run_blocking};
 use crate::partition::{EventReader, records};
 
@@ -42,7 +42,8 @@ impl HubEvents {
     }
 
     fn of(info: HubInfo, leader: Leader, stream: Stream) -> Result<Self, HubError> {
-        let readers = (0..info.partitions).map(|partition| leader.open_reader(partition, stream));
+        let readers = (0..info.partitions)
+            .map(|partition| leader.event_logs().open_reader(partition, stream));
         Ok(Self { readers: readers.collect::<Result<_, _>>()?, info, leader, stream })
     }
 
@@ -66,23 +67,23 @@ impl HubEvents {
     }
 }
 
-impl Leader {
+impl EventLogs<'_> {
     /// A reader of the replica on this node.
     pub(in crate::leader) fn open_reader(
-        &self,
+        self,
         partition: u32,
         stream: Stream,
     ) -> Result<EventReader, HubError> {
         // Group 0 is the system partition.
         let group = GroupId(partition.saturating_add(1));
-        let watermark = self.state.watermarks.subscribe(group, stream);
+        let watermark = self.leader.state.watermarks.subscribe(group, stream);
         let watermark = watermark
             .ok_or_else(|| HubError::InvalidArgument(format!("partition {partition} not found")))?;
-        Ok(EventReader::new(self.state.shared_store(), group, stream, watermark))
+        Ok(EventReader::new(self.leader.state.shared_store(), group, stream, watermark))
     }
 
     pub(in crate::leader) async fn find_position(
-        &self,
+        self,
         partition: u32,
         stream: Stream,
         position: StartPosition,
@@ -92,7 +93,7 @@ impl Leader {
     }
 
     pub(in crate::leader) async fn read_events(
-        &self,
+        self,
         partition: u32,
         stream: Stream,
         sequence: u64,

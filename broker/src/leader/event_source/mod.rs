@@ -18,6 +18,8 @@ use ironhub_domain::partition::EventLog;
 use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 
+use super::Leader;
+
 pub(crate) use cursors::{Cursor, Cursors};
 pub(crate) use hub_events::HubEvents;
 pub(crate) use receivers::Receivers;
@@ -91,4 +93,16 @@ pub trait EventSource: Send + Sync + 'static {
     /// Reads from disk, which takes long only for old events.
     fn read(&self, partition: u32, sequence: u64, bytes_max: usize)
     -> Result<Vec<Event>, HubError>;
+}
+
+/// Reads event logs, and admits their receivers.
+#[derive(Clone, Copy)]
+pub(crate) struct EventLogs<'a> {
+    leader: &'a Leader,
+}
+
+impl Leader {
+    pub(crate) fn event_logs(&self) -> EventLogs<'_> {
+        EventLogs { leader: self }
+    }
 }

@@ -12,8 +12,8 @@ use ironhub_domain::limits::RECEIVERS_PER_GROUP_AND_PARTITION_MAX;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::EventLogs;
 use crate::defects::Defect;
-use crate::leader::Leader;
 use crate::leader::dispatch::calls::{HANDOVER_TIME, LEADER_TIME};
 
 /// Time for which the place of a new receiver is kept until its node holds it.
@@ -124,29 +124,30 @@ fn add(seats: &mut Vec<Seat>, new: Seat) -> Result<(), Box<(Seat, ReceiverError)
     Ok(())
 }
 
-impl Leader {
+impl EventLogs<'_> {
     /// Whether this node would learn of the eviction of a receiver of this partition.
-    pub(crate) fn has_contact(&self, partition: u32) -> bool {
-        let links = &self.state.links;
-        self.has_facts() && (!links.has_others() || links.leaders.get(partition + 1).is_some())
+    pub(crate) fn has_contact(self, partition: u32) -> bool {
+        let links = &self.leader.state.links;
+        self.leader.has_facts()
+            && (!links.has_others() || links.leaders.get(partition + 1).is_some())
     }
 
     /// Waits a while for [contact](Self::has_contact), and then for evictions that this node has missed.
-    pub(crate) async fn wait_for_contact(&self, partition: u32) -> Result<(), HubError> {
-        self.wait_for_facts().await?;
-        self.state.links.leaders.find(partition + 1, LEADER_TIME).await;
+    pub(crate) async fn wait_for_contact(self, partition: u32) -> Result<(), HubError> {
+        self.leader.wait_for_facts().await?;
+        self.leader.state.links.leaders.find(partition + 1, LEADER_TIME).await;
         tokio::time::sleep(RELEASE_TIME).await;
         Ok(())
     }
 
     pub(in crate::leader) async fn admit_receiver(
-        &self,
+        self,
         key: ReceiverKey,
         claim: Claim,
     ) -> Result<Result<Admission, ReceiverError>, HubError> {
-        let directory = self.state.directory_at(key.partition())?;
-        self.wait_for_sessions(&directory).await;
-        if self.state.links.has_others() {
+        let directory = self.leader.state.directory_at(key.partition())?;
+        self.leader.devices().wait_for_sessions(&directory).await;
+        if self.leader.state.links.has_others() {
             // The present receivers register with a new leader first.
             tokio::time::sleep(
                 HANDOVER_TIME.saturating_mul(2).saturating_sub(directory.context().resumes().age()),
@@ -157,7 +158,7 @@ impl Leader {
         let term = partition.led_term().filter(|_| partition.has_lead());
         let term = term.ok_or_else(|| partition.no_leader())?;
         let admitted = directory.receivers.admit(key.clone(), claim.clone(), term);
-        if admitted.is_ok() || !self.state.links.has_others() {
+        if admitted.is_ok() || !self.leader.state.links.has_others() {
             return Ok(admitted);
         }
         tokio::time::sleep(RELEASE_TIME).await;
@@ -165,12 +166,12 @@ impl Leader {
     }
 
     pub(in crate::leader) async fn hold_receiver(
-        &self,
+        self,
         key: ReceiverKey,
         claim: Claim,
         admission: Admission,
     ) -> Result<ReceiverError, HubError> {
-        let directory = self.state.directory_at(key.partition())?;
+        let directory = self.leader.state.directory_at(key.partition())?;
         let partition = directory.context().partition();
         tokio::select! {
             // Fails if the same receiver is held again, on a new link.

@@ -45,10 +45,22 @@ fn list_streams(routes: &Routes) -> Vec<Stream> {
     [Stream::BUILT_IN].into_iter().chain(others).collect()
 }
 
+/// Finds messages, and shows their path and the state of their destinations.
+#[derive(Clone, Copy)]
+pub(crate) struct Inspector<'a> {
+    leader: &'a Leader,
+}
+
 impl Leader {
-    pub(super) async fn list_c2d(&self, device: DeviceId) -> Result<Value, HubError> {
-        self.existing_actor(&device)?;
-        let context = self.state.context(&device);
+    pub(crate) fn inspector(&self) -> Inspector<'_> {
+        Inspector { leader: self }
+    }
+}
+
+impl Inspector<'_> {
+    pub(super) async fn list_c2d(self, device: DeviceId) -> Result<Value, HubError> {
+        self.leader.existing_actor(&device)?;
+        let context = self.leader.state.context(&device);
         let identity = IdentityId::device(device);
         read_disk(move || {
             let queue = context.read(|store, group| records::c2d_queue(store, group, &identity))?;
@@ -76,12 +88,9 @@ impl Leader {
         .await
     }
 
-    pub(super) async fn positions(
-        &self,
-        partition: Option<u32>,
-    ) -> Result<Vec<Position>, HubError> {
-        let streams = list_streams(&self.facts().routes.load());
-        let mut positions = self.state.cursors.positions();
+    pub(super) async fn positions(self, partition: Option<u32>) -> Result<Vec<Position>, HubError> {
+        let streams = list_streams(&self.leader.facts().routes.load());
+        let mut positions = self.leader.state.cursors.positions();
         positions.retain(|position| {
             // Another node may deliver now.
             let is_current = position.readers > 0 || !position.group.is_empty();
@@ -89,11 +98,12 @@ impl Leader {
                 && streams.contains(&position.stream)
                 && partition.is_none_or(|p| p == position.partition)
         });
-        let leader = self.clone();
+        let leader = self.leader.clone();
         // Not limited like the searches: the status must not wait for them.
         run_blocking(move || {
             for position in &mut positions {
-                let reader = leader.open_reader(position.partition, position.stream)?;
+                let reader =
+                    leader.event_logs().open_reader(position.partition, position.stream)?;
                 let next = position.next;
                 position.waiting = reader.bounds().count_from(next);
                 position.oldest = reader.read(next, 1, 1)?.first().map(|event| event.enqueued);
@@ -104,8 +114,8 @@ impl Leader {
     }
 
     /// The name, the event log and the kind of each endpoint. The built-in one comes first.
-    pub(crate) fn list_endpoints(&self) -> Vec<(String, Stream, EndpointKind)> {
-        let routes = self.facts().routes.load();
+    pub(crate) fn list_endpoints(self) -> Vec<(String, Stream, EndpointKind)> {
+        let routes = self.leader.facts().routes.load();
         let built_in = routes.table().name(Destination::BuiltIn).to_owned();
         let others = routes.table().endpoints().iter().enumerate();
         let others = others.filter_map(|(index, endpoint)| {
@@ -115,11 +125,12 @@ impl Leader {
     }
 
     /// Whether the hub has ever stored a message, as far as this node has applied it.
-    pub(crate) fn has_messages(&self) -> bool {
-        let streams = list_streams(&self.facts().routes.load());
-        (0..self.partitions()).any(|partition| {
-            let mut readers =
-                streams.iter().flat_map(|stream| self.open_reader(partition, *stream));
+    pub(crate) fn has_messages(self) -> bool {
+        let streams = list_streams(&self.leader.facts().routes.load());
+        (0..self.leader.partitions()).any(|partition| {
+            let mut readers = streams
+                .iter()
+                .flat_map(|stream| self.leader.event_logs().open_reader(partition, *stream));
             readers.any(|reader| reader.bounds().next_sequence > 0)
         })
     }

@@ -11,8 +11,7 @@ use ironhub_domain::time::UnixMs;
 use serde_json::Value;
 
 use super::preview::{self, SHORT};
-use super::{list_streams, read_disk};
-use crate::leader::Leader;
+use super::{Inspector, list_streams, read_disk};
 use crate::leader::delivery::Summary;
 use crate::partition::EventReader;
 
@@ -25,17 +24,19 @@ const READ_BYTES: usize = 1024 * 1024;
 
 type Matches = Vec<(MessageKey, Value)>;
 
-impl Leader {
+impl Inspector<'_> {
     pub(in crate::leader) async fn find_messages(
-        &self,
+        self,
         partition: u32,
         search: Search,
     ) -> Result<SearchResult, HubError> {
-        let routes = self.facts().routes.load_full();
+        let routes = self.leader.facts().routes.load_full();
         let streams = list_streams(&routes);
-        let readers = streams.into_iter().map(|stream| self.open_reader(partition, stream));
+        let readers = streams
+            .into_iter()
+            .map(|stream| self.leader.event_logs().open_reader(partition, stream));
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
-        let tap = search.device.as_ref().and_then(|device| self.facts().taps.find(device));
+        let tap = search.device.as_ref().and_then(|device| self.leader.facts().taps.find(device));
         let recorded = tap.map(|tap| tap.activity.borrow().telemetry.clone()).unwrap_or_default();
         let is_wanted = |summary: &Summary| {
             summary.partition == partition
@@ -46,7 +47,7 @@ impl Leader {
                     summary.key.time,
                 )
         };
-        let delivered = self.state.health.find_delivered(is_wanted, search.max + 1);
+        let delivered = self.leader.state.health.find_delivered(is_wanted, search.max + 1);
         read_disk(move || {
             let routing = routes.table().routing();
             let mut all = Matches::new();

@@ -20,33 +20,35 @@ use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
 use super::preview::{self, WHOLE};
-use super::read_disk;
 use super::search::find_copy;
-use crate::leader::Leader;
+use super::{Inspector, read_disk};
 use crate::leader::context::{Routes, Telemetry};
 use crate::leader::delivery::{self, Health};
 use crate::links::{NodeReplies, merge_missing};
 
-impl Leader {
+impl Inspector<'_> {
     pub(in crate::leader) async fn trace_message(
-        &self,
+        self,
         device: DeviceId,
         key: MessageKey,
     ) -> Result<Value, HubError> {
-        let partition = self.state.partition_of(&device);
+        let partition = self.leader.state.partition_of(&device);
         let recorded = self.find_recorded(&device, key);
         let endpoints = self.list_endpoints();
-        let readers = endpoints.iter().map(|(_, stream, _)| self.open_reader(partition, *stream));
+        let readers = endpoints
+            .iter()
+            .map(|(_, stream, _)| self.leader.event_logs().open_reader(partition, *stream));
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
         // First the positions: a message that is delivered in between then counts as waiting, and has a receipt.
-        let positions = self.call_nodes(|node| GetPositions { node, partition: Some(partition) });
+        let positions =
+            self.leader.call_nodes(|node| GetPositions { node, partition: Some(partition) });
         let NodeReplies { replies, missing } = positions.await;
         let positions: Vec<_> = replies.into_values().flatten().collect();
-        let routes = self.facts().routes.load_full();
+        let routes = self.leader.facts().routes.load_full();
         let find = move |reader| find_copy(&reader, &device, key, routes.table().routing());
         let copies: Vec<Option<Event>> =
             read_disk(move || readers.into_iter().map(find).collect()).await?;
-        let receipts = self.call_nodes(|node| GetReceipts { node, key }).await;
+        let receipts = self.leader.call_nodes(|node| GetReceipts { node, key }).await;
         let missing = merge_missing(missing, receipts.missing);
         let receipts: Vec<_> = receipts.replies.into_values().flatten().collect();
 
@@ -56,7 +58,7 @@ impl Leader {
                 &event.origin,
                 &event.message,
                 event.enqueued,
-                &self.facts().routes.load(),
+                &self.leader.facts().routes.load(),
             ),
             (None, None) if receipts.is_empty() => return Ok(Value::Null),
             (None, None) => json!({ "message": null, "routes": [] }),
@@ -99,18 +101,18 @@ impl Leader {
     }
 
     /// The health of an endpoint on all nodes; see [`Health::report`].
-    pub(crate) async fn endpoint_health(&self, name: &str) -> HealthReport {
+    pub(crate) async fn endpoint_health(self, name: &str) -> HealthReport {
         let request = |node| GetEndpointHealth { node, endpoint: name.to_owned() };
-        let NodeReplies { replies, missing } = self.call_nodes(request).await;
+        let NodeReplies { replies, missing } = self.leader.call_nodes(request).await;
         HealthReport {
             missing_nodes: missing,
             ..Health::report(name, &Vec::from_iter(replies.into_values()))
         }
     }
 
-    fn find_recorded(&self, device: &DeviceId, key: MessageKey) -> Option<Arc<Telemetry>> {
-        let recorded = self.facts().taps.find(device)?.activity.borrow().telemetry.clone();
-        let routes = self.facts().routes.load();
+    fn find_recorded(self, device: &DeviceId, key: MessageKey) -> Option<Arc<Telemetry>> {
+        let recorded = self.leader.facts().taps.find(device)?.activity.borrow().telemetry.clone();
+        let routes = self.leader.facts().routes.load();
         let routing = routes.table().routing();
         let near = recorded.into_iter().filter(|(_, telemetry)| {
             telemetry.time.0.abs_diff(key.time.0) <= MessageKey::SLACK_MS
@@ -124,13 +126,13 @@ impl Leader {
 
     /// The message, and the results of the routes with the current twin of its sender.
     fn describe(
-        &self,
+        self,
         origin: &Origin,
         message: &D2cMessage,
         time: UnixMs,
         routes: &Routes,
     ) -> Value {
-        let sender = self.state.context(&origin.device).load_sender(origin, routes);
+        let sender = self.leader.state.context(&origin.device).load_sender(origin, routes);
         let twin = sender.as_ref().map(|sender| sender.row());
         let view =
             MessageView::new(message, Some(origin), time, twin.as_ref().map(|row| row as &dyn Row));

@@ -8,8 +8,8 @@ use ironhub_domain::event::D2cMessage;
 use ironhub_domain::ids::DeviceId;
 use serde_json::{Value, json};
 
+use super::Inspector;
 use super::preview::{self, SHORT};
-use crate::leader::Leader;
 use crate::leader::context::{Activity, Note, Telemetry};
 
 /// Time for which a request waits for an entry.
@@ -17,19 +17,19 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of messages in a response, and of other entries.
 const ENTRIES_MAX: usize = 50;
 
-impl Leader {
+impl Inspector<'_> {
     pub(in crate::leader) async fn watch_device(
-        &self,
+        self,
         device: &DeviceId,
         after: Option<(u32, u64)>,
         word: &str,
     ) -> Result<Value, HubError> {
-        self.existing_actor(device)?;
-        let tap = self.facts().taps.open(device)?;
+        self.leader.existing_actor(device)?;
+        let tap = self.leader.facts().taps.open(device)?;
         let known = after.filter(|(id, _)| *id == tap.id).map(|(_, number)| number);
         let mut activity = tap.activity.subscribe();
         if let Some(known) = known {
-            let context = self.state.context(device);
+            let context = self.leader.state.context(device);
             tokio::select! {
                 _ = activity.wait_for(|activity| activity.next > known) => {}
                 () = tokio::time::sleep(WAIT_MAX) => {}

@@ -14,12 +14,12 @@ use ironhub_domain::ids::DeviceId;
 use ironhub_domain::job::{Job, JobId};
 use ironhub_domain::registry::{IfMatch, PutMode};
 
-use super::{CHANGES_MAX, Leader, read};
+use super::{CHANGES_MAX, Jobs,  read};
 
-impl Leader {
+impl Jobs<'_> {
     /// The correlation id for a new event, if a route selects job events.
-    pub(super) fn new_job_event(&self) -> Option<String> {
-        let routes = self.facts().routes.load();
+    pub(super) fn new_job_event(self) -> Option<String> {
+        let routes = self.leader.facts().routes.load();
         routes
             .table()
             .is_routed(MessageSource::JobLifecycle)
@@ -27,7 +27,7 @@ impl Leader {
     }
 
     /// Stores the missing event of a job. If this fails, the event is stored before the next change of the job.
-    pub(super) async fn try_store_event(&self, job: &Job) {
+    pub(super) async fn try_store_event(self, job: &Job) {
         if job.unsent_event.is_none() {
             return;
         }
@@ -37,18 +37,23 @@ impl Leader {
     }
 
     /// Stores the missing event of a job, if there is one. Returns `JobNotFound` if the job does not exist.
-    pub(crate) async fn store_missing_event(&self, id: &JobId) -> Result<(), HubError> {
-        let _one_at_a_time = self.system()?.job_events.lock().await;
+    pub(crate) async fn store_missing_event(self, id: &JobId) -> Result<(), HubError> {
+        let _one_at_a_time = self.leader.system()?.job_events.lock().await;
         for _ in 0..CHANGES_MAX {
-            let document = self.document(DocumentKind::Job, id.as_str())?;
+            let document = self.leader.system_records().document(DocumentKind::Job, id.as_str())?;
             let job: Job = read(&document)?;
             let Some(correlation_id) = &job.unsent_event else { return Ok(()) };
             // Job ids follow the rules of device ids.
             let key = DeviceId::new(id.as_str())?;
             let correlation_id = correlation_id.clone();
-            self.call(StoreJobEvent { key, job: job.clone(), correlation_id }).await?;
+            self.leader.call(StoreJobEvent { key, job: job.clone(), correlation_id }).await?;
             let unchanged = PutMode::Update(IfMatch::Tags(vec![document.etag]));
-            match self.put_body(&Job { unsent_event: None, ..job }, unchanged).await {
+            match self
+                .leader
+                .system_records()
+                .put_body(&Job { unsent_event: None, ..job }, unchanged)
+                .await
+            {
                 // The change did not affect the status, so the event is still correct.
                 Err(HubError::PreconditionFailed { .. }) => {}
                 other => return other,

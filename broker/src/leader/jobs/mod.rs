@@ -5,7 +5,6 @@ mod events;
 pub(super) mod transfers;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use ironhub_api::requests::steps::ChangeJobRows;
 use ironhub_api::requests::tasks::ReleaseDevice;
@@ -33,10 +32,22 @@ use crate::partition::records;
 /// cancellations change it.
 const CHANGES_MAX: usize = 8;
 
+/// Keeps the records of jobs, imports and exports. `tasks/` runs them.
+#[derive(Clone, Copy)]
+pub(crate) struct Jobs<'a> {
+    leader: &'a Leader,
+}
+
 impl Leader {
+    pub(crate) fn jobs(&self) -> Jobs<'_> {
+        Jobs { leader: self }
+    }
+}
+
+impl Jobs<'_> {
     /// Creates a job. It starts at its start time, as soon as there is capacity. Errors: `JobAlreadyExists`,
     /// `TooManyJobs`, `InvalidArgument` for an invalid condition.
-    pub async fn create_job(&self, request: JobRequest) -> Result<Job, HubError> {
+    pub(crate) async fn create_job(self, request: JobRequest) -> Result<Job, HubError> {
         if matches!(target_of(&request.query_condition)?, Source::Jobs) {
             return Err(HubError::InvalidArgument(
                 "the targets of a job must be devices or modules".into(),
@@ -47,45 +58,45 @@ impl Leader {
             self.delete_job(&expired).await?;
         }
         let job = Job { unsent_event: self.new_job_event(), ..Job::new(request, now) };
-        self.put_body(&job, PutMode::Create).await?;
+        self.leader.system_records().put_body(&job, PutMode::Create).await?;
         self.try_store_event(&job).await;
         Ok(job)
     }
 
     /// Returns a job with its current progress, or `JobNotFound`.
-    pub async fn job(&self, id: &JobId) -> Result<Job, HubError> {
-        with_progress(self.stored_job(id)?, &self.current_queries().await)
+    pub(crate) async fn job(self, id: &JobId) -> Result<Job, HubError> {
+        with_progress(self.stored_job(id)?, &self.leader.current_queries().await)
     }
 
     /// All jobs for which `wanted` returns `true`, in the order of their ids and with their progress. Includes
     /// completed jobs.
-    pub async fn jobs(&self, wanted: impl Fn(&Job) -> bool) -> Result<Vec<Job>, HubError> {
+    pub(crate) async fn jobs(self, wanted: impl Fn(&Job) -> bool) -> Result<Vec<Job>, HubError> {
         let jobs = self.stored_jobs()?;
-        let queries = self.current_queries().await;
+        let queries = self.leader.current_queries().await;
         jobs.into_iter().filter(wanted).map(|job| with_progress(job, &queries)).collect()
     }
 
     /// Cancels a job. It will not process any further targets. Errors: `JobNotFound`, `JobFinished`.
-    pub async fn cancel_job(&self, id: &JobId) -> Result<Job, HubError> {
+    pub(crate) async fn cancel_job(self, id: &JobId) -> Result<Job, HubError> {
         let job = self.change_job(id, JobEvent::Cancel).await?;
-        with_progress(job, &self.current_queries().await)
+        with_progress(job, &self.leader.current_queries().await)
     }
 
     /// Returns a job without its progress, or `JobNotFound`.
-    pub(crate) fn stored_job(&self, id: &JobId) -> Result<Job, HubError> {
-        read(&self.document(DocumentKind::Job, id.as_str())?)
+    pub(crate) fn stored_job(self, id: &JobId) -> Result<Job, HubError> {
+        read(&self.leader.system_records().document(DocumentKind::Job, id.as_str())?)
     }
 
     /// All jobs as they are stored, without their progress.
-    pub(crate) fn stored_jobs(&self) -> Result<Vec<Job>, HubError> {
-        self.documents(DocumentKind::Job)?.iter().map(read).collect()
+    pub(crate) fn stored_jobs(self) -> Result<Vec<Job>, HubError> {
+        self.leader.system_records().documents(DocumentKind::Job)?.iter().map(read).collect()
     }
 
     /// Applies an event to a job and returns the changed job. If the previous change still needs a lifecycle event,
     /// that event is stored first.
-    pub(crate) async fn change_job(&self, id: &JobId, event: JobEvent) -> Result<Job, HubError> {
+    pub(crate) async fn change_job(self, id: &JobId, event: JobEvent) -> Result<Job, HubError> {
         for _ in 0..CHANGES_MAX {
-            let document = self.document(DocumentKind::Job, id.as_str())?;
+            let document = self.leader.system_records().document(DocumentKind::Job, id.as_str())?;
             let before: Job = read(&document)?;
             let mut after = before.clone().after(event.clone(), clock::now())?;
             if after == before {
@@ -100,7 +111,7 @@ impl Leader {
                 after.unsent_event = self.new_job_event();
             }
             let unchanged = PutMode::Update(IfMatch::Tags(vec![document.etag]));
-            match self.put_body(&after, unchanged).await {
+            match self.leader.system_records().put_body(&after, unchanged).await {
                 Ok(()) => {
                     self.try_store_event(&after).await;
                     return Ok(after);
@@ -113,22 +124,27 @@ impl Leader {
     }
 
     /// Deletes a job. Its results are deleted first, so that no results remain without a job.
-    pub(crate) async fn delete_job(&self, id: &JobId) -> Result<(), HubError> {
+    pub(crate) async fn delete_job(self, id: &JobId) -> Result<(), HubError> {
         self.update_job_rows(id, JobRowsAction::Delete).await?;
-        match self.delete_document(DocumentKind::Job, id.as_str(), IfMatch::Any).await {
+        match self
+            .leader
+            .system_records()
+            .delete_document(DocumentKind::Job, id.as_str(), IfMatch::Any)
+            .await
+        {
             Ok(()) | Err(HubError::JobNotFound(_)) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
     /// The sum of the results of a job in all partitions.
-    pub(crate) async fn job_statistics(&self, id: &JobId) -> Result<JobStatistics, HubError> {
-        count(id, &self.current_queries().await)
+    pub(crate) async fn job_statistics(self, id: &JobId) -> Result<JobStatistics, HubError> {
+        count(id, &self.leader.current_queries().await)
     }
 
     /// Adds targets to a job, at most [`JOB_ROWS_AT_ONCE`](ironhub_domain::limits::JOB_ROWS_AT_ONCE) at a time.
     pub(crate) async fn target_job(
-        &self,
+        self,
         job: &JobId,
         job_type: JobType,
         identities: Vec<IdentityId>,
@@ -136,25 +152,25 @@ impl Leader {
         let mut of_partition: BTreeMap<u32, Vec<IdentityId>> = BTreeMap::new();
         for identity in identities {
             of_partition
-                .entry(self.state.partition_of(&identity.device))
+                .entry(self.leader.state.partition_of(&identity.device))
                 .or_default()
                 .push(identity);
         }
         for (partition, identities) in of_partition {
             let job = job.clone();
             let command = JobCommand::Target { job, job_type, identities, now: clock::now() };
-            self.call(ChangeJobRows { partition, command }).await?;
+            self.leader.call(ChangeJobRows { partition, command }).await?;
         }
         Ok(())
     }
 
     /// Adds or updates rows of a job in a partition. Returns the last row if more follow.
     pub(super) async fn change_job_rows(
-        &self,
+        self,
         partition: u32,
         command: JobCommand,
     ) -> Result<Option<IdentityId>, HubError> {
-        Ok(match self.change_partition(partition, &Command::Job(command)).await? {
+        Ok(match self.leader.change_partition(partition, &Command::Job(command)).await? {
             Outcome::JobRows { last, .. } => last,
             _ => None,
         })
@@ -162,16 +178,16 @@ impl Leader {
 
     /// Applies an action to all targets of a job, page by page.
     pub(crate) async fn update_job_rows(
-        &self,
+        self,
         job: &JobId,
         action: JobRowsAction,
     ) -> Result<(), HubError> {
-        for partition in 0..self.partitions() {
+        for partition in 0..self.leader.partitions() {
             let mut after = None;
             loop {
                 let job = job.clone();
                 let command = JobCommand::UpdateRows { job, action, after, now: clock::now() };
-                after = self.call(ChangeJobRows { partition, command }).await?;
+                after = self.leader.call(ChangeJobRows { partition, command }).await?;
                 if after.is_none() {
                     break;
                 }
@@ -183,14 +199,14 @@ impl Leader {
     /// Returns up to `max` unfinished targets of a job in one partition, starting after `after`. If there are more,
     /// also returns the position at which to continue.
     pub(crate) async fn unfinished_targets(
-        &self,
+        self,
         partition: u32,
         job: JobId,
         after: Option<IdentityId>,
         max: usize,
     ) -> Result<(Vec<IdentityId>, Option<IdentityId>), HubError> {
         use std::ops::ControlFlow::{Break, Continue};
-        let state = self.state.clone();
+        let state = self.leader.state.clone();
         run_blocking(move || {
             let mut open = Vec::new();
             let mut last = None;
@@ -213,24 +229,19 @@ impl Leader {
         .await?
     }
 
-    /// The number of device partitions.
-    pub(crate) fn partitions(&self) -> u32 {
-        self.facts().partitions
-    }
-
     /// The result of a job for one identity.
-    pub fn device_job(
-        &self,
+    pub(crate) fn device_job(
+        self,
         job: &JobId,
         identity: &IdentityId,
     ) -> Result<Option<DeviceJob>, HubError> {
-        let group = group(&self.state.directory(&identity.device));
-        records::device_job(self.state.store(), group, job, identity).map_err(hub_error)
+        let group = group(&self.leader.state.directory(&identity.device));
+        records::device_job(self.leader.state.store(), group, job, identity).map_err(hub_error)
     }
 
     /// Updates the result of a job for one identity. Returns whether the record changed.
     pub(crate) async fn update_device_job(
-        &self,
+        self,
         job: &JobId,
         identity: &IdentityId,
         update: DeviceJobUpdate,
@@ -238,9 +249,9 @@ impl Leader {
         let job = job.clone();
         let now = clock::now();
         let identity = identity.clone();
-        let partition = self.state.partition_of(&identity.device);
+        let partition = self.leader.state.partition_of(&identity.device);
         let command = Command::Job(JobCommand::UpdateDeviceJob { job, identity, update, now });
-        match self.change_partition(partition, &command).await? {
+        match self.leader.change_partition(partition, &command).await? {
             Outcome::Affected(changed) => Ok(changed > 0),
             other => Err(unexpected_outcome(&other)),
         }
@@ -249,12 +260,12 @@ impl Leader {
     /// Updates the twin of a target, unless the job has already done so, and stores the result. Afterwards the actor of
     /// the device is removed from memory if it is not in use.
     pub(crate) async fn update_twin_of_job(
-        &self,
+        self,
         job: &JobId,
         identity: &IdentityId,
         twin: &TwinJob,
     ) -> Result<(), HubError> {
-        let directory = self.state.directory(&identity.device);
+        let directory = self.leader.state.directory(&identity.device);
         let handle = directory.handle(&identity.device)?;
         let module = identity.module.clone();
         let job = job.clone();
@@ -273,19 +284,14 @@ impl Leader {
     /// Calls a method on a target of a job. Afterwards the actor of the device is removed from memory if it is not in
     /// use.
     pub(crate) async fn call_method_of_job(
-        &self,
+        self,
         identity: &IdentityId,
         call: MethodCall,
     ) -> Result<MethodAnswer, HubError> {
-        let answer = self.invoke_method(identity, call).await;
+        let answer = self.leader.invoke_method(identity, call).await;
         // If this fails, the actor leaves memory later.
-        let _ = self.call(ReleaseDevice { device: identity.device.clone() }).await;
+        let _ = self.leader.call(ReleaseDevice { device: identity.device.clone() }).await;
         answer.map(|answer| MethodAnswer { payload: json::answer(&answer.payload), ..answer })
-    }
-
-    /// Whether the node is shutting down. Sessions are then closed, so failed calls are not the fault of devices.
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.facts().stopping.load(Ordering::Relaxed)
     }
 }
 

@@ -9,57 +9,60 @@ use ironhub_domain::registry::{ExistingIdentity, IfMatch, PutMode, RegistryOpera
 use ironhub_domain::twin::Twin;
 use uuid::Uuid;
 
+use super::Jobs;
 use crate::clock;
-use crate::leader::Leader;
 use crate::leader::system::documents::read;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
 const KIND: DocumentKind = DocumentKind::Transfer;
 
-impl Leader {
+impl Jobs<'_> {
     /// Creates an import or export job, which then starts by itself. Returns [`HubError::TooManyJobs`] while another
     /// one is running.
-    pub async fn create_transfer(&self, request: TransferRequest) -> Result<TransferJob, HubError> {
-        let _one_at_a_time = self.system()?.transfers.lock().await;
+    pub(crate) async fn create_transfer(
+        self,
+        request: TransferRequest,
+    ) -> Result<TransferJob, HubError> {
+        let _one_at_a_time = self.leader.system()?.transfers.lock().await;
         let now = clock::now();
         for old in admit(&self.transfers()?, now)? {
-            self.delete_document(KIND, old.as_str(), IfMatch::Any).await?;
+            self.leader.system_records().delete_document(KIND, old.as_str(), IfMatch::Any).await?;
         }
         let id = Uuid::from_bytes(rand::random()).to_string();
         let job = TransferJob::new(JobId::new(&id)?, request, now);
-        self.put_body(&job, PutMode::Create).await?;
+        self.leader.system_records().put_body(&job, PutMode::Create).await?;
         Ok(job)
     }
 
     /// All stored import and export jobs, the newest first.
-    pub fn transfers(&self) -> Result<Vec<TransferJob>, HubError> {
-        let documents = self.documents(KIND)?;
+    pub(crate) fn transfers(self) -> Result<Vec<TransferJob>, HubError> {
+        let documents = self.leader.system_records().documents(KIND)?;
         let mut jobs = documents.iter().map(read).collect::<Result<Vec<TransferJob>, _>>()?;
         jobs.sort_by_key(|job| std::cmp::Reverse(job.created));
         Ok(jobs)
     }
 
     /// Returns one of the jobs, or `JobNotFound`.
-    pub fn transfer(&self, id: &str) -> Result<TransferJob, HubError> {
-        read(&self.document(KIND, id)?)
+    pub(crate) fn transfer(self, id: &str) -> Result<TransferJob, HubError> {
+        read(&self.leader.system_records().document(KIND, id)?)
     }
 
     /// Applies an event to a job and returns when the change is durable. See [`TransferJob::after`].
-    pub async fn advance_transfer(
-        &self,
+    pub(crate) async fn advance_transfer(
+        self,
         id: &str,
         event: TransferEvent,
     ) -> Result<TransferJob, HubError> {
         loop {
-            let document = self.document(KIND, id)?;
+            let document = self.leader.system_records().document(KIND, id)?;
             let before: TransferJob = read(&document)?;
             let after = before.clone().after(event.clone(), clock::now())?;
             if after == before {
                 return Ok(after);
             }
             let mode = PutMode::Update(IfMatch::Tags(vec![document.etag]));
-            match self.put_body(&after, mode).await {
+            match self.leader.system_records().put_body(&after, mode).await {
                 Ok(()) => return Ok(after),
                 // The job was changed concurrently, most likely by a cancellation.
                 Err(HubError::PreconditionFailed { .. }) => {}
@@ -69,14 +72,17 @@ impl Leader {
     }
 
     /// Cancels a job. Returns `JobNotFound` or `JobFinished` if this is not possible.
-    pub async fn cancel_transfer(&self, id: &str) -> Result<TransferJob, HubError> {
+    pub(crate) async fn cancel_transfer(self, id: &str) -> Result<TransferJob, HubError> {
         self.advance_transfer(id, TransferEvent::Cancel).await
     }
 
     /// Whether the registry already contains the result of the operation.
-    pub fn is_already_applied(&self, operation: &RegistryOperation) -> Result<bool, HubError> {
+    pub(crate) fn is_already_applied(
+        self,
+        operation: &RegistryOperation,
+    ) -> Result<bool, HubError> {
         let identity = operation.identity();
-        let context = self.state.context(&identity.device);
+        let context = self.leader.state.context(&identity.device);
         let store = context.store();
         let group = context.partition().group();
         let device = records::device(store, group, &identity.device).map_err(hub_error)?;
@@ -99,13 +105,13 @@ impl Leader {
             }
         };
         let found = ExistingIdentity { device, module, twin };
-        let limits = &self.facts().settings.load().twin_limits();
+        let limits = &self.leader.facts().settings.load().twin_limits();
         Ok(operation.is_already_applied(&found, limits, clock::now()))
     }
 
     /// Removes the actor of a device from memory, if it is not in use. Otherwise an import would leave the actors of all
     /// its devices in memory.
-    pub fn release_device(&self, device: &DeviceId) {
-        self.state.directory(device).release(device);
+    pub(crate) fn release_device(self, device: &DeviceId) {
+        self.leader.state.directory(device).release(device);
     }
 }

@@ -7,14 +7,20 @@ use std::sync::Arc;
 use ironhub_api::session::{
     CloseReason, Control, OpenSession, ResumeSession, SessionReply, SessionRequest,
 };
+use ironhub_api::views::{Connected, Credentials};
 use ironhub_domain::HubError;
+use ironhub_domain::auth::{
+    CredentialMark, IdSpace, RegisteredIds, Resource, SasToken, authenticate_policy,
+};
 use ironhub_domain::ids::IdentityId;
 use tokio::time::Instant;
 
 use super::Leader;
 use super::actor::{GatewayKey, GatewayLogin, OpenedSession, SessionHandle};
 use super::dispatch::calls::confirm_lead;
+use crate::leader::actor::is_valid;
 use crate::links::{Attach, SessionPort, Terms};
+use crate::partition::records;
 
 /// The end of a session on the leader of its device. Dropping it ends the session, unless it was resumed since.
 pub struct LocalSession {
@@ -51,7 +57,7 @@ impl LocalSession {
         let (leader, identity) = (**gateway).clone();
         let shown = credentials.clone();
         let login = async move {
-            let access = leader.gateway_access(&identity, &shown).await?;
+            let access = leader.gateways().gateway_access(&identity, &shown).await?;
             Ok(access.map(|access| access.login))
         };
         self.handle.renew_through_gateway(number, (**credentials).clone(), login);
@@ -62,20 +68,32 @@ impl LocalSession {
 /// A session, unless it was closed, and the reply for its node.
 type Attached = (Option<LocalSession>, SessionReply);
 
+/// Checks the credentials of devices, opens their sessions, and explains refusals.
+#[derive(Clone, Copy)]
+pub(crate) struct Logins<'a> {
+    leader: &'a Leader,
+}
+
 impl Leader {
+    pub(crate) fn logins(&self) -> Logins<'_> {
+        Logins { leader: self }
+    }
+}
+
+impl Logins<'_> {
     /// Opens or resumes a session of a client on `node`, if this node leads its partition in `term`.
     ///
     /// Errors: `NoLeader`; for a login also `Unauthorized`, even if the identity does not exist, `DeviceDisabled` and `Busy`.
     pub(crate) async fn attach(
-        &self,
+        self,
         node: u64,
         term: u64,
         request: Attach,
         port: Arc<dyn SessionPort>,
     ) -> Result<Attached, HubError> {
-        let context = self.state.context(&request.identity().device);
+        let context = self.leader.state.context(&request.identity().device);
         let group = context.partition().group().0;
-        let admitted = self.admit(group, Terms { leader: term, system: 0 }, true);
+        let admitted = self.leader.admit(group, Terms { leader: term, system: 0 }, true);
         let (_, partition) = admitted.ok_or(HubError::NoLeader { partition: group })?;
         let attached = match request {
             Attach::Open(request) => self.open_session(request, port).await,
@@ -95,8 +113,8 @@ impl Leader {
     }
 
     /// Notes that a node has attached all its sessions of a partition, on the link with this number.
-    pub(crate) fn note_resumed(&self, node: u64, link: u64, group: u32, term: u64) {
-        if let Ok(directory) = self.state.directory_at(group.wrapping_sub(1))
+    pub(crate) fn note_resumed(self, node: u64, link: u64, group: u32, term: u64) {
+        if let Ok(directory) = self.leader.state.directory_at(group.wrapping_sub(1))
             && directory.context().partition().led_term() == Some(term)
         {
             directory.context().resumes().note_complete(node, link);
@@ -105,7 +123,7 @@ impl Leader {
 
     /// Authenticates a session and makes it the live session of its identity. An older session is closed and fenced.
     async fn open_session(
-        &self,
+        self,
         request: Box<OpenSession>,
         port: Arc<dyn SessionPort>,
     ) -> Result<Attached, HubError> {
@@ -113,16 +131,22 @@ impl Leader {
         let identity = request.identity.clone();
         let credentials = request.credentials.clone();
         if let Some(adapter) = &request.adapter {
-            let opened = match self.check_adapter(&identity, adapter).await {
+            let opened = match self.leader.gateways().check_adapter(&identity, adapter).await {
                 Ok(login) => self.open_with(request, port, Some(login), false).await,
                 Err(error) => Err(error),
             };
-            return opened.inspect_err(|error| self.record_adapter(identity, &credentials, error));
+            return opened.inspect_err(|error| {
+                self.leader.gateways().record_adapter(identity, &credentials, error)
+            });
         }
         let opened = async {
             self.catch_up_ids(&identity, &credentials).await?;
-            let login =
-                self.gateway_access(&identity, &credentials).await?.map(|access| access.login);
+            let login = self
+                .leader
+                .gateways()
+                .gateway_access(&identity, &credentials)
+                .await?
+                .map(|access| access.login);
             self.open_with(request, port, login, login.is_some()).await
         };
         match opened.await {
@@ -133,31 +157,31 @@ impl Leader {
 
     /// Opens the session with the login of a gateway or adapter, or else with the credentials in the request.
     async fn open_with(
-        &self,
+        self,
         request: Box<OpenSession>,
         port: Arc<dyn SessionPort>,
         gateway_login: Option<GatewayLogin>,
         is_gateway: bool,
     ) -> Result<Attached, HubError> {
         let identity = request.identity.clone();
-        let device = self.existing_actor(&identity.device)?;
+        let device = self.leader.existing_actor(&identity.device)?;
         let OpenedSession { session, admitted } =
             device.connect(request, port, gateway_login).await?;
         // From the CONNACK on, no leader may accept an older session. With a full disk, devices can still connect and read.
-        if self.state.links.has_others()
+        if self.leader.state.links.has_others()
             && let Ok(Err(HubError::NoLeader { .. } | HubError::OutcomeUnknown | HubError::Busy)) =
                 admitted.stored.await
         {
-            return Err(self.state.context(&identity.device).partition().no_leader());
+            return Err(self.leader.state.context(&identity.device).partition().no_leader());
         }
         // The gateway may have lost its permission before there was a session to close.
         if let Some(gateway_login) = &gateway_login
-            && !self.may_connect(&identity, gateway_login.key).await?
+            && !self.leader.gateways().may_connect(&identity, gateway_login.key).await?
         {
             let why = format!("the gateway may no longer connect {identity}");
             return Err(HubError::Unauthorized(why));
         }
-        let gateway = is_gateway.then(|| Box::new((self.clone(), identity)));
+        let gateway = is_gateway.then(|| Box::new((self.leader.clone(), identity)));
         let connected = Box::new(admitted.connected);
         let reply =
             SessionReply::Opened { connected, epoch: admitted.epoch, absence: admitted.absence };
@@ -165,14 +189,14 @@ impl Leader {
     }
 
     async fn resume_session(
-        &self,
+        self,
         request: Box<ResumeSession>,
         port: Arc<dyn SessionPort>,
     ) -> Result<Attached, HubError> {
         let is_gateway =
             request.adapter.is_none() && GatewayKey::of_session(request.credential, None).is_some();
-        let gateway = is_gateway.then(|| Box::new((self.clone(), request.identity.clone())));
-        let resumed = match self.existing_actor(&request.identity.device) {
+        let gateway = is_gateway.then(|| Box::new((self.leader.clone(), request.identity.clone())));
+        let resumed = match self.leader.existing_actor(&request.identity.device) {
             Err(HubError::DeviceNotFound(_)) => Err(CloseReason::Deleted),
             device => device?.resume(request, port).await?,
         };
@@ -180,5 +204,100 @@ impl Leader {
             Ok(handle) => (Some(LocalSession { handle, gateway }), SessionReply::Done),
             Err(reason) => (None, SessionReply::Closed(reason)),
         })
+    }
+
+    /// Verifies the credentials of `identity`. Returns the same errors as [`Leader::connect`].
+    pub(crate) async fn authenticate(
+        self,
+        identity: &IdentityId,
+        credentials: &Credentials,
+    ) -> Result<Connected, HubError> {
+        let since = Instant::now();
+        match self.verify_credentials(identity, credentials).await {
+            Ok(connected) => Ok(connected),
+            Err(error) => Err(self.refusal(identity, credentials, error, since).await),
+        }
+    }
+
+    /// Like [`Logins::authenticate`], but the error reveals whether the identity exists.
+    pub(super) async fn verify_credentials(
+        self,
+        identity: &IdentityId,
+        credentials: &Credentials,
+    ) -> Result<Connected, HubError> {
+        self.catch_up_ids(identity, credentials).await?;
+        let device = self.leader.existing_actor(&identity.device)?;
+        device.authenticate(identity.module.clone(), credentials.clone()).await
+    }
+
+    /// Lets the replicas of this node catch up if the check of a token must look for similar ids. They are in all partitions.
+    pub(super) async fn catch_up_ids(
+        self,
+        identity: &IdentityId,
+        credentials: &Credentials,
+    ) -> Result<(), HubError> {
+        let token = credentials.token.as_deref().filter(|_| self.leader.state.links.has_others());
+        let token = token.and_then(|token| SasToken::parse(token).ok());
+        let Some(token) =
+            token.filter(|token| token.key_name().is_some_and(|name| !name.is_empty()))
+        else {
+            return Ok(());
+        };
+        let mut path = vec!["devices", identity.device.as_str()];
+        path.extend(identity.module.iter().flat_map(|module| ["modules", module.as_str()]));
+        // Only after the signature, because catching up asks a quorum of every partition.
+        if Resource::parse(token.resource_raw()).covers(&path, &UnknownIds).is_err()
+            && authenticate_policy(
+                &token,
+                self.leader.hub_host(),
+                &self.leader.policies(),
+                crate::clock::now(),
+            )
+            .is_ok()
+        {
+            self.leader.catch_up_all().await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the check of a token's scope. If it must look for similar ids, the replicas of this node catch up first.
+    pub(crate) async fn check_with_ids(
+        self,
+        check: impl Fn(&dyn RegisteredIds) -> Result<(), HubError>,
+    ) -> Result<(), HubError> {
+        if self.leader.state.links.has_others() {
+            match check(&UnknownIds) {
+                Err(HubError::Busy) => self.leader.catch_up_all().await?,
+                decided => return decided,
+            }
+        }
+        check(self.leader)
+    }
+
+    /// Whether a verified credential is still valid for `identity`, according to the replica on this node: it is registered,
+    /// and the device is enabled.
+    pub(crate) fn is_valid(
+        self,
+        identity: &IdentityId,
+        credential: CredentialMark,
+    ) -> Result<bool, HubError> {
+        is_valid(&self.leader.state.context(&identity.device), identity, credential)
+    }
+}
+
+/// Fails if a check depends on the registered ids.
+struct UnknownIds;
+
+impl RegisteredIds for UnknownIds {
+    fn has_other(&self, _: IdSpace<'_>, _: &str, _: &str) -> Result<bool, HubError> {
+        Err(HubError::Busy)
+    }
+}
+
+impl RegisteredIds for Leader {
+    fn has_other(&self, space: IdSpace<'_>, text: &str, except: &str) -> Result<bool, HubError> {
+        let store = self.state.store();
+        let partitions = self.facts().partitions;
+        records::AppliedIds { store, partitions }.has_other(space, text, except)
     }
 }

@@ -10,7 +10,7 @@ use ironhub_domain::device_log::diagnose_login;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use tokio::time::{Instant, sleep_until};
 
-use crate::leader::Leader;
+use super::Logins;
 use ironhub_api::views::Credentials;
 
 use crate::clock;
@@ -21,11 +21,11 @@ use crate::partition::records;
 /// response time does not reveal whether the identity exists.
 const REFUSAL_TIME: Duration = Duration::from_millis(20);
 
-impl Leader {
+impl Logins<'_> {
     /// Converts the `error` of a login that started at `since` to the error for the client. The reason is written to
     /// the device log, because the client may learn only errors that the token itself shows.
     pub(crate) async fn refusal(
-        &self,
+        self,
         identity: &IdentityId,
         credentials: &Credentials,
         error: HubError,
@@ -41,17 +41,16 @@ impl Leader {
         }
         tracing::debug!(%identity, %error, "credentials refused");
         sleep_until(since + REFUSAL_TIME).await;
-        let checked = credentials
-            .token
-            .as_ref()
-            .map_or(Ok(()), |token| check_token(token, self.hub_host(), clock::now()).map(|_| ()));
+        let checked = credentials.token.as_ref().map_or(Ok(()), |token| {
+            check_token(token, self.leader.hub_host(), clock::now()).map(|_| ())
+        });
         checked.err().unwrap_or_else(|| {
             HubError::Unauthorized(format!("the credentials are not valid for {identity}"))
         })
     }
 
     /// Writes a refused login to the device log.
-    fn record_login(&self, identity: &IdentityId, credentials: &Credentials, error: &HubError) {
+    fn record_login(self, identity: &IdentityId, credentials: &Credentials, error: &HubError) {
         let Some(client) = credentials.client else { return };
         let report = match error {
             // The node of the client tries again.
@@ -62,17 +61,24 @@ impl Leader {
         self.record_claim(report.with_identity(identity.clone()).with_client(client));
     }
 
-    fn diagnose(&self, identity: &IdentityId, credentials: &Credentials, why: &str) -> Report {
+    fn diagnose(self, identity: &IdentityId, credentials: &Credentials, why: &str) -> Report {
         let registered = match self.load_authentication(identity) {
             Ok(registered) => registered,
             Err(error) => return device_log::report_error(Event::ConnectionRefused, &error),
         };
         let token = credentials.token.as_deref();
         let certificate = credentials.certificate.as_deref();
-        let host = self.hub_host();
+        let host = self.leader.hub_host();
         let now = clock::now();
-        let cause =
-            diagnose_login(identity, &registered, token, certificate, host, &self.policies(), now);
+        let cause = diagnose_login(
+            identity,
+            &registered,
+            token,
+            certificate,
+            host,
+            &self.leader.policies(),
+            now,
+        );
         let expiry =
             token.and_then(|token| SasToken::parse(token).ok()).map(|token| token.expires());
         let detail = match expiry.filter(|_| cause == Cause::TokenExpired) {
@@ -82,9 +88,9 @@ impl Leader {
         Report::new(Event::ConnectionRefused, cause, &detail)
     }
 
-    fn load_authentication(&self, identity: &IdentityId) -> Result<Authentication, HubError> {
+    fn load_authentication(self, identity: &IdentityId) -> Result<Authentication, HubError> {
         let IdentityId { device, module } = identity;
-        let context = self.state.context(device);
+        let context = self.leader.state.context(device);
         let record = context.load_identity(device)?;
         let record = record.ok_or_else(|| HubError::DeviceNotFound(device.to_string()))?;
         let Some(module) = module else { return Ok(record.authentication) };
@@ -92,11 +98,11 @@ impl Leader {
         Ok(record.ok_or_else(|| HubError::ModuleNotFound(identity.to_string()))?.authentication)
     }
 
-    pub(crate) fn is_registered(&self, device: &DeviceId) -> bool {
-        matches!(self.state.context(device).load_identity(device), Ok(Some(_)))
+    pub(crate) fn is_registered(self, device: &DeviceId) -> bool {
+        matches!(self.leader.state.context(device).load_identity(device), Ok(Some(_)))
     }
 
-    pub(crate) fn record_claim(&self, report: Report) {
+    pub(crate) fn record_claim(self, report: Report) {
         let identity = report.identity.as_ref();
         let is_registered = identity.is_some_and(|identity| self.is_registered(&identity.device));
         device_log::add(report, if is_registered { Standing::Claimed } else { Standing::Unknown });

@@ -15,20 +15,19 @@ use ironhub_domain::provisioning::{
 };
 
 use super::records::decode;
-use super::refuse_changed;
+use super::{Provisioner, refuse_changed};
 use crate::clock;
-use crate::leader::Leader;
 use crate::net::authorities::find_issuer;
 use crate::net::certificates::devices::DeviceIssuer;
 
-impl Leader {
+impl Provisioner<'_> {
     /// The individual enrollment in the replica on this node, which may lag or be missing.
-    pub(crate) fn guess_enrollment(&self, id: &RegistrationId) -> Option<Enrollment> {
+    pub(crate) fn guess_enrollment(self, id: &RegistrationId) -> Option<Enrollment> {
         self.load(DocumentKind::Enrollment, id).ok().flatten()
     }
 
     pub(in crate::leader) fn compare_enrollment(
-        &self,
+        self,
         id: &RegistrationId,
         etag: Option<&str>,
     ) -> Result<(bool, Option<Enrollment>), HubError> {
@@ -41,13 +40,13 @@ impl Leader {
 
     /// Finds the enrollment that accepts the credentials, and is enabled. `individual` is the one with this id.
     pub(crate) fn check_applicant(
-        &self,
+        self,
         id_scope: &str,
         id: &RegistrationId,
         credentials: &Credentials,
         individual: Option<&Enrollment>,
     ) -> Result<Applicant, Refusal> {
-        let facts = self.facts();
+        let facts = self.leader.facts();
         let settings = facts.settings.load_full();
         let groups = facts.provisioning.groups.load_full();
         let authorities = facts.authorities.load_full();
@@ -83,12 +82,12 @@ impl Leader {
 
     /// Returns the id of the operation, and a description of the assignment.
     pub(in crate::leader) async fn register_device(
-        &self,
+        self,
         applicant: &Applicant,
         request: &RegisterRequest,
     ) -> Result<(String, String), Refusal> {
         let enrollment = self.load_unchanged(applicant)?;
-        let authorities = self.facts().authorities.load_full();
+        let authorities = self.leader.facts().authorities.load_full();
         let attested = Self::confirm(applicant, &enrollment, &authorities)?;
         let (registration, serial) =
             Box::pin(self.register(&applicant.id, &attested, request)).await?;
@@ -106,12 +105,12 @@ impl Leader {
 
     /// The registration was stored before the device got the id of its operation, so any leader can answer.
     pub(in crate::leader) fn assignment(
-        &self,
+        self,
         applicant: &Applicant,
         operation: Option<&str>,
     ) -> Result<JsonText, Refusal> {
         let enrollment = self.load_unchanged(applicant)?;
-        let authorities = self.facts().authorities.load_full();
+        let authorities = self.leader.facts().authorities.load_full();
         let attested = Self::confirm(applicant, &enrollment, &authorities)?;
         let found: Option<Registration> = self.load(DocumentKind::Registration, &applicant.id)?;
         let found = found.filter(|registration| {
@@ -125,13 +124,14 @@ impl Leader {
     }
 
     /// Returns the enrollment that has accepted the device, if it is unchanged and no individual one has taken its place.
-    fn load_unchanged(&self, applicant: &Applicant) -> Result<Enrollment, Refusal> {
+    fn load_unchanged(self, applicant: &Applicant) -> Result<Enrollment, Refusal> {
         let is_same = |candidate: &Enrollment| {
             candidate.id == applicant.enrollment && candidate.etag == applicant.etag
         };
         let found = match self.load::<Enrollment>(DocumentKind::Enrollment, &applicant.id)? {
             Some(individual) => Some(individual).filter(is_same),
             None => self
+                .leader
                 .facts()
                 .provisioning
                 .groups

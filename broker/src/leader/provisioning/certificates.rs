@@ -17,8 +17,9 @@ use ironhub_domain::provisioning::{
 };
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
 
+use super::Provisioner;
 use super::registry::{Identity, Registry};
-use crate::leader::{Leader, internal_error};
+use crate::leader::{ internal_error};
 use crate::net::certificates::devices::{
     CertificateOrder, DeviceIssuer, create_authority, renew_authority,
 };
@@ -27,16 +28,21 @@ use crate::{clock, metrics};
 /// The id of the only document of its kind.
 const AUTHORITY: &str = "authority";
 
-impl Leader {
+impl Provisioner<'_> {
     /// Returns the certificate of the authority, and creates it first if necessary. It is then in force on all nodes.
-    pub(in crate::leader) async fn device_authority(&self) -> Result<Bytes, HubError> {
+    pub(in crate::leader) async fn device_authority(self) -> Result<Bytes, HubError> {
         if self.device_issuer().is_none() {
-            let authority = create_authority(self.hub_host(), clock::now());
+            let authority = create_authority(self.leader.hub_host(), clock::now());
             let body = wire::encode(&authority.map_err(internal_error)?).into();
             let kind = DocumentKind::DeviceAuthority;
-            match self.put_document(kind, AUTHORITY, body, PutMode::Create).await {
+            match self
+                .leader
+                .system_records()
+                .put_document(kind, AUTHORITY, body, PutMode::Create)
+                .await
+            {
                 Ok(_) => tracing::info!("created the authority for the certificates of devices"),
-                Err(HubError::ProvisioningAlreadyExists(_)) => self.spread_facts().await?,
+                Err(HubError::ProvisioningAlreadyExists(_)) => self.leader.spread_facts().await?,
                 Err(error) => return Err(error),
             }
         }
@@ -44,7 +50,7 @@ impl Leader {
     }
 
     /// Gives the authority a new key, or else forgets its old certificate. Only on the node that leads the system partition.
-    pub(crate) async fn change_device_authority(&self, is_renewal: bool) -> Result<(), HubError> {
+    pub(crate) async fn change_device_authority(self, is_renewal: bool) -> Result<(), HubError> {
         self.device_authority().await?;
         let kind = DocumentKind::DeviceAuthority;
         let document = self.load_document(kind, &RegistrationId::new(AUTHORITY)?)?;
@@ -56,19 +62,23 @@ impl Leader {
             DeviceAuthority { old_certificate: Bytes::new(), ..current }
         };
         let mode = PutMode::Update(IfMatch::Tags(vec![document.etag]));
-        self.put_document(kind, AUTHORITY, wire::encode(&next).into(), mode).await.map(drop)
+        self.leader
+            .system_records()
+            .put_document(kind, AUTHORITY, wire::encode(&next).into(), mode)
+            .await
+            .map(drop)
     }
 
-    async fn wait_for_issuer(&self) -> Result<Arc<DeviceIssuer>, HubError> {
+    async fn wait_for_issuer(self) -> Result<Arc<DeviceIssuer>, HubError> {
         if self.device_issuer().is_none() {
-            self.call(GetDeviceAuthority {}).await?;
+            self.leader.call(GetDeviceAuthority {}).await?;
         }
         self.device_issuer().ok_or(HubError::Busy)
     }
 
     /// Signs a certificate request. The common name is the registration id, by which a renewal finds the registration.
     pub(super) async fn issue(
-        &self,
+        self,
         registration: &Registration,
         device: &DeviceId,
         csr: &[u8],
@@ -80,7 +90,7 @@ impl Leader {
             other_name: device.as_str(),
             serial: rand::random(),
             now,
-            hours: self.facts().settings.load().provisioning.certificate_hours,
+            hours: self.leader.facts().settings.load().provisioning.certificate_hours,
         };
         let issued = self.wait_for_issuer().await?.issue(csr, &order);
         let issued = issued.map_err(|why| RefusalCause::CertificateRefused.because(why))?;
@@ -90,7 +100,7 @@ impl Leader {
 
     /// Issues the next certificate of a device that is connected with one. Returns its chain.
     pub(in crate::leader) async fn renew_certificate(
-        &self,
+        self,
         request: &RenewCertificate,
     ) -> Result<Vec<Bytes>, Refusal> {
         let RenewCertificate { id, device, sha256, csr } = request;
@@ -112,7 +122,7 @@ impl Leader {
                     .as_ref()
                     .is_some_and(|assignment| assignment.placement == placement)
             });
-        let registry = Registry::Own(self);
+        let registry = Registry::Own(self.leader);
         let found = registration.zip(registry.read(device).await?);
         let found = found
             .filter(|(registration, identity)| registration.may_renew(sha256, &identity.device));
@@ -130,11 +140,11 @@ impl Leader {
 
     /// Revokes one certificate of a registration, or all. After an error, the request can be repeated.
     pub(in crate::leader) async fn revoke_certificates(
-        &self,
+        self,
         id: &RegistrationId,
         serial: Option<&str>,
     ) -> Result<Registration, HubError> {
-        let _lock = self.state.provisioning.locks.lock_for_service(id).await;
+        let _lock = self.state.locks.lock_for_service(id).await;
         let mut registration = self.registration(id)?;
         let count = registration.revoke(serial);
         if count == 0 {
@@ -151,11 +161,11 @@ impl Leader {
 
     /// Revokes the certificates first, because nobody could do that without the registration.
     pub(in crate::leader) async fn delete_registration(
-        &self,
+        self,
         id: &RegistrationId,
         if_match: IfMatch,
     ) -> Result<(), HubError> {
-        let _lock = self.state.provisioning.locks.lock_for_service(id).await;
+        let _lock = self.state.locks.lock_for_service(id).await;
         let mut registration = self.registration(id)?;
         if_match.check_tag(&registration.etag)?;
         let count = registration.revoke(None);
@@ -175,7 +185,7 @@ impl Leader {
     }
 
     async fn remove_revoked(
-        &self,
+        self,
         registration: &Registration,
         placement: &Placement,
     ) -> Result<(), Refusal> {

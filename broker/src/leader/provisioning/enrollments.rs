@@ -12,10 +12,11 @@ use ironhub_domain::provisioning::{
 };
 use ironhub_domain::registry::{IfMatch, PutMode};
 
+use super::Provisioner;
 use super::records::decode;
 use super::registry::LinkedRegistry;
 use crate::clock;
-use crate::leader::{Leader, random_values, run_blocking};
+use crate::leader::{ random_values, run_blocking};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
@@ -28,9 +29,9 @@ const PAGE_BYTES_MAX: usize = 1024 * 1024;
 /// Records, and the key after which more may follow.
 type Page<T> = (Vec<T>, Option<String>);
 
-impl Leader {
+impl Provisioner<'_> {
     pub(in crate::leader) fn enrollment(
-        &self,
+        self,
         id: &EnrollmentId,
     ) -> Result<EnrollmentView, HubError> {
         let kind = id.kind.document_kind();
@@ -38,7 +39,7 @@ impl Leader {
         self.view_enrollment(enrollment.ok_or_else(|| kind.not_found(id.name.as_str()))?)
     }
 
-    fn view_enrollment(&self, enrollment: Enrollment) -> Result<EnrollmentView, HubError> {
+    fn view_enrollment(self, enrollment: Enrollment) -> Result<EnrollmentView, HubError> {
         let registration: Option<Registration> = match enrollment.id.group() {
             Some(_) => None,
             None => self.load(DocumentKind::Registration, &enrollment.id.name)?,
@@ -49,7 +50,7 @@ impl Leader {
     }
 
     pub(in crate::leader) async fn put_enrollment(
-        &self,
+        self,
         request: Enrollment,
         mode: PutMode,
     ) -> Result<EnrollmentView, HubError> {
@@ -78,7 +79,7 @@ impl Leader {
     }
 
     pub(in crate::leader) async fn list_enrollments(
-        &self,
+        self,
         partition: Option<u32>,
         after: Option<String>,
         max: usize,
@@ -87,18 +88,20 @@ impl Leader {
             Some(number) => (GroupId(number + 1), DocumentKind::Enrollment),
             None => (records::SYSTEM, DocumentKind::EnrollmentGroup),
         };
-        let leader = self.clone();
+        let leader = self.leader.clone();
         run_blocking(move || {
-            let (enrollments, last) = leader.read_page(group, kind, after, max, |_| true)?;
-            let views =
-                enrollments.into_iter().map(|enrollment| leader.view_enrollment(enrollment));
+            let (enrollments, last) =
+                leader.provisioner().read_page(group, kind, after, max, |_| true)?;
+            let views = enrollments
+                .into_iter()
+                .map(|enrollment| leader.provisioner().view_enrollment(enrollment));
             Ok((views.collect::<Result<_, _>>()?, last))
         })
         .await?
     }
 
     pub(in crate::leader) fn registration(
-        &self,
+        self,
         id: &RegistrationId,
     ) -> Result<Registration, HubError> {
         let kind = DocumentKind::Registration;
@@ -106,25 +109,27 @@ impl Leader {
     }
 
     pub(in crate::leader) async fn list_registrations(
-        &self,
+        self,
         partition: u32,
         group: Option<RegistrationId>,
         after: Option<String>,
         max: usize,
     ) -> Result<Page<Registration>, HubError> {
-        let leader = self.clone();
+        let leader = self.leader.clone();
         let is_wanted = move |registration: &Registration| {
             let own = registration.enrollment.group();
             group.as_ref().is_none_or(|group| own.is_some_and(|own| group.matches(own)))
         };
         let kind = DocumentKind::Registration;
-        run_blocking(move || leader.read_page(GroupId(partition + 1), kind, after, max, is_wanted))
-            .await?
+        run_blocking(move || {
+            leader.provisioner().read_page(GroupId(partition + 1), kind, after, max, is_wanted)
+        })
+        .await?
     }
 
     /// Reads the disk, so it must not run on a worker thread.
     fn read_page<T: Value>(
-        &self,
+        self,
         group: GroupId,
         kind: DocumentKind,
         after: Option<String>,
@@ -135,7 +140,7 @@ impl Leader {
         let mut bytes = 0;
         let mut previous = None;
         let mut last = None;
-        let store = self.state.store();
+        let store = self.leader.state.store();
         records::visit_documents(store, group, kind, after.as_deref(), |document| {
             if found.len() >= max || bytes >= PAGE_BYTES_MAX {
                 last = previous.take();
@@ -153,29 +158,33 @@ impl Leader {
         Ok((found.into_iter().collect::<Result<_, _>>()?, last))
     }
 
-    pub(in crate::leader) fn count_provisioning(&self) -> Result<ProvisioningCounts, HubError> {
+    pub(in crate::leader) fn count_provisioning(self) -> Result<ProvisioningCounts, HubError> {
         Ok(ProvisioningCounts {
             enrollments: self.count_documents(DocumentKind::Enrollment, "")?,
-            groups: self.facts().provisioning.groups.load().len() as u64,
+            groups: self.leader.facts().provisioning.groups.load().len() as u64,
             registrations: self.count_documents(DocumentKind::Registration, "")?,
         })
     }
 
     /// Tries the link first, so that the operator sees a wrong key or address, and not the devices.
-    pub(in crate::leader) async fn link_hub(&self, hub: LinkedHub) -> Result<(), HubError> {
+    pub(in crate::leader) async fn link_hub(self, hub: LinkedHub) -> Result<(), HubError> {
         // A move would delete the identity that it has just written.
-        let is_own = self.policies().get(&hub.policy).is_some_and(|policy| {
+        let is_own = self.leader.policies().get(&hub.policy).is_some_and(|policy| {
             [&policy.keys.primary, &policy.keys.secondary].contains(&&hub.key)
         });
         if is_own || hub.host.eq_ignore_ascii_case(self.hubs(&[]).own) {
             let why = "a linked hub must have another host name and other keys than this hub";
             return Err(HubError::InvalidArgument(why.into()));
         }
-        let http = self.state.provisioning.http.load_full();
+        let http = self.state.http.load_full();
         let registry = LinkedRegistry { hub: &hub, http, share: "" };
         registry.check().await.map_err(|refusal| HubError::InvalidArgument(refusal.detail))?;
         let mode = PutMode::CreateOrUpdate(IfMatch::Any);
         let body = wire::encode(&hub).into();
-        self.put_document(DocumentKind::LinkedHub, &hub.host, body, mode).await.map(drop)
+        self.leader
+            .system_records()
+            .put_document(DocumentKind::LinkedHub, &hub.host, body, mode)
+            .await
+            .map(drop)
     }
 }

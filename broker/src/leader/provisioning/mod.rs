@@ -84,50 +84,63 @@ impl HubState {
     }
 }
 
+/// Keeps enrollments, registers devices, and issues their certificates.
+#[derive(Clone, Copy)]
+pub(crate) struct Provisioner<'a> {
+    leader: &'a Leader,
+    state: &'a ProvisioningState,
+}
+
 impl Leader {
+    pub(crate) fn provisioner(&self) -> Provisioner<'_> {
+        Provisioner { leader: self, state: &self.state.provisioning }
+    }
+}
+
+impl<'a> Provisioner<'a> {
     /// The hubs to which devices can be assigned, in the order of their host names.
-    pub(crate) fn linked_hubs(&self) -> Arc<Vec<LinkedHub>> {
-        self.facts().provisioning.linked_hubs.load_full()
+    pub(crate) fn linked_hubs(self) -> Arc<Vec<LinkedHub>> {
+        self.leader.facts().provisioning.linked_hubs.load_full()
     }
 
     /// The number of enrollment groups.
-    pub(crate) fn count_groups(&self) -> usize {
-        self.facts().provisioning.groups.load().len()
+    pub(crate) fn count_groups(self) -> usize {
+        self.leader.facts().provisioning.groups.load().len()
     }
 
     /// The authority that issues the certificates of devices, if the hub has created it.
-    pub(crate) fn device_issuer(&self) -> Option<Arc<DeviceIssuer>> {
-        self.facts().provisioning.issuer.load_full()
+    pub(crate) fn device_issuer(self) -> Option<Arc<DeviceIssuer>> {
+        self.leader.facts().provisioning.issuer.load_full()
     }
 
-    pub(crate) fn record_attempt(&self, attempt: RegistrationAttempt) {
-        self.state.provisioning.attempts.push(attempt);
+    pub(crate) fn record_attempt(self, attempt: RegistrationAttempt) {
+        self.state.attempts.push(attempt);
     }
 
     pub(super) fn list_attempts(
-        &self,
+        self,
         id: Option<&RegistrationId>,
         max: usize,
     ) -> Vec<RegistrationAttempt> {
-        self.state.provisioning.attempts.list(id, max)
+        self.state.attempts.list(id, max)
     }
 
     /// This hub, and these linked ones.
-    pub(crate) fn hubs<'a>(&'a self, linked: &'a [LinkedHub]) -> Hubs<'a> {
-        Hubs { own: connection_host(self.hub_host()), linked }
+    pub(crate) fn hubs(self, linked: &'a [LinkedHub]) -> Hubs<'a> {
+        Hubs { own: connection_host(self.leader.hub_host()), linked }
     }
 
     /// Waits until earlier requests with this id are complete, and the rate of registrations permits another one. A device
     /// therefore has only one turn at a time, and cannot take those of others. The caller then needs
     /// [`RegistrationLock::lock_records`].
     async fn wait_for_turn(
-        &self,
+        self,
         id: &RegistrationId,
         enrollment: &EnrollmentId,
-    ) -> Result<RegistrationLock<'_>, Refusal> {
-        let state = &self.state.provisioning;
+    ) -> Result<RegistrationLock<'a>, Refusal> {
+        let state = self.state;
         let lock = state.locks.lock(id, enrollment.share()).await?;
-        let rate = self.facts().settings.load().provisioning.registrations_per_second;
+        let rate = self.leader.facts().settings.load().provisioning.registrations_per_second;
         let turn = state.throttle.lock().admit(enrollment.share(), state.started.elapsed(), rate);
         let wait = turn.map_err(|seconds| {
             let why = format!("{enrollment} has used its share of {rate} registrations per second");
@@ -140,11 +153,11 @@ impl Leader {
     }
 
     /// Fails if the enrollment was changed or deleted since it was read. The router then repeats the request.
-    fn check_unchanged(&self, enrollment: &Enrollment) -> Result<(), Refusal> {
+    fn check_unchanged(self, enrollment: &Enrollment) -> Result<(), Refusal> {
         let is_same =
             |current: &Enrollment| current.id == enrollment.id && current.etag == enrollment.etag;
         let is_unchanged = if enrollment.id.group().is_some() {
-            self.facts().provisioning.groups.load().iter().any(is_same)
+            self.leader.facts().provisioning.groups.load().iter().any(is_same)
         } else {
             self.load(DocumentKind::Enrollment, &enrollment.id.name)?.as_ref().is_some_and(is_same)
         };

@@ -10,8 +10,9 @@ use ironhub_domain::partition::Command;
 use ironhub_domain::provisioning::{Registration, RegistrationId};
 use ironhub_domain::registry::{IfMatch, PutMode};
 
+use super::Provisioner;
 use crate::clock;
-use crate::leader::{Leader, random_values};
+use crate::leader::{ random_values};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
@@ -23,20 +24,21 @@ pub(super) fn decode_all<T: Value>(documents: &[Document]) -> Result<Arc<Vec<T>>
     documents.iter().map(decode).collect::<Result<_, _>>().map(Arc::new)
 }
 
-impl Leader {
+impl Provisioner<'_> {
     /// Reads a document from the replica on this node, which is current only if it leads its partition.
     pub(super) fn load_document(
-        &self,
+        self,
         kind: DocumentKind,
         id: &RegistrationId,
     ) -> Result<Option<Document>, HubError> {
-        let group = if kind.is_partitioned() { self.state.partition_of(id.key()) + 1 } else { 0 };
-        records::document_in(self.state.store(), GroupId(group), kind, id.key().as_str())
+        let group =
+            if kind.is_partitioned() { self.leader.state.partition_of(id.key()) + 1 } else { 0 };
+        records::document_in(self.leader.state.store(), GroupId(group), kind, id.key().as_str())
             .map_err(hub_error)
     }
 
     pub(super) fn load<T: Value>(
-        &self,
+        self,
         kind: DocumentKind,
         id: &RegistrationId,
     ) -> Result<Option<T>, HubError> {
@@ -45,7 +47,7 @@ impl Leader {
 
     /// Stores a document with the ETag `etag`, if it still has the ETag `before`, or does not exist if that is `None`.
     pub(super) async fn store(
-        &self,
+        self,
         kind: DocumentKind,
         id: &RegistrationId,
         body: &impl Value,
@@ -66,7 +68,7 @@ impl Leader {
     }
 
     pub(in crate::leader) async fn delete_record(
-        &self,
+        self,
         kind: DocumentKind,
         id: &RegistrationId,
         precondition: IfMatch,
@@ -77,7 +79,7 @@ impl Leader {
 
     /// Stores a registration, unless it was changed since it was read.
     pub(super) async fn store_registration(
-        &self,
+        self,
         registration: &mut Registration,
     ) -> Result<(), HubError> {
         let fresh = random_values::generate(clock::now());
@@ -90,23 +92,23 @@ impl Leader {
     }
 
     /// The number of documents in all device partitions: those with a label, or all if it is empty. The replicas on this node may lag.
-    pub(super) fn count_documents(&self, kind: DocumentKind, label: &str) -> Result<u64, HubError> {
-        let groups = (1..=self.facts().partitions).map(GroupId);
-        let counts =
-            groups.map(|group| records::count_documents(self.state.store(), group, kind, label));
+    pub(super) fn count_documents(self, kind: DocumentKind, label: &str) -> Result<u64, HubError> {
+        let groups = (1..=self.leader.facts().partitions).map(GroupId);
+        let counts = groups
+            .map(|group| records::count_documents(self.leader.state.store(), group, kind, label));
         counts.sum::<Result<u64, _>>().map_err(hub_error)
     }
 
     async fn change_document(
-        &self,
+        self,
         kind: DocumentKind,
         id: &RegistrationId,
         command: Command,
     ) -> Result<(), HubError> {
         let outcome = if kind.is_partitioned() {
-            self.change_partition(self.state.partition_of(id.key()), &command).await
+            self.leader.change_partition(self.leader.state.partition_of(id.key()), &command).await
         } else {
-            self.change_system(&command).await
+            self.leader.system_records().change_system(&command).await
         };
         outcome.map(drop)
     }

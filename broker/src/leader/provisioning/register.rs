@@ -15,6 +15,7 @@ use ironhub_domain::provisioning::{
 use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, IfMatch, TwinImport};
 use ironhub_domain::twin::{Object, SectionChange, TwinUpdate};
 
+use super::Provisioner;
 use super::locks::RegistrationLock;
 use super::registry::{Identity, Registry};
 use crate::clock;
@@ -31,10 +32,10 @@ struct Registrar<'a> {
     stored: Option<Registration>,
 }
 
-impl Leader {
+impl Provisioner<'_> {
     /// Returns the stored registration, and the serial number of the certificate if the device has asked for one.
     pub(super) async fn register(
-        &self,
+        self,
         id: &RegistrationId,
         attested: &Attested<'_>,
         request: &RegisterRequest,
@@ -56,7 +57,7 @@ impl Leader {
             .unwrap_or_else(|| Registration::new(id.clone(), enrollment.clone(), clock::now()));
         let hubs = self.hubs(&linked);
         let mut registrar =
-            Registrar { leader: self, hubs, attested, request, registration, stored };
+            Registrar { leader: self.leader, hubs, attested, request, registration, stored };
         registrar.assign(&mut lock).await?;
         registrar.delete_strays().await?;
         let registration = registrar.registration;
@@ -68,7 +69,7 @@ impl Leader {
     /// Refuses a request for the device of another enrollment without the lock of its records. The key of each group is valid
     /// for any id, and the requests of a busy group would keep the lock for seconds.
     async fn check_owner(
-        &self,
+        self,
         id: &RegistrationId,
         attested: &Attested<'_>,
         request: &RegisterRequest,
@@ -79,7 +80,7 @@ impl Leader {
         let linked = self.linked_hubs();
         let hubs = self.hubs(&linked);
         let registrar =
-            Registrar { leader: self, hubs, attested, request, registration, stored: None };
+            Registrar { leader: self.leader, hubs, attested, request, registration, stored: None };
         match registrar.current_placement() {
             Some(placement) => registrar.read_identity(&placement).await.map(drop),
             None => Ok(()),
@@ -89,12 +90,12 @@ impl Leader {
     /// Checks that the hub and the group have room for a device. Registrations that run at the same time can exceed the limits
     /// by their number.
     fn check_room(
-        &self,
+        self,
         enrollment: &Enrollment,
         stored: Option<&Registration>,
     ) -> Result<(), Refusal> {
         let count = |label: &str| self.count_documents(DocumentKind::Registration, label);
-        let hub_max = self.facts().settings.load().provisioning.registrations_max;
+        let hub_max = self.leader.facts().settings.load().provisioning.registrations_max;
         let group_max = enrollment.registrations_max(hub_max);
         let id = &enrollment.id;
         let joins_group = id.group().is_some()
@@ -198,7 +199,7 @@ impl Registrar<'_> {
     }
 
     fn open_registry(&self, hub: &HubName) -> Result<Registry<'_>, Refusal> {
-        self.leader.open_registry(self.hubs, hub, &self.attested.enrollment.id)
+        self.leader.provisioner().open_registry(self.hubs, hub, &self.attested.enrollment.id)
     }
 
     /// Returns the identity in this place, if there is one. Fails unless the device may use it.
@@ -242,15 +243,15 @@ impl Registrar<'_> {
         };
         let server = format!("the webhook of {}", enrollment.id);
         let request = Request::post(&webhook.url);
-        let http = self.leader.state.provisioning.http.load_full();
+        let http = self.leader.provisioner().state.http.load_full();
         let body = call.to_json().0;
         // A slow webhook must delay neither a revocation nor the end of the enrollment.
         lock.unlock_records();
         let (status, body) =
             http.send(&server, enrollment.id.share(), request, body, MESSAGE_BYTES_MAX).await?;
         lock.lock_records().await;
-        self.leader.check_unchanged(enrollment)?;
-        if self.leader.load(DocumentKind::Registration, id)? != self.stored {
+        self.leader.provisioner().check_unchanged(enrollment)?;
+        if self.leader.provisioner().load(DocumentKind::Registration, id)? != self.stored {
             let why = "the registration was changed during the call of the webhook";
             return Err(RefusalCause::Unavailable.because(why));
         }
@@ -285,7 +286,8 @@ impl Registrar<'_> {
     ) -> Result<AuthenticationRequest, Refusal> {
         let current = before.map(|device| &device.authentication);
         if let Some(csr) = &self.request.csr {
-            let issued = self.leader.issue(&self.registration, &target.device, csr).await?;
+            let issued =
+                self.leader.provisioner().issue(&self.registration, &target.device, csr).await?;
             return Ok(self.registration.add_certificate(issued, current, None));
         }
         // Another hub may not know the authority.
@@ -319,7 +321,7 @@ impl Registrar<'_> {
     /// Stores the registration if it has changed.
     async fn store(&mut self) -> Result<(), Refusal> {
         if self.stored.as_ref() != Some(&self.registration) {
-            self.leader.store_registration(&mut self.registration).await?;
+            self.leader.provisioner().store_registration(&mut self.registration).await?;
             self.stored = Some(self.registration.clone());
         }
         Ok(())

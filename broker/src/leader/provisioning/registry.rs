@@ -15,6 +15,7 @@ use ironhub_domain::provisioning::{EnrollmentId, HubName, Hubs, LinkedHub, Refus
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode, RegistryOperation, TwinImport};
 use ironhub_domain::twin::{SectionChange, TwinUpdate};
 
+use super::Provisioner;
 use super::http_client::HttpClient;
 use crate::client::percent::encode;
 use crate::client::sas::{KeyForm, expiry_from_now, token};
@@ -36,18 +37,18 @@ pub(super) enum Registry<'a> {
     Linked(LinkedRegistry<'a>),
 }
 
-impl Leader {
-    pub(super) fn open_registry<'a>(
-        &'a self,
+impl<'a> Provisioner<'a> {
+    pub(super) fn open_registry(
+        self,
         hubs: Hubs<'a>,
         hub: &HubName,
         enrollment: &'a EnrollmentId,
     ) -> Result<Registry<'a>, Refusal> {
-        let HubName::Linked(host) = hub else { return Ok(Registry::Own(self)) };
+        let HubName::Linked(host) = hub else { return Ok(Registry::Own(self.leader)) };
         let hub = hubs.link(host);
         let hub =
             hub.ok_or_else(|| RefusalCause::NoHub.because(format!("{host} is not linked")))?;
-        let http = self.state.provisioning.http.load_full();
+        let http = self.state.http.load_full();
         Ok(Registry::Linked(LinkedRegistry { hub, http, share: enrollment.share() }))
     }
 }

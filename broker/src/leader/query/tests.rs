@@ -38,7 +38,7 @@ async fn hub() -> TestHub {
     }
     for items in items.chunks(100) {
         let items = bulk::parse(Value::from(items).to_string().as_bytes()).unwrap();
-        assert_eq!(hub.router.bulk(items).await.len(), 0);
+        assert_eq!(hub.leader.registry().bulk(items).await.len(), 0);
     }
     hub
 }
@@ -51,7 +51,7 @@ async fn index_tags(hub: &TestHub, paths: &[&str]) {
 }
 
 async fn page(hub: &TestHub, text: &str, max: usize, token: Option<&str>) -> QueryPage {
-    hub.router
+    hub.leader
         .queries()
         .page(POLICY, text, max, token)
         .await
@@ -190,7 +190,7 @@ fn a_page_of_large_twins_has_fewer_rows() {
             .collect();
         for items in items.chunks(10) {
             let items = bulk::parse(Value::from(items).to_string().as_bytes()).unwrap();
-            assert_eq!(hub.router.bulk(items).await.len(), 0);
+            assert_eq!(hub.leader.registry().bulk(items).await.len(), 0);
         }
         let first = page(&hub, "SELECT * FROM devices", 1000, None).await;
         assert!((10..100).contains(&first.rows.len()), "{}", first.rows.len());
@@ -204,7 +204,7 @@ fn a_page_of_large_twins_has_fewer_rows() {
 fn targets_can_be_listed_counted_and_checked() {
     run(|| async {
         let hub = hub().await;
-        let queries = hub.router.queries();
+        let queries = hub.leader.queries();
         for (text, count) in [
             ("tags.floor = 3", 60),
             ("*", DEVICES + 1),
@@ -261,7 +261,7 @@ fn a_token_is_valid_after_a_restart_and_after_its_row_was_deleted() {
         let first = page(&hub, text, 2, None).await;
         let last = &name(&first.rows[1])[13..15];
         let last = ironhub_domain::ids::DeviceId::new(last).unwrap();
-        hub.router.delete_identity(&last, None).await.unwrap();
+        hub.leader.registry().delete_identity(&last, None).await.unwrap();
         hub.stop();
         let hub = TestHub::start(&disks, HubSettings::default()).await;
         let rest = page(&hub, text, 10, first.continuation.as_deref()).await;
@@ -274,7 +274,7 @@ fn a_token_is_valid_after_a_restart_and_after_its_row_was_deleted() {
 fn concurrent_queries_are_limited() {
     run(|| async {
         let hub = TestHub::new().await;
-        let queries = hub.router.queries();
+        let queries = hub.leader.queries();
         let text = "SELECT * FROM devices";
         let all: Vec<_> =
             (0..QUERIES_MAX).map(|_| queries.policy_limits.acquire(POLICY).ok().unwrap()).collect();

@@ -15,8 +15,9 @@ use ironhub_domain::registry::{
     PutMode, PutModule, RegenerateRequest, RegistryOperation, RotatedKeys, TwinImport,
 };
 
+use super::IdentityRegistry;
 use crate::clock;
-use crate::leader::{Leader, random_values};
+use crate::leader::{ random_values};
 
 /// Maximum attempts to replace a key if the identity is changed concurrently.
 const ROTATE_ATTEMPTS_MAX: usize = 3;
@@ -24,11 +25,11 @@ const ROTATE_ATTEMPTS_MAX: usize = 3;
 /// The items of each device, with their index in the request.
 type Groups = HashMap<DeviceId, Vec<(usize, ImportItem)>>;
 
-impl Leader {
+impl IdentityRegistry<'_> {
     /// Executes the items of a request and returns the errors, in the order of the items. All items without an error
     /// are durable. Different devices are processed in parallel, and the items of one device and its modules in order.
     /// The caller must limit the number of items.
-    pub async fn bulk(&self, items: Vec<Result<ImportItem, ItemFault>>) -> Vec<ItemFault> {
+    pub(crate) async fn bulk(self, items: Vec<Result<ImportItem, ItemFault>>) -> Vec<ItemFault> {
         let mut faults = Vec::new();
         let mut devices = Groups::new();
         for (at, item) in items.into_iter().enumerate() {
@@ -44,13 +45,13 @@ impl Leader {
             let mut faults = Vec::new();
             for (at, item) in items {
                 if let Err(error) =
-                    self.call(ImportIdentity { operation: item.operation.clone() }).await
+                    self.leader.call(ImportIdentity { operation: item.operation.clone() }).await
                 {
                     faults.push((at, ItemFault::of(&item, error)));
                 }
             }
             // The next bulk request rarely contains the same device. If this fails, the actor leaves memory later.
-            let _ = self.call(ReleaseDevice { device }).await;
+            let _ = self.leader.call(ReleaseDevice { device }).await;
             faults
         });
         faults.extend(join_all(carried).await.into_iter().flatten());
@@ -59,27 +60,29 @@ impl Leader {
     }
 
     /// Executes one item and returns when it is durable. An identity and its twin are changed together or not at all.
-    pub async fn carry_out(&self, operation: RegistryOperation) -> Result<(), HubError> {
+    pub(crate) async fn carry_out(self, operation: RegistryOperation) -> Result<(), HubError> {
         let mut _hierarchy = None;
         if let RegistryOperation::PutDevice { request, .. } = &operation {
             request.validate()?;
-            _hierarchy = self.lock_hierarchy(request).await?;
+            _hierarchy = self.leader.gateways().lock_hierarchy(request).await?;
             // As in Azure IoT Hub, the parent may be missing. Single requests are checked.
-            self.check_cycle(request).await?;
+            self.leader.gateways().check_cycle(request).await?;
         }
-        self.call(StoreOperation { operation }).await
+        self.leader.call(StoreOperation { operation }).await
     }
 
     pub(in crate::leader) async fn store_operation(
-        &self,
+        self,
         operation: RegistryOperation,
     ) -> Result<(), HubError> {
         match operation {
             RegistryOperation::PutDevice { mode, request, twin } => {
                 let handle = match mode {
                     // An update of a missing device must not create an actor.
-                    PutMode::Update(_) => self.existing_actor(&request.id)?,
-                    PutMode::Create | PutMode::CreateOrUpdate(_) => self.writable(&request.id)?,
+                    PutMode::Update(_) => self.leader.existing_actor(&request.id)?,
+                    PutMode::Create | PutMode::CreateOrUpdate(_) => {
+                        self.leader.writable(&request.id)?
+                    }
                 };
                 let put = PutDevice { mode, request, fresh: random_values::generate(clock::now()) };
                 match twin {
@@ -91,7 +94,7 @@ impl Leader {
                 }
             }
             RegistryOperation::PutModule { mode, request, twin } => {
-                let handle = self.existing_actor(&request.device)?;
+                let handle = self.leader.existing_actor(&request.device)?;
                 let put = PutModule { mode, request, fresh: random_values::generate(clock::now()) };
                 match twin {
                     None => handle
@@ -107,7 +110,7 @@ impl Leader {
                 }
             }
             RegistryOperation::DeleteDevice { id, precondition } => {
-                let device = self.existing_actor(&id)?;
+                let device = self.leader.existing_actor(&id)?;
                 device.ask(|actor, reply, ctx| actor.delete(precondition, reply, ctx)).await
             }
             RegistryOperation::DeleteModule { device, module, precondition } => {
@@ -115,20 +118,20 @@ impl Leader {
             }
             RegistryOperation::UpdateTwin { identity, twin } => {
                 let TwinImport { update, precondition, .. } = twin;
-                self.update_twin(&identity, update, precondition).await.map(drop)
+                self.leader.devices().update_twin(&identity, update, precondition).await.map(drop)
             }
         }
     }
 
-    fn with_twin(&self, identity: IdentityPut, twin: TwinImport) -> Box<PutWithTwin> {
-        let limits = self.facts().settings.load().twin_limits();
+    fn with_twin(self, identity: IdentityPut, twin: TwinImport) -> Box<PutWithTwin> {
+        let limits = self.leader.facts().settings.load().twin_limits();
         Box::new(PutWithTwin { identity, twin, limits })
     }
 
     /// Generates new keys for the identities of a request. The errors are in the order of the request. Sessions that
     /// were opened with a removed key are closed.
-    pub async fn regenerate_keys(
-        &self,
+    pub(crate) async fn regenerate_keys(
+        self,
         request: &RegenerateRequest,
     ) -> (Vec<RotatedKeys>, Vec<ItemFault>) {
         let rotated = request.identities.iter().map(|identity| async move {
@@ -155,7 +158,7 @@ impl Leader {
 
     /// Retries if the identity was changed in the meantime, so that no change is lost.
     async fn rotate(
-        &self,
+        self,
         identity: &IdentityId,
         request: &RegenerateRequest,
     ) -> Result<RotatedKeys, HubError> {
@@ -170,7 +173,7 @@ impl Leader {
     }
 
     async fn rotate_once(
-        &self,
+        self,
         identity: &IdentityId,
         request: &RegenerateRequest,
     ) -> Result<RotatedKeys, HubError> {
@@ -178,18 +181,20 @@ impl Leader {
         let keys = match &identity.module {
             None => {
                 let current =
-                    self.call(GetDevice { device: identity.device.clone() }).await?.identity;
+                    self.leader.call(GetDevice { device: identity.device.clone() }).await?.identity;
                 let keys = request.policy_key.rotate(&current.authentication, &new_keys)?;
                 let etag = IfMatch::Tags(vec![current.etag.clone()]);
                 let authentication = AuthenticationRequest::Sas(keys.clone());
                 let changed =
                     DeviceRequest { authentication, ..DeviceRequest::from_device(current) };
-                self.call(registry::PutDevice { mode: PutMode::Update(etag), request: changed })
+                self.leader
+                    .call(registry::PutDevice { mode: PutMode::Update(etag), request: changed })
                     .await?;
                 keys
             }
             Some(module) => {
-                let current = self.get_module(&identity.device, module).await?.identity;
+                let current =
+                    self.leader.gateways().get_module(&identity.device, module).await?.identity;
                 let keys = request.policy_key.rotate(&current.authentication, &new_keys)?;
                 let mode = PutMode::Update(IfMatch::Tags(vec![current.etag]));
                 let changed = ModuleRequest {
@@ -198,7 +203,7 @@ impl Leader {
                     authentication: AuthenticationRequest::Sas(keys.clone()),
                     managed_by: current.managed_by,
                 };
-                self.call(registry::PutModule { mode, request: changed }).await?;
+                self.leader.call(registry::PutModule { mode, request: changed }).await?;
                 keys
             }
         };

@@ -8,8 +8,9 @@ use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::twin::Twin;
 
+use super::IdentityRegistry;
 use crate::leader::actor::Directory;
-use crate::leader::{Leader, run_blocking};
+use crate::leader::{ run_blocking};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
@@ -18,14 +19,14 @@ const DEVICES_MAX: usize = 256;
 /// When its twins need this much memory, the reply ends with the current device.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 
-impl Leader {
+impl IdentityRegistry<'_> {
     /// Returns some devices of a partition, each followed by its modules. Concurrent changes may or may not be visible.
     pub(crate) async fn read_entries(
-        &self,
+        self,
         partition: u32,
         after: Option<DeviceId>,
     ) -> Result<RegistryEntries, HubError> {
-        let directory = self.state.directory_at(partition)?;
+        let directory = self.leader.state.directory_at(partition)?;
         run_blocking(move || read(&directory, after.as_ref())).await?
     }
 }

@@ -6,12 +6,14 @@ pub(super) mod export;
 use futures_util::future::join_all;
 use ironhub_api::requests::registry::GetDevice;
 use ironhub_api::requests::steps::{GetRecentActivity, StoreDevice};
-use ironhub_api::views::DeviceView;
+use ironhub_api::views::{DeviceView, ModuleView};
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::limits::DEVICE_LIST_MAX;
-use ironhub_domain::registry::{DeviceRequest, IfMatch, PutDevice, PutMode};
+use ironhub_domain::registry::{
+    DeviceRequest, IfMatch, ModuleRequest, PutDevice, PutMode, PutModule,
+};
 use ironhub_domain::time::UnixMs;
 
 use super::context::{FetchActivity, PartitionContext};
@@ -20,10 +22,22 @@ use super::{Leader, random_values};
 use crate::clock;
 use crate::partition::records;
 
+/// Reads and changes the devices and modules in the registry.
+#[derive(Clone, Copy)]
+pub(crate) struct IdentityRegistry<'a> {
+    leader: &'a Leader,
+}
+
 impl Leader {
+    pub(crate) fn registry(&self) -> IdentityRegistry<'_> {
+        IdentityRegistry { leader: self }
+    }
+}
+
+impl IdentityRegistry<'_> {
     /// The identity and presence of a device.
-    pub async fn identity(&self, device: &DeviceId) -> Result<DeviceView, HubError> {
-        let directory = self.state.directory(device);
+    pub(crate) async fn identity(self, device: &DeviceId) -> Result<DeviceView, HubError> {
+        let directory = self.leader.state.directory(device);
         match directory.active(device) {
             Some(handle) => handle.view().await,
             None => match directory.context().load_identity(device)? {
@@ -34,48 +48,55 @@ impl Leader {
     }
 
     /// Checks the parent of a device, and creates or updates it. Keys that the request omits are generated.
-    pub async fn put(&self, mode: PutMode, request: DeviceRequest) -> Result<DeviceView, HubError> {
-        request.validate()?;
-        let _hierarchy = self.lock_hierarchy(&request).await?;
-        self.check_parent(&request).await?;
-        self.call(StoreDevice { mode, request }).await
-    }
-
-    pub(super) async fn store_device(
-        &self,
+    pub(crate) async fn put(
+        self,
         mode: PutMode,
         request: DeviceRequest,
     ) -> Result<DeviceView, HubError> {
-        let handle = self.writable(&request.id)?;
+        request.validate()?;
+        let _hierarchy = self.leader.gateways().lock_hierarchy(&request).await?;
+        self.leader.gateways().check_parent(&request).await?;
+        self.leader.call(StoreDevice { mode, request }).await
+    }
+
+    pub(super) async fn store_device(
+        self,
+        mode: PutMode,
+        request: DeviceRequest,
+    ) -> Result<DeviceView, HubError> {
+        let handle = self.leader.writable(&request.id)?;
         handle.put(PutDevice { mode, request, fresh: random_values::generate(clock::now()) }).await
     }
 
     /// Deletes a device and closes its sessions.
-    pub async fn delete_identity(
-        &self,
+    pub(crate) async fn delete_identity(
+        self,
         device: &DeviceId,
         if_match: Option<IfMatch>,
     ) -> Result<(), HubError> {
         let if_match = if_match.unwrap_or(IfMatch::Any);
-        self.writable(device)?.ask(|actor, reply, ctx| actor.delete(if_match, reply, ctx)).await
+        self.leader
+            .writable(device)?
+            .ask(|actor, reply, ctx| actor.delete(if_match, reply, ctx))
+            .await
     }
 
     /// The first `top` devices behind `after` in the order of their ids, at most [`DEVICE_LIST_MAX`].
-    pub async fn list_identities(
-        &self,
+    pub(crate) async fn list_identities(
+        self,
         top: usize,
         after: Option<DeviceId>,
     ) -> Result<Vec<DeviceView>, HubError> {
         let top = top.min(DEVICE_LIST_MAX);
-        let queries = self.current_queries().await;
+        let queries = self.leader.current_queries().await;
         let all = queries.clone();
         let listed = queries.read(move || list(&all, top, after)).await??;
         let views = listed.into_iter().map(|view| async move {
             let device = view.identity.id.clone();
-            if !view.connected && self.state.directory(&device).active(&device).is_none() {
+            if !view.connected && self.leader.state.directory(&device).active(&device).is_none() {
                 return Some(view);
             }
-            match self.call(GetDevice { device }).await {
+            match self.leader.call(GetDevice { device }).await {
                 Ok(current) => Some(current),
                 // The device was deleted in the meantime.
                 Err(HubError::DeviceNotFound(_)) => None,
@@ -87,11 +108,11 @@ impl Leader {
     }
 
     pub(super) fn recent_activity(
-        &self,
+        self,
         partition: u32,
         identities: Vec<IdentityId>,
     ) -> Result<Vec<(IdentityId, UnixMs)>, HubError> {
-        let directory = self.state.directory_at(partition)?;
+        let directory = self.leader.state.directory_at(partition)?;
         let recent = directory.context().recent_activity();
         let found = identities
             .into_iter()
@@ -100,12 +121,59 @@ impl Leader {
     }
 
     /// Lets a query, which runs on the blocking pool, ask the leader of a partition.
-    pub(super) fn fetch_activity(&self, partition: u32) -> FetchActivity {
-        let leader = self.clone();
+    pub(super) fn fetch_activity(self, partition: u32) -> FetchActivity {
+        let leader = self.leader.clone();
         let runtime = tokio::runtime::Handle::current();
         Box::new(move |identities| {
             runtime.block_on(leader.call(GetRecentActivity { partition, identities }))
         })
+    }
+
+    /// A module with its presence.
+    pub(crate) async fn module(
+        self,
+        device: &DeviceId,
+        module: &ModuleId,
+    ) -> Result<ModuleView, HubError> {
+        let module = module.clone();
+        self.leader
+            .existing_actor(device)?
+            .ask(move |actor, reply, _| {
+                let _ = reply
+                    .send(actor.load_module(&module).and_then(|record| actor.module_view(record)));
+            })
+            .await
+    }
+
+    /// The modules of a device, in the order of their ids.
+    pub(crate) async fn modules(self, device: &DeviceId) -> Result<Vec<ModuleView>, HubError> {
+        let device = self.leader.existing_actor(device)?;
+        device.ask(|actor, reply, _| drop(reply.send(actor.module_views()))).await
+    }
+
+    /// Creates a module, or updates its identity.
+    pub(crate) async fn put_module(
+        self,
+        mode: PutMode,
+        request: ModuleRequest,
+    ) -> Result<ModuleView, HubError> {
+        let handle = self.leader.existing_actor(&request.device)?;
+        let fresh = random_values::generate(clock::now());
+        let put = Box::new(PutModule { mode, request, fresh });
+        handle.ask(|actor, reply, ctx| actor.put_module(put, reply, ctx)).await
+    }
+
+    /// Deletes a module and closes its session.
+    pub(crate) async fn delete_module(
+        self,
+        device: &DeviceId,
+        module: &ModuleId,
+        if_match: Option<IfMatch>,
+    ) -> Result<(), HubError> {
+        let module = module.clone();
+        let if_match = if_match.unwrap_or(IfMatch::Any);
+        let device = self.leader.existing_actor(device)?;
+        device.ask(|actor, reply, ctx| actor.delete_module(module, if_match, reply, ctx)).await
     }
 }
 

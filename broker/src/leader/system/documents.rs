@@ -1,14 +1,21 @@
-//! The bodies of the documents of jobs, imports and exports, and configurations. They use the codec of [`ironhub_api`].
+//! The documents of the system partition. The bodies of jobs, imports and exports, and configurations use
+//! the codec of [`ironhub_api`].
 
+use bytes::Bytes;
 use ironhub_api::wire::{self, Value};
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::job::Job;
 use ironhub_domain::job::transfer::TransferJob;
-use ironhub_domain::registry::PutMode;
+use ironhub_domain::partition::{Command, Outcome};
+use ironhub_domain::registry::{IfMatch, PutMode};
 
-use crate::leader::Leader;
+use super::SystemRecords;
+use crate::clock;
+use crate::leader::{ random_values};
+use crate::partition::reader::hub_error;
+use crate::partition::records;
 
 /// The body of a kind of document.
 pub(in crate::leader) trait Body: Value {
@@ -49,14 +56,55 @@ pub(in crate::leader) fn read<T: Body>(document: &Document) -> Result<T, HubErro
     })
 }
 
-impl Leader {
+impl SystemRecords<'_> {
     /// Creates or updates the document with this body; see [`Self::put_document`].
     pub(in crate::leader) async fn put_body<T: Body>(
-        &self,
+        self,
         body: &T,
         mode: PutMode,
     ) -> Result<(), HubError> {
         self.put_document(T::KIND, body.id(), wire::encode(body).into(), mode).await.map(drop)
+    }
+
+    /// All documents of a kind, in the order of their ids.
+    pub(crate) fn documents(self, kind: DocumentKind) -> Result<Vec<Document>, HubError> {
+        records::documents(self.leader.state.store(), kind).map_err(hub_error)
+    }
+
+    /// Returns one document, or an error such as `JobNotFound` or `ConfigurationNotFound`.
+    pub(crate) fn document(self, kind: DocumentKind, id: &str) -> Result<Document, HubError> {
+        let document = records::document(self.leader.state.store(), kind, id).map_err(hub_error)?;
+        document.ok_or_else(|| kind.not_found(id))
+    }
+
+    /// Creates or updates a document, depending on `mode`. The hub sets its ETag.
+    ///
+    /// Errors: the document exists or is missing, `PreconditionFailed`, `MessageTooLarge`, too many documents.
+    pub(crate) async fn put_document(
+        self,
+        kind: DocumentKind,
+        id: &str,
+        body: Bytes,
+        mode: PutMode,
+    ) -> Result<Document, HubError> {
+        let etag = random_values::generate(clock::now()).etag;
+        let document = Document { id: id.to_owned(), etag, body, label: String::new() };
+        let put = Command::PutDocument { kind, document, mode };
+        match self.change_system(&put).await? {
+            Outcome::Document(document) => Ok(document),
+            other => Err(HubError::Internal(format!("unexpected outcome: {other:?}"))),
+        }
+    }
+
+    /// Deletes a document. Returns `PreconditionFailed` if it was changed.
+    pub(crate) async fn delete_document(
+        self,
+        kind: DocumentKind,
+        id: &str,
+        precondition: IfMatch,
+    ) -> Result<(), HubError> {
+        let delete = Command::DeleteDocument { kind, id: id.to_owned(), precondition };
+        self.change_system(&delete).await.map(drop)
     }
 }
 

@@ -1,87 +1,40 @@
-//! Data of the hub itself, which is in the system partition: documents, shared access policies and consumer groups.
+//! Data of the hub itself, which is in the system partition: shared access policies, authorities and consumer groups.
 
-use bytes::Bytes;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::Policy;
+use ironhub_domain::auth::{Authority, Policy};
 use ironhub_domain::device::Authentication;
-use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::document::{ DocumentKind};
 use ironhub_domain::partition::hub::DEFAULT_CONSUMER_GROUP;
 use ironhub_domain::partition::{Command, ConsumerGroup, Outcome};
-use ironhub_domain::registry::{IfMatch, PolicyKey, PutMode};
-use tokio::sync::watch;
+use ironhub_domain::registry::{IfMatch, PolicyKey, };
 
+use super::SystemRecords;
 use crate::clock;
-use crate::leader::{Leader, random_values};
+use crate::leader::{ random_values};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
 /// Maximum attempts to change a policy if it is changed concurrently.
 const POLICY_ATTEMPTS_MAX: usize = 16;
 
-impl Leader {
-    /// All documents of a kind, in the order of their ids.
-    pub fn documents(&self, kind: DocumentKind) -> Result<Vec<Document>, HubError> {
-        records::documents(self.state.store(), kind).map_err(hub_error)
-    }
-
-    /// Returns one document, or an error such as `JobNotFound` or `ConfigurationNotFound`.
-    pub fn document(&self, kind: DocumentKind, id: &str) -> Result<Document, HubError> {
-        let document = records::document(self.state.store(), kind, id).map_err(hub_error)?;
-        document.ok_or_else(|| kind.not_found(id))
-    }
-
-    /// Creates or updates a document, depending on `mode`. The hub sets its ETag.
-    ///
-    /// Errors: the document exists or is missing, `PreconditionFailed`, `MessageTooLarge`, too many documents.
-    pub async fn put_document(
-        &self,
-        kind: DocumentKind,
-        id: &str,
-        body: Bytes,
-        mode: PutMode,
-    ) -> Result<Document, HubError> {
-        let etag = random_values::generate(clock::now()).etag;
-        let document = Document { id: id.to_owned(), etag, body, label: String::new() };
-        let put = Command::PutDocument { kind, document, mode };
-        match self.change_system(&put).await? {
-            Outcome::Document(document) => Ok(document),
-            other => Err(HubError::Internal(format!("unexpected outcome: {other:?}"))),
-        }
-    }
-
-    /// Deletes a document. Returns `PreconditionFailed` if it was changed.
-    pub async fn delete_document(
-        &self,
-        kind: DocumentKind,
-        id: &str,
-        precondition: IfMatch,
-    ) -> Result<(), HubError> {
-        let delete = Command::DeleteDocument { kind, id: id.to_owned(), precondition };
-        self.change_system(&delete).await.map(drop)
-    }
-
+impl SystemRecords<'_> {
     /// Changes the system partition. If this changes a fact, it is in force on all nodes when this function returns.
     pub(in crate::leader) async fn change_system(
-        &self,
+        self,
         command: &Command,
     ) -> Result<Outcome, HubError> {
-        let outcome = self.system()?.partition.change(command).await?;
+        let outcome = self.leader.system()?.partition.change(command).await?;
         match command {
             Command::PutDocument { kind, .. } | Command::DeleteDocument { kind, .. }
                 if matches!(kind, DocumentKind::Job | DocumentKind::Transfer) => {}
-            _ => self.spread_facts().await?,
+            _ => self.leader.spread_facts().await?,
         }
         Ok(outcome)
     }
 
-    /// Notifies the receiver when this node has applied a change of a document of this kind.
-    pub fn watch_documents(&self, kind: DocumentKind) -> watch::Receiver<u64> {
-        self.state.watch_documents(kind)
-    }
-
     /// Creates or updates a shared access policy. Returns it, and whether it is new. Empty keys keep their value, and
     /// are generated for a new policy. Tokens signed with removed keys are no longer valid, and their sessions end.
-    pub async fn set_policy(&self, policy: Policy) -> Result<(Policy, bool), HubError> {
+    pub(crate) async fn set_policy(self, policy: Policy) -> Result<(Policy, bool), HubError> {
         let name = policy.name.clone();
         self.decide_policy(&name, |current| {
             let keys = current.map(|current| current.keys.clone());
@@ -102,8 +55,8 @@ impl Leader {
 
     /// Replaces a key of a shared access policy, or swaps its keys. Returns `PolicyNotFound` if the policy does not
     /// exist.
-    pub async fn regenerate_policy_key(
-        &self,
+    pub(crate) async fn regenerate_policy_key(
+        self,
         name: &str,
         key: PolicyKey,
     ) -> Result<Policy, HubError> {
@@ -119,12 +72,12 @@ impl Leader {
     /// Updates a policy with the result of `decide`. Calls `decide` again if the policy was changed concurrently, by
     /// any node. Returns the policy, and whether it is new.
     async fn decide_policy(
-        &self,
+        self,
         name: &str,
         decide: impl Fn(Option<&Policy>) -> Result<Policy, HubError>,
     ) -> Result<(Policy, bool), HubError> {
         for _ in 0..POLICY_ATTEMPTS_MAX {
-            let policies = records::policies(self.state.store()).map_err(hub_error)?;
+            let policies = records::policies(self.leader.state.store()).map_err(hub_error)?;
             let before = policies.unwrap_or_default().get(name).cloned();
             let policy = decide(before.as_ref())?;
             let is_new = before.is_none();
@@ -137,60 +90,22 @@ impl Leader {
         Err(HubError::Busy)
     }
 
-    /// Notifies the receiver when a shared access policy or certificate authority changes.
-    pub fn watch_credentials(&self) -> watch::Receiver<u64> {
-        self.state.watch_credentials()
-    }
-
-    /// Notifies watchers of a change to credentials that the router does not keep, such as the storage key.
-    pub(crate) fn credentials_changed(&self) {
-        self.state.credentials_changed();
-    }
-
-    /// Rebuilds the state of the hub whenever this node applies a change of the system partition. Closes device sessions
-    /// that depend on a removed policy or certificate authority, or on a gateway that lost its permission.
-    pub(crate) async fn follow_system(self) {
-        let mut changes = self.watch_credentials();
-        let mut applied = self.state.watermarks.subscribe_system();
-        applied.mark_changed();
-        let refresh = async {
-            while applied.changed().await.is_ok() {
-                if let Err(error) = self.state.load_facts() {
-                    tracing::error!(%error, "failed to read changed policies, routes or settings");
-                }
-            }
-        };
-        let review = async {
-            while changes.changed().await.is_ok() {
-                for directory in self.state.directories() {
-                    directory.review_sessions().await;
-                }
-            }
-        };
-        tokio::join!(refresh, review, self.follow_gateways());
-    }
-
-    /// Notifies the receiver when consumer groups or the event logs of endpoints may have changed on this node.
-    pub fn watch_event_logs(&self) -> watch::Receiver<u64> {
-        self.state.watch_event_logs()
-    }
-
     /// Deletes a shared access policy. Returns `PolicyNotFound` if the policy does not exist.
-    pub async fn delete_policy(&self, name: &str) -> Result<(), HubError> {
+    pub(crate) async fn delete_policy(self, name: &str) -> Result<(), HubError> {
         self.change_system(&Command::DeletePolicy(name.to_owned())).await.map(drop)
     }
 
     /// All consumer groups, with `$Default` first.
-    pub fn consumer_groups(&self) -> Result<Vec<ConsumerGroup>, HubError> {
-        let made = records::consumer_groups(self.state.store()).map_err(hub_error)?;
-        let hub = records::hub(self.state.store()).map_err(hub_error)?;
+    pub(crate) fn consumer_groups(self) -> Result<Vec<ConsumerGroup>, HubError> {
+        let made = records::consumer_groups(self.leader.state.store()).map_err(hub_error)?;
+        let hub = records::hub(self.leader.state.store()).map_err(hub_error)?;
         let created = hub.map_or_else(Default::default, |hub| hub.created);
         let default = ConsumerGroup { name: DEFAULT_CONSUMER_GROUP.to_owned(), created };
         Ok(std::iter::once(default).chain(made).collect())
     }
 
     /// Creates a consumer group, or returns the existing one with this name.
-    pub async fn put_consumer_group(&self, name: &str) -> Result<ConsumerGroup, HubError> {
+    pub(crate) async fn put_consumer_group(self, name: &str) -> Result<ConsumerGroup, HubError> {
         let group = ConsumerGroup { name: name.to_owned(), created: clock::now() };
         self.change_system(&Command::PutConsumerGroup(group.clone())).await?;
         let groups = self.consumer_groups()?;
@@ -198,8 +113,40 @@ impl Leader {
     }
 
     /// Deletes a consumer group. Returns `InvalidArgument` if it does not exist or is `$Default`.
-    pub async fn delete_consumer_group(&self, name: &str) -> Result<(), HubError> {
+    pub(crate) async fn delete_consumer_group(self, name: &str) -> Result<(), HubError> {
         let delete = Command::DeleteConsumerGroup(name.to_owned());
+        self.change_system(&delete).await.map(drop)
+    }
+
+    /// Creates or replaces a certificate authority. The hub sets its ETag and times. Sessions that depend on a replaced
+    /// certificate end.
+    ///
+    /// Errors: `PreconditionFailed`, `InvalidArgument`.
+    pub(crate) async fn put_authority(
+        self,
+        authority: Authority,
+        if_match: Option<IfMatch>,
+    ) -> Result<Authority, HubError> {
+        let now = clock::now();
+        let etag = random_values::generate(now).etag;
+        let authority = Box::new(Authority { etag, created: now, updated: now, ..authority });
+        let precondition = if_match.unwrap_or(IfMatch::Any);
+        let put = Command::PutAuthority { authority, precondition };
+        match self.change_system(&put).await? {
+            Outcome::Authority(authority) => Ok(*authority),
+            other => Err(HubError::Internal(format!("unexpected outcome: {other:?}"))),
+        }
+    }
+
+    /// Deletes a certificate authority. Sessions of devices whose certificates it signed end.
+    pub(crate) async fn delete_authority(
+        self,
+        name: &str,
+        if_match: Option<IfMatch>,
+    ) -> Result<(), HubError> {
+        let name = name.to_owned();
+        let precondition = if_match.unwrap_or(IfMatch::Any);
+        let delete = Command::DeleteAuthority { name, precondition };
         self.change_system(&delete).await.map(drop)
     }
 }

@@ -78,13 +78,13 @@ impl Leader {
         let forget = async {
             loop {
                 let moved = self.wait_for_moves();
-                if let Err(error) = self.forget_retired().await {
+                if let Err(error) = self.system_records().forget_retired().await {
                     tracing::warn!(%error, "failed to delete the events of deleted endpoints");
                 }
                 moved.await;
             }
         };
-        tokio::join!(forget, self.keep_rolled_out());
+        tokio::join!(forget, self.configurator().keep_rolled_out());
     }
 
     /// Resolves when a leader has changed since this call, and all have been stable for a moment.
@@ -101,5 +101,17 @@ impl Leader {
                 }
             }
         }
+    }
+}
+
+/// Reads and changes the documents, policies, routes and settings in the system partition.
+#[derive(Clone, Copy)]
+pub(crate) struct SystemRecords<'a> {
+    leader: &'a Leader,
+}
+
+impl Leader {
+    pub(crate) fn system_records(&self) -> SystemRecords<'_> {
+        SystemRecords { leader: self }
     }
 }

@@ -15,7 +15,7 @@ use ironhub_domain::routing::{Routing, RoutingTable};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::leader::Leader;
+use super::SystemRecords;
 use crate::leader::context::Routes;
 use crate::leader::dispatch::hub_state::HubState;
 use crate::partition::reader::hub_error;
@@ -108,10 +108,10 @@ impl HubState {
     }
 }
 
-impl Leader {
+impl SystemRecords<'_> {
     /// The routing with its secrets, and its ETag. The ETag is empty if the routing was never changed.
-    pub fn routing(&self) -> Result<(Routing, String), HubError> {
-        match self.state.routing_document()? {
+    pub(crate) fn routing(self) -> Result<(Routing, String), HubError> {
+        match self.leader.state.routing_document()? {
             None => Ok((Routing::default(), String::new())),
             Some(document) => {
                 let stored = StoredRouting::read(&document)?;
@@ -123,12 +123,12 @@ impl Leader {
     /// Replaces the routing and returns its ETag. Messages that arrive after this function has returned follow the new
     /// routes. The events of deleted endpoints are deleted. Errors: `InvalidArgument` with the reason,
     /// `PreconditionFailed`.
-    pub async fn put_routing(
-        &self,
+    pub(crate) async fn put_routing(
+        self,
         mut routing: Routing,
         if_match: Option<IfMatch>,
     ) -> Result<String, HubError> {
-        let document = self.state.routing_document()?;
+        let document = self.leader.state.routing_document()?;
         let (stored, mode) = match &document {
             None => {
                 if_match.unwrap_or(IfMatch::Any).check_tag("")?;
@@ -144,33 +144,29 @@ impl Leader {
         };
         routing.keep_secrets(&Routing::from_json(&stored.routing)?);
         let stored = stored.with_routing(&routing);
-        stored.routes(&routing, self.state.facts().hub_name())?;
+        stored.routes(&routing, self.leader.state.facts().hub_name())?;
         let document = self.put_stored(&stored, mode).await?;
         // The change is stored. A later change of a leader repeats this.
         let _ = self.forget_retired().await;
-        Ok(self.state.routing_document()?.map_or(document.etag, |document| document.etag))
+        Ok(self.leader.state.routing_document()?.map_or(document.etag, |document| document.etag))
     }
 
-    async fn put_stored(
-        &self,
-        stored: &StoredRouting,
-        mode: PutMode,
-    ) -> Result<Document, HubError> {
+    async fn put_stored(self, stored: &StoredRouting, mode: PutMode) -> Result<Document, HubError> {
         let body = serde_json::to_vec(stored)
             .map_err(|error| HubError::Internal(format!("the routing: {error}")))?;
         self.put_document(DocumentKind::Routing, ID, body.into(), mode).await
     }
 
     /// Deletes the event logs of deleted endpoints in all partitions. If one has no leader, a later call repeats it.
-    pub(in crate::leader) async fn forget_retired(&self) -> Result<(), HubError> {
-        let Some(document) = self.state.routing_document()? else { return Ok(()) };
+    pub(in crate::leader) async fn forget_retired(self) -> Result<(), HubError> {
+        let Some(document) = self.leader.state.routing_document()? else { return Ok(()) };
         let mut stored = StoredRouting::read(&document)?;
         if stored.retired.is_empty() {
             return Ok(());
         }
         for stream in std::mem::take(&mut stored.retired) {
-            for partition in 0..self.partitions() {
-                match self.call(DeleteEventLog { partition, stream: Stream(stream) }).await {
+            for partition in 0..self.leader.partitions() {
+                match self.leader.call(DeleteEventLog { partition, stream: Stream(stream) }).await {
                     Err(HubError::NoLeader { .. }) => return Ok(()),
                     other => other?,
                 }

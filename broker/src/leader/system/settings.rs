@@ -6,9 +6,7 @@ use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use serde_json::Value;
 
-use super::stored_settings;
-use crate::config::LiveSettings;
-use crate::leader::Leader;
+use super::{SystemRecords, stored_settings};
 use crate::leader::dispatch::hub_state::HubState;
 
 /// Maximum attempts to change the settings if they are changed concurrently.
@@ -24,15 +22,10 @@ impl HubState {
     }
 }
 
-impl Leader {
-    /// The current settings, for readers that follow their changes.
-    pub fn live_settings(&self) -> &LiveSettings {
-        &self.facts().settings
-    }
-
+impl SystemRecords<'_> {
     /// The stored settings and their ETag.
-    pub fn settings(&self) -> Result<(HubSettings, String), HubError> {
-        let stored = stored_settings::load(self.state.store())?;
+    pub(crate) fn settings(self) -> Result<(HubSettings, String), HubError> {
+        let stored = stored_settings::load(self.leader.state.store())?;
         stored.ok_or_else(|| HubError::Internal("the hub has no settings".into()))
     }
 
@@ -40,8 +33,8 @@ impl Leader {
     /// in force on all nodes when this function returns.
     ///
     /// Errors: `InvalidArgument` with the key and the reason, `PreconditionFailed`.
-    pub async fn change_settings(
-        &self,
+    pub(crate) async fn change_settings(
+        self,
         changes: &Value,
         if_match: Option<IfMatch>,
     ) -> Result<(HubSettings, String), HubError> {

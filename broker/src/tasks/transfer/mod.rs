@@ -101,7 +101,7 @@ impl Work {
             }
         };
         *attempts += 1;
-        let may_retry = *attempts < ATTEMPTS_MAX && self.router.leader().state().links.has_others();
+        let may_retry = *attempts < ATTEMPTS_MAX && self.router.has_other_nodes();
         let continues = |outcome: &Result<(), Stop>| match outcome {
             Err(Stop::Interrupted) => true,
             Err(Stop::Unavailable(_)) => may_retry,

@@ -212,8 +212,8 @@ impl Receiver {
                 let Poll::Ready(started) = start.poll_unpin(cx) else { return Ok(false) };
                 let (next, eviction) = started?;
                 self.next = next;
-                let cursors = &self.router.leader().state().cursors;
-                self.cursor = cursors.open(Stream(self.source.log()), &self.group, self.partition);
+                self.cursor =
+                    self.router.open_cursor(Stream(self.source.log()), &self.group, self.partition);
                 self.cursor.start(next, clock::now());
                 self.eviction = Some(eviction);
                 self.state = State::Ready;
@@ -300,11 +300,11 @@ impl Receiver {
     /// Reads events from memory immediately, and from disk in another thread. The leader helps out if this replica fails.
     fn read(&mut self) {
         // A node without contact does not learn that this receiver was evicted.
-        if !self.router.leader().has_contact(self.partition) {
-            let leader = self.router.leader().clone();
+        if !self.router.has_contact(self.partition) {
+            let router = self.router.clone();
             let partition = self.partition;
             let contact =
-                async move { leader.wait_for_contact(partition).await.map(|()| Vec::new()) };
+                async move { router.wait_for_contact(partition).await.map(|()| Vec::new()) };
             self.state = State::Tail(Box::pin(contact));
             return;
         }

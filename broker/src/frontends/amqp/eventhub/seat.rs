@@ -58,7 +58,7 @@ impl Seat {
     }
 
     async fn wait_for_deletion(&self) -> Error {
-        let mut changes = self.router.leader().watch_event_logs();
+        let mut changes = self.router.watch_event_logs();
         let text = loop {
             if !self.built_in.has_log(self.log) {
                 break "the event hub was deleted".to_owned();

@@ -92,11 +92,11 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 async fn status(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let counts = router.call(CountProvisioning {}).await?;
-    let linked = router.leader().linked_hubs();
+    let linked = router.linked_hubs();
     Ok(json_reply(&json!({
         "enabled": router.live_settings().load().provisioning.is_enabled,
         "idScope": router.live_settings().load().provisioning.id_scope,
-        "hostName": router.leader().hubs(&[]).own,
+        "hostName": router.hubs(&[]).own,
         "enrollments": counts.enrollments,
         "enrollmentGroups": counts.groups,
         "registrations": counts.registrations,
@@ -162,7 +162,7 @@ fn attempt_json(node: u64, attempt: &RegistrationAttempt) -> Value {
 async fn authority(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let current = router.call(GetDeviceAuthority {}).await?;
-    let old = router.leader().device_issuer().and_then(|issuer| issuer.old_certificate().cloned());
+    let old = router.device_issuer().and_then(|issuer| issuer.old_certificate().cloned());
     let pem: String = [current].iter().chain(&old).map(|der| to_pem(der)).collect();
     Ok(json_reply(&json!({ "certificate": pem })))
 }
@@ -174,7 +174,7 @@ fn to_pem(der: &[u8]) -> String {
 }
 
 async fn list_links(call: Call<'_>) -> Result<Reply, HttpError> {
-    let linked = call.context.router.leader().linked_hubs();
+    let linked = call.context.router.linked_hubs();
     Ok(json_reply(&linked.iter().map(LinkedHub::to_json).collect()))
 }
 

@@ -104,5 +104,5 @@ async fn revoke(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 pub(super) fn state_json(registration: &Registration, router: &Router) -> Value {
-    registration.service_json(router.leader().hubs(&[]), clock::now())
+    registration.service_json(router.hubs(&[]), clock::now())
 }

@@ -75,11 +75,10 @@ async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
         before: read(&call, "before", "an ISO 8601 time", UnixMs::parse_iso8601)?,
         max: top(call.head.uri.query().unwrap_or_default())?.min(MESSAGES_MAX),
     };
-    let partitions =
-        match search.device.as_ref().map(|device| router.leader().state().partition_of(device)) {
-            Some(partition) => partition..partition + 1,
-            None => 0..router.partitions(),
-        };
+    let partitions = match search.device.as_ref().map(|device| router.partition_of(device)) {
+        Some(partition) => partition..partition + 1,
+        None => 0..router.partitions(),
+    };
     let mut results = stream::iter(partitions)
         .map(|partition| router.call(FindMessages { partition, search: search.clone() }))
         .buffer_unordered(SEARCHES_MAX);

@@ -154,7 +154,7 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
     check_devices(call.context, cluster, key, step).await?;
     cluster.change_key(key, step).await?;
     if key == HubKey::DeviceAuthority {
-        call.context.router.leader().change_device_authority(step == KeyStep::Renew).await?;
+        call.context.router.change_device_authority(step == KeyStep::Renew).await?;
     }
     if let (HubKey::Storage, Some(storage)) = (key, &call.context.blob) {
         let changed = match step {
@@ -206,10 +206,10 @@ pub(super) async fn share_files(
     cluster: &dyn ClusterControl,
 ) -> Result<(), HubError> {
     // The connection strings in hub.env depend on the storage key.
-    context.router.leader().credentials_changed();
-    context.router.leader().load_own_files().await?;
+    context.router.credentials_changed();
+    context.router.load_own_files().await?;
     cluster.share_files().await?;
-    context.router.leader().spread_facts().await
+    context.router.spread_facts().await
 }
 
 /// `GET /keys/hub-ca/devices`: a page of all devices without those that have logged in since the switch.

@@ -213,7 +213,7 @@ async fn health(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let (routing, _) = context.router.call(GetRouting {}).await?;
     let endpoint = routing.endpoints.iter().find(|e| e.name.eq_ignore_ascii_case(name));
     let endpoint = endpoint.ok_or_else(|| PartKind::Endpoint.not_found(name))?;
-    typed_reply(&context.router.leader().endpoint_health(&endpoint.name).await)
+    typed_reply(&context.router.endpoint_health(&endpoint.name).await)
 }
 
 /// `POST /routing/testall` and `/routing/explain`: tests a message against the routes of the hub.

@@ -74,7 +74,7 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
         monitoring,
         devices,
         destinations,
-        has_messages: router.leader().has_messages(),
+        has_messages: router.has_messages(),
         indexed_tags: call.context.settings.load().indexed_tags.clone(),
     })
 }
@@ -98,7 +98,7 @@ async fn list_destinations(
     );
     let groups = &groups?;
     let positions = &Vec::from_iter(replies.into_values().flatten());
-    let endpoints = router.leader().list_endpoints();
+    let endpoints = router.list_endpoints();
     let rows = endpoints.into_iter().map(|(name, stream, kind)| async move {
         let row = |group: Option<&str>| DestinationStatus {
             name: name.clone(),
@@ -109,7 +109,7 @@ async fn list_destinations(
         if kind == EndpointKind::EventLog {
             return groups.iter().map(|group| row(Some(&group.name))).collect();
         }
-        let health = Some(router.leader().endpoint_health(&name).await);
+        let health = Some(router.endpoint_health(&name).await);
         vec![DestinationStatus { health, ..row(None) }]
     });
     Ok((join_all(rows).await.concat(), missing))

@@ -8,7 +8,7 @@ use ironhub_api::session::CloseReason;
 /// The errors of a bulk request, as identity and code.
 async fn faults(hub: &TestHub, items: Value) -> Vec<String> {
     let items = bulk::parse(items.to_string().as_bytes()).unwrap();
-    let faults = hub.router.bulk(items).await;
+    let faults = hub.leader.registry().bulk(items).await;
     let describe = |fault: &ironhub_domain::registry::ItemFault| {
         let module = fault.module.as_deref().map(|module| format!("/{module}")).unwrap_or_default();
         format!("{}{module} {}", fault.device, fault.error.code().name)
@@ -47,14 +47,15 @@ fn all_import_modes_work_and_errors_have_the_order_of_the_items() {
                 "b DeviceNotFound"
             ]
         );
-        let twin = hub.router.twin(&id("a").into()).await.unwrap().twin;
+        let twin = hub.leader.devices().twin(&id("a").into()).await.unwrap().twin;
         assert_eq!(twin.tags["t"], 1);
         let module = ironhub_domain::ids::ModuleId::new("m").unwrap();
-        let twin = hub.router.twin(&IdentityId::module(id("a"), module)).await.unwrap().twin;
+        let twin =
+            hub.leader.devices().twin(&IdentityId::module(id("a"), module)).await.unwrap().twin;
         assert_eq!(twin.desired.values["x"], 1);
-        assert!(!hub.router.identity(&id("c")).await.unwrap().identity.is_enabled());
+        assert!(!hub.leader.registry().identity(&id("c")).await.unwrap().identity.is_enabled());
         assert_eq!(
-            hub.router.twin(crate::hub::test_hub::module()).await.unwrap().twin.tags["y"],
+            hub.leader.devices().twin(crate::hub::test_hub::module()).await.unwrap().twin.tags["y"],
             2
         );
         let deleted = faults(
@@ -67,8 +68,8 @@ fn all_import_modes_work_and_errors_have_the_order_of_the_items() {
         )
         .await;
         assert_eq!(deleted, ["c PreconditionFailed"]);
-        assert!(hub.router.modules(&id("a")).await.unwrap().is_empty());
-        assert!(hub.router.identity(&id("d")).await.is_err());
+        assert!(hub.leader.registry().modules(&id("a")).await.unwrap().is_empty());
+        assert!(hub.leader.registry().identity(&id("d")).await.is_err());
     });
 }
 
@@ -100,7 +101,7 @@ fn regenerated_keys_replace_the_old_ones_and_close_their_sessions() {
                 {"id": "d"}, {"id": "d", "moduleId": "m"}, {"id": "nobody"}, {"id": "d"},
             ]});
             let request = RegenerateRequest::parse(body.to_string().as_bytes()).unwrap();
-            let (rotated, faults) = hub.router.regenerate_keys(&request).await;
+            let (rotated, faults) = hub.leader.registry().regenerate_keys(&request).await;
             let codes: Vec<_> = faults.iter().map(|fault| fault.error.code().name).collect();
             assert_eq!(codes, ["DeviceNotFound", "DeviceDefinedMultipleTimes"]);
             assert_eq!(rotated.len(), 2);
@@ -119,8 +120,18 @@ fn regenerated_keys_replace_the_old_ones_and_close_their_sessions() {
             assert_eq!(client.sink.close_reason(), Some(CloseReason::Rekeyed));
         }
         for (identity, keys) in [device(), module()].into_iter().zip(new) {
-            hub.router.authenticate(identity, &key_token(identity, &keys.primary)).await.unwrap();
-            assert!(hub.router.authenticate(identity, &key_token(identity, KEY)).await.is_err());
+            hub.leader
+                .logins()
+                .authenticate(identity, &key_token(identity, &keys.primary))
+                .await
+                .unwrap();
+            assert!(
+                hub.leader
+                    .logins()
+                    .authenticate(identity, &key_token(identity, KEY))
+                    .await
+                    .is_err()
+            );
         }
     });
 }

@@ -22,14 +22,14 @@ fn messages_are_delivered_in_order_within_the_credit() {
         for n in 3..=C2D_QUEUE_MAX {
             hub.send_c2d(device(), &n.to_string()).await;
         }
-        let full = hub.router.send_c2d(device(), message("no")).await;
+        let full = hub.leader.devices().send_c2d(device(), message("no")).await;
         assert_eq!(full, Err(HubError::QueueFull { max: C2D_QUEUE_MAX }));
         assert_eq!(bodies(&client.c2d(1).await), ["3"]);
         assert!(client.sink.is_empty(), "the credit is 3");
         client.session.add_c2d_credit(100);
         let rest = client.c2d(C2D_QUEUE_MAX - 3).await;
         assert!(rest.iter().map(|d| d.sequence).eq(4..=C2D_QUEUE_MAX as u64));
-        let view = hub.router.identity(&device().device).await.unwrap();
+        let view = hub.leader.registry().identity(&device().device).await.unwrap();
         assert_eq!(view.c2d_count, C2D_QUEUE_MAX as u32, "locked messages count");
     });
 }
@@ -115,10 +115,10 @@ fn locks_are_released_when_their_session_ends_or_is_replaced() {
         next.want_c2d(5);
         assert_eq!(bodies(&next.c2d(2).await), ["1", "2"]);
         // The messages are also released for HTTPS requests, but not before the session has ended.
-        assert_eq!(hub.router.receive_c2d(device()).await, Ok(None));
+        assert_eq!(hub.leader.devices().receive_c2d(device()).await, Ok(None));
         drop(next);
         let first = loop {
-            if let Some(delivery) = hub.router.receive_c2d(device()).await.unwrap() {
+            if let Some(delivery) = hub.leader.devices().receive_c2d(device()).await.unwrap() {
                 break delivery;
             }
             tokio::task::yield_now().await;
@@ -157,18 +157,19 @@ fn a_restart_releases_the_locks_of_sessions_but_not_of_requests() {
         for body in ["1", "2"] {
             hub.send_c2d(device(), body).await;
         }
-        let of_request = hub.router.receive_c2d(device()).await.unwrap().unwrap();
+        let of_request = hub.leader.devices().receive_c2d(device()).await.unwrap().unwrap();
         let client = hub.connect(device()).await;
         client.want_c2d(5);
         assert_eq!(bodies(&client.c2d(1).await), ["2"]);
         hub.stop();
 
         let hub = TestHub::start(&disks, Default::default()).await;
-        assert_eq!(hub.router.receive_c2d(device()).await.unwrap(), None, "still locked");
+        assert_eq!(hub.leader.devices().receive_c2d(device()).await.unwrap(), None, "still locked");
         let client = hub.connect(device()).await;
         client.want_c2d(5);
         assert_eq!(bodies(&client.c2d(1).await), ["2"]);
-        let settled = hub.router.settle_c2d(device(), of_request.lock, Settlement::Abandon).await;
+        let settled =
+            hub.leader.devices().settle_c2d(device(), of_request.lock, Settlement::Abandon).await;
         assert_eq!(settled, Ok(()));
         let again = client.c2d(1).await;
         assert_eq!((bodies(&again)[0], again[0].delivery_count), ("1", 1));
@@ -189,11 +190,11 @@ fn a_session_without_subscription_or_credit_locks_no_messages() {
         hub.send_c2d(device(), "3").await;
         assert!(client.sink.is_empty(), "the credit was cleared");
         // No message is locked, so a request receives the first one.
-        let first = hub.router.receive_c2d(device()).await.unwrap().unwrap();
+        let first = hub.leader.devices().receive_c2d(device()).await.unwrap().unwrap();
         assert_eq!(bodies(&[first]), ["1"]);
         client.want(Features::default());
-        assert_eq!(hub.router.purge_c2d(device()).await, Ok(3));
-        assert_eq!(hub.router.receive_c2d(device()).await, Ok(None));
+        assert_eq!(hub.leader.devices().purge_c2d(device()).await, Ok(3));
+        assert_eq!(hub.leader.devices().receive_c2d(device()).await, Ok(None));
     });
 }
 
@@ -230,10 +231,10 @@ fn a_device_and_its_module_have_separate_queues() {
         let foreign =
             of_device.session.settle_c2d(to_module[0].lock, Settlement::Complete).unwrap();
         assert_eq!(foreign.await.unwrap(), Err(HubError::LockLost));
-        let settle = |how| hub.router.settle_c2d(device(), to_module[0].lock, how);
+        let settle = |how| hub.leader.devices().settle_c2d(device(), to_module[0].lock, how);
         assert_eq!(settle(Settlement::Reject).await, Err(HubError::LockLost));
         let id = module().module.clone().unwrap();
-        assert_eq!(hub.router.module(&device().device, &id).await.unwrap().c2d_count, 1);
+        assert_eq!(hub.leader.registry().module(&device().device, &id).await.unwrap().c2d_count, 1);
     });
 }
 
@@ -250,7 +251,7 @@ fn expired_messages_of_inactive_devices_are_removed() {
         }
         let sweeper = hub.maintain_partitions();
         loop {
-            let view = hub.router.identity(&device().device).await.unwrap();
+            let view = hub.leader.registry().identity(&device().device).await.unwrap();
             if view.c2d_count == 0 {
                 break;
             }
@@ -267,7 +268,7 @@ fn a_repeated_message_is_recognized_by_its_uuid() {
         let send = async |id: &str, body: &str| {
             let mut message = message(body);
             message.system.message_id = Some(id.into());
-            hub.router.send_c2d(device(), message).await.unwrap()
+            hub.leader.devices().send_c2d(device(), message).await.unwrap()
         };
         let [first, second] =
             ["2c1f9e1c-0d58-4c7e-9d2a-4f1f4fbb6d01", "2c1f9e1c-0d58-4c7e-9d2a-4f1f4fbb6d02"];

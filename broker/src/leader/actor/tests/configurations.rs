@@ -19,7 +19,7 @@ fn id(name: &str) -> ConfigurationId {
 async fn put(hub: &TestHub, name: &str, body: Value, if_match: Option<&str>) -> Configuration {
     let request = ConfigurationRequest::parse(id(name), body.to_string().as_bytes()).unwrap();
     let if_match = if_match.map(IfMatch::parse);
-    hub.router.put_configuration(request, if_match.as_ref()).await.unwrap()
+    hub.leader.configurator().put_configuration(request, if_match.as_ref()).await.unwrap()
 }
 
 /// A configuration that sets these paths below the desired properties of devices.
@@ -36,7 +36,7 @@ fn device_content(target: &str, priority: u32, values: Value) -> Value {
 
 /// The desired properties of the identity, and the status of each configuration.
 async fn state(hub: &TestHub, identity: &IdentityId) -> (Value, Value) {
-    let twin = hub.router.twin(identity).await.unwrap().twin;
+    let twin = hub.leader.devices().twin(identity).await.unwrap().twin;
     let configurations = twin.service_view().remove("configurations").unwrap_or(json!({}));
     (twin.desired.values.into(), configurations)
 }
@@ -58,7 +58,7 @@ async fn becomes(hub: &TestHub, identity: &IdentityId, desired: Value) {
 /// Waits until all configurations are rolled out or deleted.
 async fn settled(hub: &TestHub) {
     let is_done = || {
-        let documents = hub.router.documents(DocumentKind::Configuration).unwrap();
+        let documents = hub.leader.system_records().documents(DocumentKind::Configuration).unwrap();
         documents.iter().all(|document| {
             let stored: StoredConfiguration =
                 crate::leader::system::documents::read(document).unwrap();
@@ -97,11 +97,14 @@ fn changes_of_configured_properties_are_reverted() {
         put(&hub, "a", device_content("*", 1, json!({ "t": 66 })), None).await;
         let version = hub.set_desired(device(), r#"{"t":1,"u":2}"#).await;
         check(&hub, device(), json!({ "t": 66, "u": 2 }), &[("a", "Applied")]).await;
-        let twin = hub.router.twin(device()).await.unwrap().twin;
+        let twin = hub.leader.devices().twin(device()).await.unwrap().twin;
         assert_eq!(twin.desired.version, version + 1);
         // The twin already has the configured values, so it does not change again.
         hub.set_tags(device(), r#"{"x":1}"#).await;
-        assert_eq!(hub.router.twin(device()).await.unwrap().twin.desired.version, version + 1);
+        assert_eq!(
+            hub.leader.devices().twin(device()).await.unwrap().twin.desired.version,
+            version + 1
+        );
     });
 }
 
@@ -117,17 +120,21 @@ fn the_highest_priority_wins_and_the_next_one_replaces_it_when_it_is_deleted() {
         settled(&hub).await;
         let all = [("high", "Applied"), ("low", "Applied"), ("mute", "Targeted")];
         check(&hub, device(), json!({ "t": 2, "u": 1 }), &all).await;
-        hub.router.delete_configuration(&id("high"), Some(&IfMatch::Any)).await.unwrap();
+        hub.leader
+            .configurator()
+            .delete_configuration(&id("high"), Some(&IfMatch::Any))
+            .await
+            .unwrap();
         becomes(&hub, device(), json!({ "t": 1, "u": 1 })).await;
         // A changed configuration releases the properties that it no longer sets.
         put(&hub, "low", device_content("*", 1, json!({ "v": 1 })), Some("*")).await;
         becomes(&hub, device(), json!({ "t": 0, "v": 1 })).await;
-        hub.router.delete_configuration(&id("low"), None).await.unwrap();
-        hub.router.delete_configuration(&id("mute"), None).await.unwrap();
+        hub.leader.configurator().delete_configuration(&id("low"), None).await.unwrap();
+        hub.leader.configurator().delete_configuration(&id("mute"), None).await.unwrap();
         becomes(&hub, device(), json!({})).await;
         settled(&hub).await;
         check(&hub, device(), json!({}), &[]).await;
-        assert_eq!(hub.router.documents(DocumentKind::Configuration).unwrap(), []);
+        assert_eq!(hub.leader.system_records().documents(DocumentKind::Configuration).unwrap(), []);
     });
 }
 
@@ -152,7 +159,7 @@ fn modules_are_selected_by_their_own_twin_or_by_that_of_their_device() {
         let both = [("edge", "Applied"), ("own", "Applied")];
         check(&hub, module(), json!({ "fps": 5, "edge": true }), &both).await;
         check(&hub, device(), json!({}), &[("edge", "Applied")]).await;
-        hub.router.delete_configuration(&id("edge"), None).await.unwrap();
+        hub.leader.configurator().delete_configuration(&id("edge"), None).await.unwrap();
         becomes(&hub, module(), json!({ "fps": 5 })).await;
         settled(&hub).await;
         check(&hub, device(), json!({}), &[]).await;
@@ -185,7 +192,7 @@ fn an_interrupted_rollout_continues_after_a_restart() {
         put(&hub, "a", device_content("*", 1, json!({ "t": 1 })), None).await;
         put(&hub, "b", device_content("*", 2, json!({ "u": 1 })), None).await;
         hub.set_tags(device(), r#"{"x":1}"#).await;
-        hub.router.delete_configuration(&id("b"), None).await.unwrap();
+        hub.leader.configurator().delete_configuration(&id("b"), None).await.unwrap();
         hub.stop();
         let hub = TestHub::start(&disks, HubSettings::default()).await;
         hub.roll_out();
@@ -194,7 +201,7 @@ fn an_interrupted_rollout_continues_after_a_restart() {
         for identity in [device(), &e] {
             check(&hub, identity, json!({ "t": 1 }), &[("a", "Applied")]).await;
         }
-        let refused = hub.router.configuration(&id("b"));
+        let refused = hub.leader.configurator().configuration(&id("b"));
         assert_eq!(refused, Err(HubError::ConfigurationNotFound("b".into())));
     });
 }
@@ -229,7 +236,7 @@ fn metrics_count_targeted_and_applied_twins_and_query_results() {
         }});
         let configuration = put(&hub, "a", body, None).await;
         settled(&hub).await;
-        let results = hub.router.configuration_results(&configuration).await;
+        let results = hub.leader.configurator().configuration_results(&configuration).await;
         assert_eq!((results.targeted, results.applied), (Some(1), Some(1)));
         assert_eq!(results.custom, [("all".to_owned(), 2), ("done".to_owned(), 1)].into());
     });
@@ -246,8 +253,9 @@ fn content_for_one_device_is_applied_once_and_creates_missing_modules_of_edge_de
             });
             DirectContent::parse(content.to_string().as_bytes()).unwrap()
         };
-        let apply =
-            |module| hub.router.apply_configuration_content(&device().device, content(module));
+        let apply = |module| {
+            hub.leader.configurator().apply_configuration_content(&device().device, content(module))
+        };
         apply("m").await.unwrap();
         check(&hub, device(), json!({ "x": 1 }), &[]).await;
         check(&hub, module(), json!({ "y": { "z": 2 } }), &[]).await;

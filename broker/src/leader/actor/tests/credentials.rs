@@ -62,7 +62,7 @@ pub async fn put_certificate(hub: &TestHub, certificate: &'static str, verified:
         created: UnixMs(0),
         updated: UnixMs(0),
     };
-    hub.router.put_authority(authority, None).await.unwrap();
+    hub.leader.system_records().put_authority(authority, None).await.unwrap();
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn the_registration_decides_which_credentials_are_valid() {
             (ca, nothing, None),
         ] {
             hub.update_device(|device| device.authentication = registered.clone()).await;
-            let result = hub.router.authenticate(device(), &credentials).await;
+            let result = hub.leader.logins().authenticate(device(), &credentials).await;
             let what =
                 format!("{registered:?} {:?} {:?}", credentials.token, credentials.certificate);
             match result {
@@ -122,7 +122,7 @@ fn a_module_needs_the_credentials_that_are_registered_for_it() {
         let hub = TestHub::new().await;
         put_authority(&hub, true).await;
         let auth = async |credentials| {
-            hub.router.authenticate(module(), &credentials).await.map(|c| c.auth)
+            hub.leader.logins().authenticate(module(), &credentials).await.map(|c| c.auth)
         };
         let of_key = AuthMethod { scope: AuthScope::Module, kind: AuthType::SymmetricKey };
         assert_eq!(auth(key_token(module(), KEY)).await, Ok(of_key));
@@ -148,16 +148,17 @@ fn a_certificate_authority_is_valid_while_it_is_registered_and_verified() {
             device.authentication = AuthenticationRequest::CertificateAuthority;
         })
         .await;
-        let auth = async || hub.router.authenticate(device(), &certificate("d")).await.is_ok();
+        let auth =
+            async || hub.leader.logins().authenticate(device(), &certificate("d")).await.is_ok();
         assert!(!auth().await);
         put_authority(&hub, false).await;
         assert!(!auth().await);
         put_authority(&hub, true).await;
         assert!(auth().await);
-        assert_eq!(hub.router.authorities().len(), 1);
-        hub.router.delete_authority("ca", None).await.unwrap();
+        assert_eq!(hub.leader.authorities().len(), 1);
+        hub.leader.system_records().delete_authority("ca", None).await.unwrap();
         assert!(!auth().await);
-        let unknown = hub.router.delete_authority("ca", None).await;
+        let unknown = hub.leader.system_records().delete_authority("ca", None).await;
         assert_eq!(unknown, Err(HubError::CertificateNotFound("ca".into())));
     });
 }
@@ -172,11 +173,12 @@ fn a_device_key_is_valid_for_its_modules_until_it_is_replaced() {
             hub.put_module(PutMode::Update(IfMatch::Any), authentication).await;
             let by_device = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
             for scope in [module(), device()] {
-                let login = hub.router.authenticate(module(), &key_token(scope, KEY)).await;
+                let login =
+                    hub.leader.logins().authenticate(module(), &key_token(scope, KEY)).await;
                 assert_eq!(login.map(|connected| connected.auth), Ok(by_device));
             }
             let other = key_token(module(), THIRD_KEY);
-            assert!(hub.router.authenticate(module(), &other).await.is_err());
+            assert!(hub.leader.logins().authenticate(module(), &other).await.is_err());
             let client = hub.connect(module()).await;
             let rekey = async |key| {
                 hub.update_device(|device| {
@@ -197,7 +199,9 @@ fn a_device_key_is_not_valid_for_modules_with_certificates() {
     run(|| async {
         let hub = TestHub::new().await;
         hub.put_module(PutMode::Update(IfMatch::Any), thumbprints(Some(SHA1), None)).await;
-        assert!(hub.router.authenticate(module(), &key_token(module(), KEY)).await.is_err());
+        assert!(
+            hub.leader.logins().authenticate(module(), &key_token(module(), KEY)).await.is_err()
+        );
     });
 }
 
@@ -207,13 +211,14 @@ fn errors_do_not_reveal_whether_an_identity_exists() {
         let hub = TestHub::new().await;
         let unknown = IdentityId::device(DeviceId::new("unknown").unwrap());
         for identity in [device(), &unknown] {
-            let refused = hub.router.authenticate(identity, &key_token(identity, OTHER_KEY)).await;
+            let refused =
+                hub.leader.logins().authenticate(identity, &key_token(identity, OTHER_KEY)).await;
             let text = format!("the credentials are not valid for {identity}");
             assert_eq!(refused.unwrap_err(), HubError::Unauthorized(text));
         }
         let no_token = Credentials::token("nothing");
-        let [known, unknown] =
-            [device(), &unknown].map(|identity| hub.router.authenticate(identity, &no_token));
+        let [known, unknown] = [device(), &unknown]
+            .map(|identity| hub.leader.logins().authenticate(identity, &no_token));
         assert_eq!(known.await.unwrap_err(), unknown.await.unwrap_err());
     });
 }
@@ -227,7 +232,7 @@ fn a_policy_token_in_other_letter_case_is_accepted_only_if_the_device_is_unambig
             let token =
                 token(&scope, "device", POLICY_KEY, KeyForm::Decoded, expiry_from_now()).unwrap();
             let identity = IdentityId::device(DeviceId::new(id).unwrap());
-            hub.router.authenticate(&identity, &Credentials::token(token)).await.is_ok()
+            hub.leader.logins().authenticate(&identity, &Credentials::token(token)).await.is_ok()
         };
         hub.create("Device-A").await;
         assert!(auth("device-a", "Device-A").await);
@@ -238,7 +243,7 @@ fn a_policy_token_in_other_letter_case_is_accepted_only_if_the_device_is_unambig
             assert!(auth(other, other).await, "{other}");
             assert!(!auth(other, "Device-A").await, "{other}");
             let id = DeviceId::new(other).unwrap();
-            hub.router.delete_identity(&id, None).await.unwrap();
+            hub.leader.registry().delete_identity(&id, None).await.unwrap();
         }
         assert!(auth("device-a", "Device-A").await);
     });

@@ -50,7 +50,7 @@ impl Tree {
                 request.parent_scopes = vec![tree.device(parent).await.device_scope.unwrap()];
             }
             let is_edge = request.iot_edge;
-            tree.0.router.put(PutMode::Create, request).await.unwrap();
+            tree.0.leader.registry().put(PutMode::Create, request).await.unwrap();
             if is_edge {
                 tree.set_key(&format!("{name}/{EDGE_HUB}"), KEY).await;
             }
@@ -59,13 +59,13 @@ impl Tree {
     }
 
     async fn device(&self, name: &str) -> DeviceIdentity {
-        self.0.router.identity(&id(name)).await.unwrap().identity
+        self.0.leader.registry().identity(&id(name)).await.unwrap().identity
     }
 
     async fn change(&self, name: &str, change: impl FnOnce(&mut DeviceRequest)) {
         let mut request = DeviceRequest::from_device(self.device(name).await);
         change(&mut request);
-        self.0.router.put(PutMode::Update(IfMatch::Any), request).await.unwrap();
+        self.0.leader.registry().put(PutMode::Update(IfMatch::Any), request).await.unwrap();
     }
 
     async fn set_key(&self, module: &str, key: &str) {
@@ -76,7 +76,12 @@ impl Tree {
             authentication: AuthenticationRequest::Sas(keys(key)),
             managed_by: None,
         };
-        self.0.router.put_module(PutMode::CreateOrUpdate(IfMatch::Any), request).await.unwrap();
+        self.0
+            .leader
+            .registry()
+            .put_module(PutMode::CreateOrUpdate(IfMatch::Any), request)
+            .await
+            .unwrap();
     }
 
     async fn connect(&self, name: &str, credentials: Credentials) -> Result<Client, HubError> {
@@ -103,7 +108,7 @@ fn an_edge_device_is_created_with_the_modules_of_its_runtime() {
         let tree = Tree(TestHub::start(&Disks::new(), Default::default()).await);
         let item = |json: &str| ImportItem::parse(json.as_bytes());
         let edge = r#""capabilities":{"iotEdge":true}"#;
-        let faults = tree.0.router.bulk(vec![
+        let faults = tree.0.leader.registry().bulk(vec![
             item(&format!(r#"{{"id":"plain",{edge}}}"#)),
             item(&format!(r#"{{"id":"with-twin",{edge},"tags":{{"a":1}}}}"#)),
             item(r#"{"id":"later"}"#),
@@ -111,7 +116,7 @@ fn an_edge_device_is_created_with_the_modules_of_its_runtime() {
         assert_eq!(faults.await, []);
         tree.change("later", |device| device.iot_edge = true).await;
         for name in ["plain", "with-twin", "later"] {
-            let modules = tree.0.router.modules(&id(name)).await.unwrap();
+            let modules = tree.0.leader.registry().modules(&id(name)).await.unwrap();
             let modules: Vec<_> = modules.iter().map(|module| &module.identity).collect();
             assert_eq!(
                 modules.iter().map(|module| module.id.as_str()).collect::<Vec<_>>(),
@@ -156,11 +161,12 @@ fn edge_hub_connects_only_identities_below_it_and_only_with_its_own_key() {
         ] {
             let what = format!("{name} {:?}", credentials.token);
             let client = tree.connect(name, credentials.clone()).await;
-            let login = tree.0.router.authenticate_client(&identity(name), &credentials).await;
+            let login =
+                tree.0.leader.gateways().authenticate_client(&identity(name), &credentials).await;
             assert_eq!((client.is_ok(), login.is_ok()), (expected, expected), "{what}");
             // A gateway may only connect other identities. HTTPS requests need the identity's own credentials.
             assert!(
-                tree.0.router.authenticate(&identity(name), &credentials).await.is_err(),
+                tree.0.leader.logins().authenticate(&identity(name), &credentials).await.is_err(),
                 "{what}"
             );
             let Ok(client) = client else { continue };
@@ -190,20 +196,22 @@ fn sessions_end_when_their_gateway_loses_its_permission() {
             let client = tree.connect("leaf2", gateway.clone()).await.unwrap();
             let bystander =
                 tree.connect("leaf1", key_token(&identity("leaf1"), OTHER_KEY)).await.unwrap();
-            let router = &tree.0.router;
+            let router = &tree.0.leader;
             let other = tree.device("other").await.device_scope.unwrap();
             match change {
                 "gateway disabled" => {
                     tree.change("gw1", |device| device.status = DeviceStatus::Disabled).await
                 }
-                "gateway deleted" => router.delete_identity(&id("gw1"), None).await.unwrap(),
+                "gateway deleted" => {
+                    router.registry().delete_identity(&id("gw1"), None).await.unwrap()
+                }
                 "gateway no edge device" => {
                     tree.change("gw2", |device| device.iot_edge = false).await
                 }
                 "key changed" => tree.set_key("gw1/$edgeHub", OTHER_KEY).await,
                 "module deleted" => {
                     let edge_hub = ModuleId::new(EDGE_HUB).unwrap();
-                    router.delete_module(&id("gw1"), &edge_hub, None).await.unwrap();
+                    router.registry().delete_module(&id("gw1"), &edge_hub, None).await.unwrap();
                 }
                 "parent changed" => {
                     tree.change("gw2", |device| device.parent_scopes = vec![other]).await
@@ -240,12 +248,12 @@ fn a_session_can_be_renewed_by_its_gateway_and_survives_updates_with_the_same_ke
 fn a_scope_lists_each_child_once_and_is_visible_to_gateways_above_it() {
     run(|| async {
         let tree = Tree::new().await;
-        let router = &tree.0.router;
+        let router = &tree.0.leader;
         let scope = tree.device("gw1").await.device_scope.unwrap();
         for n in 0..50 {
             let mut request = DeviceRequest::new(id(&format!("child{n}")));
             request.device_scope = Some(scope.clone());
-            router.put(PutMode::Create, request).await.unwrap();
+            router.registry().put(PutMode::Create, request).await.unwrap();
             if n % 10 == 0 {
                 tree.set_key(&format!("child{n}/m"), KEY).await;
             }
@@ -254,8 +262,9 @@ fn a_scope_lists_each_child_once_and_is_visible_to_gateways_above_it() {
         for size in [1, 7, 1000] {
             let mut found = Vec::new();
             let mut at = ScopePosition::default();
-            while !router.is_scope_end(&at) {
-                let page = router.scope_page(&gateway, &gateway.id, at, size).await.unwrap();
+            while !router.gateways().is_scope_end(&at) {
+                let page =
+                    router.gateways().scope_page(&gateway, &gateway.id, at, size).await.unwrap();
                 assert!(page.devices.len() + page.modules.len() <= size);
                 found.extend(page.devices.iter().map(|device| device.id.to_string()));
                 found.extend(
@@ -272,7 +281,11 @@ fn a_scope_lists_each_child_once_and_is_visible_to_gateways_above_it() {
         }
         let can_read = async |gateway: &str, edge: &str| {
             let gateway = tree.device(gateway).await;
-            router.scope_page(&gateway, &id(edge), ScopePosition::default(), 9).await.is_ok()
+            router
+                .gateways()
+                .scope_page(&gateway, &id(edge), ScopePosition::default(), 9)
+                .await
+                .is_ok()
         };
         assert!(can_read("gw1", "gw2").await && can_read("gw2", "gw2").await);
         for (gateway, edge) in
@@ -303,16 +316,16 @@ fn a_parent_must_exist_and_not_be_a_descendant() {
             let is_edge = request.iot_edge;
             request.parent_scopes = vec![parent.clone()];
             request.device_scope = request.device_scope.filter(|_| is_edge);
-            let put = tree.0.router.put(PutMode::Update(IfMatch::Any), request).await;
+            let put = tree.0.leader.registry().put(PutMode::Update(IfMatch::Any), request).await;
             assert_eq!(put.is_ok(), expected, "{name} {parent}");
         }
         // An update keeps a deleted parent, because clients send back the identity that they have read.
-        tree.0.router.delete_identity(&id("gw2"), None).await.unwrap();
+        tree.0.leader.registry().delete_identity(&id("gw2"), None).await.unwrap();
         tree.change("leaf2", |device| device.status_reason = Some("moved".into())).await;
         let item = |json: String| ImportItem::parse(json.as_bytes());
         let new = "ms-azure-iot-edge://new-7";
         let ring = "ms-azure-iot-edge://ring";
-        let faults = tree.0.router.bulk(vec![
+        let faults = tree.0.leader.registry().bulk(vec![
             item(format!(r#"{{"id":"below","deviceScope":"{new}"}}"#)),
             item(format!(r#"{{"id":"orphan","deviceScope":"{gone}"}}"#)),
             item(format!(
@@ -329,12 +342,13 @@ fn a_parent_must_exist_and_not_be_a_descendant() {
                     "parentScopes":["{ring}{parent}-7"]}}"#
             ))
         };
-        let faults = tree.0.router.bulk(vec![gateway(1, 2), gateway(2, 3), gateway(3, 1)]).await;
+        let faults =
+            tree.0.leader.registry().bulk(vec![gateway(1, 2), gateway(2, 3), gateway(3, 1)]).await;
         assert_eq!(faults.len(), 1, "the last one would close the ring: {faults:?}");
         let mut imported = Vec::new();
         for line in [gateway(4, 5), gateway(5, 4)] {
             let operation = line.unwrap().operation;
-            imported.push(tree.0.router.carry_out(operation).await.is_ok());
+            imported.push(tree.0.leader.registry().carry_out(operation).await.is_ok());
         }
         assert_eq!(imported, [true, false], "the lines of an import");
     });

@@ -19,12 +19,13 @@ fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
             let refused = client.session.send_d2c(vec![D2cMessage::default()]).unwrap();
             assert_eq!(refused.await.unwrap(), Err(HubError::SessionFenced));
             let disabled = HubError::DeviceDisabled("d".into());
-            let auth = hub.router.authenticate(identity, &key_token(identity, KEY)).await;
+            let auth = hub.leader.logins().authenticate(identity, &key_token(identity, KEY)).await;
             assert_eq!(auth.unwrap_err(), disabled);
             let auth = client.session.info().auth;
-            let sent = hub.router.send_d2c(identity, auth, vec![D2cMessage::default()]).await;
+            let sent =
+                hub.leader.devices().send_d2c(identity, auth, vec![D2cMessage::default()]).await;
             assert_eq!(sent, Err(disabled.clone()));
-            assert_eq!(hub.router.receive_c2d(identity).await, Err(disabled));
+            assert_eq!(hub.leader.devices().receive_c2d(identity).await, Err(disabled));
         }
         // Services may still send messages to it.
         hub.send_c2d(device(), "later").await;
@@ -65,16 +66,16 @@ fn deleting_a_device_deletes_its_modules_queues_and_twins() {
         of_device.c2d(1).await;
         hub.send_c2d(module(), "2").await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
-        hub.router.delete_identity(&device().device, None).await.unwrap();
+        hub.leader.registry().delete_identity(&device().device, None).await.unwrap();
         for client in [&of_device, &of_module] {
             assert_eq!(client.sink.close_reason(), Some(CloseReason::Deleted));
         }
         let gone = HubError::DeviceNotFound("d".into());
-        assert_eq!(hub.router.send_c2d(device(), message("3")).await, Err(gone.clone()));
-        assert_eq!(hub.router.modules(&device().device).await.unwrap_err(), gone);
+        assert_eq!(hub.leader.devices().send_c2d(device(), message("3")).await, Err(gone.clone()));
+        assert_eq!(hub.leader.registry().modules(&device().device).await.unwrap_err(), gone);
         hub.create("d").await;
-        assert!(hub.router.modules(&device().device).await.unwrap().is_empty());
-        let view = hub.router.twin(device()).await.unwrap();
+        assert!(hub.leader.registry().modules(&device().device).await.unwrap().is_empty());
+        let view = hub.leader.devices().twin(device()).await.unwrap();
         assert_eq!((view.twin.desired.version, view.c2d_count), (1, 0));
     });
 }
@@ -87,18 +88,19 @@ fn deleting_a_module_closes_only_its_own_session() {
         let of_module = hub.connect(module()).await;
         let id = module().module.clone().unwrap();
         let stale = hub
-            .router
+            .leader
+            .registry()
             .delete_module(&device().device, &id, Some(IfMatch::parse("\"other\"")))
             .await;
         assert!(matches!(stale, Err(HubError::PreconditionFailed { .. })));
         assert_eq!(of_module.sink.close_reason(), None);
-        hub.router.delete_module(&device().device, &id, None).await.unwrap();
+        hub.leader.registry().delete_module(&device().device, &id, None).await.unwrap();
         assert_eq!(of_module.sink.close_reason(), Some(CloseReason::Deleted));
         assert_eq!(of_device.sink.close_reason(), None);
         let gone = HubError::ModuleNotFound("d/m".into());
-        assert_eq!(hub.router.module(&device().device, &id).await.unwrap_err(), gone);
-        assert_eq!(hub.router.twin(module()).await.unwrap_err(), gone);
-        assert_eq!(hub.router.send_c2d(module(), message("1")).await, Err(gone));
+        assert_eq!(hub.leader.registry().module(&device().device, &id).await.unwrap_err(), gone);
+        assert_eq!(hub.leader.devices().twin(module()).await.unwrap_err(), gone);
+        assert_eq!(hub.leader.devices().send_c2d(module(), message("1")).await, Err(gone));
     });
 }
 

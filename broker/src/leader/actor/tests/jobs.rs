@@ -39,7 +39,7 @@ fn run_jobs(hub: &TestHub) {
 
 async fn until(hub: &TestHub, wanted: impl Fn(&Job) -> bool) -> Job {
     loop {
-        let job = hub.router.job(&id()).await.unwrap();
+        let job = hub.leader.jobs().job(&id()).await.unwrap();
         if wanted(&job) {
             return job;
         }
@@ -66,7 +66,7 @@ fn version(hub: &TestHub, identity: &IdentityId) -> u64 {
 }
 
 fn status(hub: &TestHub, identity: &IdentityId) -> DeviceJobStatus {
-    hub.router.device_job(&id(), identity).unwrap().unwrap().status
+    hub.leader.jobs().device_job(&id(), identity).unwrap().unwrap().status
 }
 
 #[test]
@@ -77,14 +77,14 @@ fn a_twin_job_updates_the_selected_twins_and_notifies_their_devices() {
         let client = hub.connect(device()).await;
         client.want(DESIRED);
         run_jobs(&hub);
-        hub.router.create_job(twin_job("deviceId = 'd'")).await.unwrap();
+        hub.leader.jobs().create_job(twin_job("deviceId = 'd'")).await.unwrap();
         let job = ended(&hub).await;
         assert_eq!(job.status, JobStatus::Completed);
         let expected = JobStatistics { devices: 1, succeeded: 1, ..Default::default() };
         assert_eq!(job.statistics, expected);
         assert_eq!(client.next_desired().await.version, 2);
         assert_eq!(version(&hub, &device_of("e")), 1);
-        let again = hub.router.create_job(twin_job("*")).await;
+        let again = hub.leader.jobs().create_job(twin_job("*")).await;
         assert_eq!(again, Err(HubError::JobAlreadyExists("j".into())));
     });
 }
@@ -98,7 +98,7 @@ fn job_results_can_be_queried_page_by_page() {
             hub.create(&name).await;
         }
         run_jobs(&hub);
-        hub.router.create_job(twin_job("*")).await.unwrap();
+        hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;
         for (condition, expected) in [
             ("", 30),
@@ -113,7 +113,7 @@ fn job_results_can_be_queried_page_by_page() {
             let mut at = None;
             loop {
                 let page =
-                    hub.router.queries().page("service", &text, 7, at.as_deref()).await.unwrap();
+                    hub.leader.queries().page("service", &text, 7, at.as_deref()).await.unwrap();
                 assert_eq!(page.item_type, "DeviceJob");
                 for row in page.rows {
                     let QueryRow::Job(row) = row else { panic!("{text}: {row:?}") };
@@ -140,7 +140,7 @@ fn a_job_can_target_modules_or_nothing() {
         {
             let hub = TestHub::new().await;
             run_jobs(&hub);
-            hub.router.create_job(twin_job(condition)).await.unwrap();
+            hub.leader.jobs().create_job(twin_job(condition)).await.unwrap();
             let job = ended(&hub).await;
             assert_eq!((job.status, job.statistics.devices), (JobStatus::Completed, targets));
             assert_eq!(version(&hub, module()), 1 + targets);
@@ -154,10 +154,10 @@ fn a_job_with_an_invalid_condition_is_refused() {
     run(|| async {
         let hub = TestHub::new().await;
         for bad in ["tags.a =", "FROM devices.jobs", "FROM devices.jobs WHERE jobId = 'x'"] {
-            let made = hub.router.create_job(twin_job(bad)).await;
+            let made = hub.leader.jobs().create_job(twin_job(bad)).await;
             assert!(matches!(made, Err(HubError::InvalidArgument(_))), "{bad}: {made:?}");
         }
-        assert_eq!(hub.router.job(&id()).await, Err(HubError::JobNotFound("j".into())));
+        assert_eq!(hub.leader.jobs().job(&id()).await, Err(HubError::JobNotFound("j".into())));
     });
 }
 
@@ -170,7 +170,7 @@ fn a_job_continues_after_a_restart_and_updates_each_twin_once() {
         for name in &names {
             hub.create(name).await;
         }
-        hub.router.create_job(twin_job("*")).await.unwrap();
+        hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         for done in [0, 20, 150] {
             run_jobs(&hub);
             until(&hub, |job| job.statistics.succeeded >= done && job.started.is_some()).await;
@@ -197,7 +197,7 @@ fn a_pending_method_is_not_called_again_after_a_restart() {
         let client = hub.connect(device()).await;
         client.want(METHODS);
         run_jobs(&hub);
-        hub.router.create_job(method_job(60)).await.unwrap();
+        hub.leader.jobs().create_job(method_job(60)).await.unwrap();
         client.method().await;
         until(&hub, |job| job.statistics.failed == 1).await;
         // The method runs on `d`; `e` was offline.
@@ -210,7 +210,7 @@ fn a_pending_method_is_not_called_again_after_a_restart() {
         let expected = JobStatistics { devices: 2, failed: 2, ..Default::default() };
         assert_eq!((job.status, job.statistics), (JobStatus::Completed, expected));
         for (name, code) in [("d", "OutcomeUnknown"), ("e", "DeviceNotOnline")] {
-            let row = hub.router.device_job(&id(), &device_of(name)).unwrap().unwrap();
+            let row = hub.leader.jobs().device_job(&id(), &device_of(name)).unwrap().unwrap();
             assert_eq!(row.error.unwrap().code, code, "{name}");
         }
         assert!(client.sink.is_empty());
@@ -226,7 +226,7 @@ fn a_shutdown_does_not_mark_pending_methods_as_failed() {
         let client = hub.connect(device()).await;
         client.want(METHODS);
         run_jobs(&hub);
-        hub.router.create_job(method_job(60)).await.unwrap();
+        hub.leader.jobs().create_job(method_job(60)).await.unwrap();
         client.method().await;
         hub.state.facts().stopping.store(true, Ordering::Relaxed);
         hub.frontend_router().close_sessions(None).await;
@@ -240,7 +240,7 @@ fn a_shutdown_does_not_mark_pending_methods_as_failed() {
         let hub = TestHub::start(&disks, Default::default()).await;
         run_jobs(&hub);
         ended(&hub).await;
-        let row = hub.router.device_job(&id(), device()).unwrap().unwrap();
+        let row = hub.leader.jobs().device_job(&id(), device()).unwrap().unwrap();
         assert_eq!(row.error.unwrap().code, "OutcomeUnknown");
     });
 }
@@ -252,16 +252,16 @@ fn a_cancelled_job_waits_for_pending_methods() {
         let client = hub.connect(device()).await;
         client.want(METHODS);
         run_jobs(&hub);
-        hub.router.create_job(method_job(60)).await.unwrap();
+        hub.leader.jobs().create_job(method_job(60)).await.unwrap();
         let called = client.method().await;
-        let job = hub.router.cancel_job(&id()).await.unwrap();
+        let job = hub.leader.jobs().cancel_job(&id()).await.unwrap();
         assert_eq!(job.status, JobStatus::Cancelled);
-        let again = hub.router.cancel_job(&id()).await;
+        let again = hub.leader.jobs().cancel_job(&id()).await;
         assert_eq!(again, Err(HubError::JobFinished("j".into())));
         let answer = MethodAnswer { status: 7, payload: bytes::Bytes::from_static(b"{}") };
         client.session.answer_method(called.id, answer.clone());
         until(&hub, |job| job.statistics.succeeded == 1).await;
-        let row = hub.router.device_job(&id(), device()).unwrap().unwrap();
+        let row = hub.leader.jobs().device_job(&id(), device()).unwrap().unwrap();
         assert_eq!((row.status, row.outcome), (DeviceJobStatus::Completed, Some(answer)));
     });
 }
@@ -273,9 +273,9 @@ fn a_job_that_is_cancelled_before_its_start_changes_no_twin() {
         run_jobs(&hub);
         let mut late = twin_job("*");
         late.start = Some(ironhub_domain::time::UnixMs(4_000_000_000_000));
-        let job = hub.router.create_job(late).await.unwrap();
+        let job = hub.leader.jobs().create_job(late).await.unwrap();
         assert_eq!(job.status, JobStatus::Scheduled);
-        hub.router.cancel_job(&id()).await.unwrap();
+        hub.leader.jobs().cancel_job(&id()).await.unwrap();
         assert_eq!(ended(&hub).await.status, JobStatus::Cancelled);
         assert_eq!(version(&hub, device()), 1);
     });
@@ -288,7 +288,7 @@ fn unfinished_targets_fail_when_the_job_times_out() {
         let client = hub.connect(device()).await;
         client.want(METHODS);
         run_jobs(&hub);
-        hub.router.create_job(method_job(1)).await.unwrap();
+        hub.leader.jobs().create_job(method_job(1)).await.unwrap();
         client.method().await;
         let job = ended(&hub).await;
         assert_eq!((job.status, job.statistics.failed), (JobStatus::Completed, 1));
@@ -296,7 +296,7 @@ fn unfinished_targets_fail_when_the_job_times_out() {
         while !status(&hub, device()).is_final() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        let row = hub.router.device_job(&id(), device()).unwrap().unwrap();
+        let row = hub.leader.jobs().device_job(&id(), device()).unwrap().unwrap();
         assert_eq!(row.error.unwrap().code, "JobTimeout");
     });
 }
@@ -306,12 +306,12 @@ fn a_deleted_job_leaves_no_results_and_its_id_can_be_used_again() {
     run(|| async {
         let hub = TestHub::new().await;
         run_jobs(&hub);
-        hub.router.create_job(twin_job("*")).await.unwrap();
+        hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;
-        hub.router.delete_job(&id()).await.unwrap();
-        assert_eq!(hub.router.device_job(&id(), device()), Ok(None));
-        assert_eq!(hub.router.job(&id()).await, Err(HubError::JobNotFound("j".into())));
-        hub.router.create_job(twin_job("*")).await.unwrap();
+        hub.leader.jobs().delete_job(&id()).await.unwrap();
+        assert_eq!(hub.leader.jobs().device_job(&id(), device()), Ok(None));
+        assert_eq!(hub.leader.jobs().job(&id()).await, Err(HubError::JobNotFound("j".into())));
+        hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;
         assert_eq!(version(&hub, device()), 3);
     });

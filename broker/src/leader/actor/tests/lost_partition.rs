@@ -49,21 +49,21 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
                 sink: Arc::new(Sink::default()),
             };
             assert_eq!(is_refused(hub.frontend_router().connect(request).await), is_lost, "{name}");
-            let view = hub.router.identity(&identity.device).await;
+            let view = hub.leader.registry().identity(&identity.device).await;
             assert_eq!(is_refused(view), is_lost, "{name}");
             let query = format!("SELECT * FROM devices WHERE deviceId = '{name}'");
-            let page = hub.router.queries().page("service", &query, 10, None).await;
+            let page = hub.leader.queries().page("service", &query, 10, None).await;
             assert_eq!(is_refused(page), is_lost, "{name}");
         }
         assert!((1..6).contains(&refused));
 
         // A result without these devices would be wrong.
-        let all = hub.router.queries().page("service", "SELECT * FROM devices", 10, None).await;
+        let all = hub.leader.queries().page("service", "SELECT * FROM devices", 10, None).await;
         assert!(is_refused(all));
-        assert!(is_refused(hub.router.list_identities(10, None).await));
-        assert!(is_refused(hub.router.queries().counts()));
+        assert!(is_refused(hub.leader.registry().list_identities(10, None).await));
+        assert!(is_refused(hub.leader.queries().counts()));
         let new = DeviceRequest::new(DeviceId::new("new1").unwrap());
         let is_lost = partition_of(b"new1", 2) + 1 == LOST.0;
-        assert_eq!(is_refused(hub.router.put(PutMode::Create, new).await), is_lost);
+        assert_eq!(is_refused(hub.leader.registry().put(PutMode::Create, new).await), is_lost);
     });
 }

@@ -39,7 +39,7 @@ fn each_response_reaches_its_caller() {
         let calls = (0..50).map(|n| {
             let name = format!("m{n}");
             let hub = &hub;
-            async move { (n, hub.router.invoke_method(device(), call(&name, 0, 30)).await) }
+            async move { (n, hub.leader.invoke_method(device(), call(&name, 0, 30)).await) }
         });
         let answers = async {
             let mut requests = Vec::new();
@@ -65,7 +65,7 @@ fn each_response_reaches_its_caller() {
 fn a_call_to_an_offline_device_fails_immediately_or_after_the_connect_timeout() {
     run(|| async {
         let hub = TestHub::new().await;
-        let invoke = |connect| hub.router.invoke_method(device(), call("m", connect, 5));
+        let invoke = |connect| hub.leader.invoke_method(device(), call("m", connect, 5));
         let offline = |waited_seconds| Err(HubError::NotOnline { waited_seconds });
         assert_eq!(invoke(0).await, offline(0));
         // The device must also have subscribed to methods.
@@ -74,7 +74,7 @@ fn a_call_to_an_offline_device_fails_immediately_or_after_the_connect_timeout() 
         assert_eq!(invoke(0).await, offline(0));
         assert_eq!(with_fast_clock(invoke(30)).await, offline(30));
         let unknown = module_of("nobody");
-        let refused = hub.router.invoke_method(&unknown, call("m", 0, 5)).await.unwrap_err();
+        let refused = hub.leader.invoke_method(&unknown, call("m", 0, 5)).await.unwrap_err();
         assert!(matches!(refused, HubError::ModuleNotFound(_)), "{refused}");
         client.want(METHODS);
         client.session.twin().unwrap().await.unwrap().unwrap();
@@ -86,7 +86,7 @@ fn a_call_to_an_offline_device_fails_immediately_or_after_the_connect_timeout() 
 fn a_call_waits_until_its_device_is_online() {
     run(|| async {
         let hub = TestHub::new().await;
-        let invoked = hub.router.invoke_method(device(), call("m", 300, 30));
+        let invoked = hub.leader.invoke_method(device(), call("m", 300, 30));
         let device = async {
             let client = hub.connect(device()).await;
             client.want(METHODS);
@@ -106,7 +106,7 @@ fn pending_calls_fail_when_the_device_disconnects() {
         for take_over in [false, true] {
             let client = hub.connect(device()).await;
             client.want(METHODS);
-            let invoked = hub.router.invoke_method(device(), call("m", 0, 300));
+            let invoked = hub.leader.invoke_method(device(), call("m", 0, 300));
             let leave = async {
                 client.method().await;
                 if take_over {
@@ -132,11 +132,11 @@ fn a_late_response_is_ignored() {
         let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         client.want(METHODS);
-        let slow = hub.router.invoke_method(device(), call("slow", 0, 5));
+        let slow = hub.leader.invoke_method(device(), call("slow", 0, 5));
         let timed_out = Err(HubError::MethodTimeout { waited_seconds: 5 });
         assert_eq!(with_fast_clock(slow).await, timed_out);
         let slow = client.method().await;
-        let invoked = hub.router.invoke_method(device(), call("next", 0, 30));
+        let invoked = hub.leader.invoke_method(device(), call("next", 0, 30));
         let answered = async {
             let next = client.method().await;
             assert_ne!(next.id, slow.id);
@@ -156,12 +156,12 @@ fn pending_calls_are_bounded_and_abandoned_ones_do_not_count() {
         client.want(METHODS);
         {
             let open = (0..METHODS_IN_FLIGHT_MAX)
-                .map(|_| hub.router.invoke_method(device(), call("m", 0, 300)));
+                .map(|_| hub.leader.invoke_method(device(), call("m", 0, 300)));
             let one_more = async {
                 for _ in 0..METHODS_IN_FLIGHT_MAX {
                     client.method().await;
                 }
-                hub.router.invoke_method(device(), call("m", 0, 300)).await
+                hub.leader.invoke_method(device(), call("m", 0, 300)).await
             };
             tokio::select! {
                 _ = join_all(open) => panic!("no response was sent"),
@@ -171,7 +171,7 @@ fn pending_calls_are_bounded_and_abandoned_ones_do_not_count() {
                 }
             }
         }
-        let invoked = hub.router.invoke_method(device(), call("m", 0, 30));
+        let invoked = hub.leader.invoke_method(device(), call("m", 0, 30));
         let answered = async {
             let request = client.method().await;
             client.session.answer_method(request.id, answer(1));
@@ -184,11 +184,11 @@ fn pending_calls_are_bounded_and_abandoned_ones_do_not_count() {
 fn waiting_calls_fail_when_the_device_is_deleted() {
     run(|| async {
         let hub = TestHub::new().await;
-        let waiting = hub.router.invoke_method(device(), call("m", 300, 5));
-        let of_module = hub.router.invoke_method(module(), call("m", 300, 5));
+        let waiting = hub.leader.invoke_method(device(), call("m", 300, 5));
+        let of_module = hub.leader.invoke_method(module(), call("m", 300, 5));
         let delete = async {
             tokio::task::yield_now().await;
-            hub.router.delete_identity(&device().device, None).await
+            hub.leader.registry().delete_identity(&device().device, None).await
         };
         let (one, two, deleted) = tokio::join!(waiting, of_module, delete);
         assert_eq!(deleted, Ok(()));
@@ -204,7 +204,7 @@ fn if_a_session_is_full_one_waiting_call_fails_and_the_others_continue_to_wait()
         let waiting = (0..3).map(|n| {
             let hub = &hub;
             let name = format!("m{n}");
-            async move { hub.router.invoke_method(device(), call(&name, 300, 30)).await }
+            async move { hub.leader.invoke_method(device(), call(&name, 300, 30)).await }
         });
         let devices = async {
             tokio::task::yield_now().await;
@@ -233,7 +233,7 @@ fn a_session_that_cannot_accept_a_call_is_closed() {
         let client = hub.connect(device()).await;
         client.want(METHODS);
         client.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
-        let result = hub.router.invoke_method(device(), call("m", 0, 30)).await;
+        let result = hub.leader.invoke_method(device(), call("m", 0, 30)).await;
         assert_eq!(result, Err(HubError::DeviceDisconnected));
         assert_eq!(client.sink.close_reason(), Some(CloseReason::Slow));
     });

@@ -14,20 +14,23 @@ fn policy(permissions: Permissions) -> Policy {
 fn concurrent_changes_of_a_policy_are_not_lost() {
     run(|| async {
         let hub = TestHub::new().await;
-        let (made, is_new) = hub.router.set_policy(policy(Permissions::ALL)).await.unwrap();
+        let (made, is_new) =
+            hub.leader.system_records().set_policy(policy(Permissions::ALL)).await.unwrap();
         assert!(is_new);
         // Each node has its own router. They share only the record of the policy.
         let router = || Leader::new(hub.state.clone()).as_system_leader().unwrap();
         let keys = [PolicyKey::Primary, PolicyKey::Secondary].into_iter().cycle().take(6);
         let regenerate = keys.map(|key| {
             let router = router();
-            async move { (key, router.regenerate_policy_key("mine", key).await.unwrap()) }
+            async move {
+                (key, router.system_records().regenerate_policy_key("mine", key).await.unwrap())
+            }
         });
         let narrow = router();
-        let narrow = narrow.set_policy(policy(Permissions::SERVICE_CONNECT));
+        let narrow = narrow.system_records().set_policy(policy(Permissions::SERVICE_CONNECT));
         let (regenerated, narrowed) = tokio::join!(join_all(regenerate), narrow);
         assert_eq!(narrowed.map(|(_, is_new)| is_new), Ok(false));
-        let after = hub.router.policies().get("mine").cloned().unwrap();
+        let after = hub.leader.policies().get("mine").cloned().unwrap();
         assert_eq!(
             after.permissions,
             Permissions::SERVICE_CONNECT,
@@ -56,14 +59,14 @@ fn concurrent_changes_of_a_policy_are_not_lost() {
 fn a_policy_that_is_deleted_during_a_key_change_stays_deleted() {
     run(|| async {
         let hub = TestHub::new().await;
-        hub.router.set_policy(policy(Permissions::ALL)).await.unwrap();
+        hub.leader.system_records().set_policy(policy(Permissions::ALL)).await.unwrap();
         let (regenerated, deleted) = tokio::join!(
-            hub.router.regenerate_policy_key("mine", PolicyKey::Primary),
-            hub.router.delete_policy("mine")
+            hub.leader.system_records().regenerate_policy_key("mine", PolicyKey::Primary),
+            hub.leader.system_records().delete_policy("mine")
         );
         assert_eq!(deleted, Ok(()));
         let gone = HubError::PolicyNotFound("mine".into());
         assert!(regenerated.is_ok() || regenerated == Err(gone), "both orders are possible");
-        assert!(hub.router.policies().get("mine").is_none());
+        assert!(hub.leader.policies().get("mine").is_none());
     });
 }

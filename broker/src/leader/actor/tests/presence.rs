@@ -11,7 +11,7 @@ use crate::partition::records;
 /// Waits until the record has this connection state and at least this sequence number. The actor has the state
 /// immediately.
 async fn presence(hub: &TestHub, connected: bool, above: u64) -> Presence {
-    let live = hub.router.identity(&device().device).await.unwrap().connected;
+    let live = hub.leader.registry().identity(&device().device).await.unwrap().connected;
     assert_eq!(live, connected);
     let context = hub.state.context(&device().device);
     loop {
@@ -42,9 +42,9 @@ fn each_connect_and_disconnect_is_stored_in_order() {
             records::counts(context.store(), context.partition().group()).unwrap()
         };
         assert_eq!(counts(&hub).connected, 0);
-        hub.router.delete_identity(&device().device, Some(IfMatch::Any)).await.unwrap();
+        hub.leader.registry().delete_identity(&device().device, Some(IfMatch::Any)).await.unwrap();
         hub.create("d").await;
-        let view = hub.router.identity(&device().device).await.unwrap();
+        let view = hub.leader.registry().identity(&device().device).await.unwrap();
         assert_eq!((view.last_activity.0, view.connection_updated.0), (0, 0));
         let _again = hub.connect(device()).await;
         // The sequence number continues after the device was created again.
@@ -63,10 +63,13 @@ fn after_a_crash_all_devices_are_disconnected() {
         assert_eq!(stored.await.unwrap(), Ok(()));
         let before = presence(&hub, true, 1).await;
         // The session ends after the node has stopped.
-        let router = hub.router.clone();
+        let router = hub.leader.clone();
         hub.stop();
         drop(client);
-        assert_eq!(router.send_c2d(device(), message("1")).await, Err(HubError::ShuttingDown));
+        assert_eq!(
+            router.devices().send_c2d(device(), message("1")).await,
+            Err(HubError::ShuttingDown)
+        );
 
         let hub = TestHub::start(&disks, Default::default()).await;
         hub.maintain_partitions();

@@ -82,7 +82,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
             let policy = |permissions, keys| Policy { name: "mine".into(), keys, permissions };
             let set = async |permissions, primary: &str, secondary: &str| {
                 let keys = SymmetricKeys { primary: primary.into(), secondary: secondary.into() };
-                hub.router.set_policy(policy(permissions, keys)).await.unwrap();
+                hub.leader.system_records().set_policy(policy(permissions, keys)).await.unwrap();
             };
             let connect_only = Permissions::DEVICE_CONNECT;
             set(connect_only, POLICY_KEY, OTHER_KEY).await;
@@ -95,7 +95,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
                 "the right is taken away" => {
                     set(Permissions::SERVICE_CONNECT, POLICY_KEY, OTHER_KEY).await;
                 }
-                _ => hub.router.delete_policy("mine").await.unwrap(),
+                _ => hub.leader.system_records().delete_policy("mine").await.unwrap(),
             }
             if stays {
                 hub.review_sessions().await;
@@ -104,7 +104,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
                 assert_eq!(client.sink.wait_for_close().await, CloseReason::Rekeyed, "{change}");
             }
             assert_eq!(bystander.sink.close_reason(), None, "{change}");
-            let again = hub.router.authenticate(device(), &policy_token("mine")).await;
+            let again = hub.leader.logins().authenticate(device(), &policy_token("mine")).await;
             assert_eq!(again.is_ok(), stays, "{change}");
         }
     });
@@ -116,10 +116,11 @@ fn a_credential_is_valid_until_it_or_the_device_is_removed() {
         let hub = TestHub::new().await;
         let permissions = Permissions::DEVICE_CONNECT;
         let policy = Policy { name: "mine".into(), keys: keys(POLICY_KEY), permissions };
-        hub.router.set_policy(policy).await.unwrap();
-        let mark =
-            async |shown| hub.router.authenticate(device(), &shown).await.unwrap().credential;
-        let is_valid = |credential| hub.router.is_valid(device(), credential).unwrap();
+        hub.leader.system_records().set_policy(policy).await.unwrap();
+        let mark = async |shown| {
+            hub.leader.logins().authenticate(device(), &shown).await.unwrap().credential
+        };
+        let is_valid = |credential| hub.leader.logins().is_valid(device(), credential).unwrap();
         let by_key = mark(key_token(device(), KEY)).await;
         let by_policy = mark(policy_token("mine")).await;
         assert!(is_valid(by_key) && is_valid(by_policy) && !is_valid(Default::default()));
@@ -128,11 +129,11 @@ fn a_credential_is_valid_until_it_or_the_device_is_removed() {
         })
         .await;
         assert!(!is_valid(by_key) && is_valid(by_policy));
-        hub.router.delete_policy("mine").await.unwrap();
+        hub.leader.system_records().delete_policy("mine").await.unwrap();
         assert!(!is_valid(by_policy));
         let by_key = mark(key_token(device(), OTHER_KEY)).await;
         assert!(is_valid(by_key));
-        hub.router.delete_identity(&device().device, None).await.unwrap();
+        hub.leader.registry().delete_identity(&device().device, None).await.unwrap();
         assert!(!is_valid(by_key));
     });
 }
@@ -149,7 +150,9 @@ fn a_session_ends_when_its_certificate_authority_is_removed() {
             .await;
             let client = connect(&hub, certificate("d")).await;
             match change {
-                "deleted" => hub.router.delete_authority("ca", None).await.unwrap(),
+                "deleted" => {
+                    hub.leader.system_records().delete_authority("ca", None).await.unwrap()
+                }
                 "replaced" => put_certificate(&hub, "other", true).await,
                 _ => put_authority(&hub, false).await,
             }
@@ -166,10 +169,10 @@ fn a_change_by_another_node_takes_effect_when_it_is_applied() {
         let keys = keys(POLICY_KEY);
         let permissions = Permissions::DEVICE_CONNECT;
         let policy = Policy { name: "mine".into(), keys, permissions };
-        hub.router.set_policy(policy).await.unwrap();
+        hub.leader.system_records().set_policy(policy).await.unwrap();
         let client = connect(&hub, policy_token("mine")).await;
         hub.system().change(&Command::DeletePolicy("mine".into())).await.unwrap();
         assert_eq!(client.sink.wait_for_close().await, CloseReason::Rekeyed);
-        assert!(hub.router.policies().get("mine").is_none());
+        assert!(hub.leader.policies().get("mine").is_none());
     });
 }

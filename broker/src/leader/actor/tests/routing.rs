@@ -69,7 +69,7 @@ fn messages_follow_their_routes_and_all_others_the_fallback_route() {
         send(&client, r#"{"t":1}"#).await;
         let two =
             [("DeviceMessages", "$body.t > 30", "hot"), ("DeviceMessages", "$body.t > 40", "rest")];
-        hub.router.put_routing(routing(&two, true), None).await.unwrap();
+        hub.leader.system_records().put_routing(routing(&two, true), None).await.unwrap();
         hub.set_tags(device(), r#"{"floor":7}"#).await;
         for t in [20, 35, 45] {
             send(&client, &format!(r#"{{"t":{t}}}"#)).await;
@@ -80,11 +80,11 @@ fn messages_follow_their_routes_and_all_others_the_fallback_route() {
         assert_eq!(property(&events(&hub, 1)[0], "where"), Some("7"));
         assert_eq!(property(&events(&hub, 2)[0], "where"), None);
         // Without the fallback route, messages that match no route are discarded, but acknowledged.
-        hub.router.put_routing(routing(&two, false), None).await.unwrap();
+        hub.leader.system_records().put_routing(routing(&two, false), None).await.unwrap();
         send(&client, r#"{"t":2}"#).await;
         assert_eq!(events(&hub, 0).len(), 2);
         // The events of an endpoint are deleted together with the endpoint.
-        hub.router.put_routing(Routing::default(), None).await.unwrap();
+        hub.leader.system_records().put_routing(Routing::default(), None).await.unwrap();
         assert!(events(&hub, 1).is_empty() && events(&hub, 2).is_empty());
         send(&client, r#"{"t":99}"#).await;
         assert_eq!(events(&hub, 0).len(), 3);
@@ -101,9 +101,9 @@ fn device_events_are_stored_once_and_in_order() {
             ("TwinChangeEvents", "true", "hot"),
             ("DeviceLifecycleEvents", "true", "hot"),
         ];
-        hub.router.put_routing(routing(&all, true), None).await.unwrap();
+        hub.leader.system_records().put_routing(routing(&all, true), None).await.unwrap();
         hub.create("d").await;
-        let refused = hub.router.update_twin(
+        let refused = hub.leader.devices().update_twin(
             device(),
             ironhub_domain::twin::TwinUpdate::parse_patch(br#"{"tags":{"a":1}}"#).unwrap(),
             IfMatch::parse("\"stale\""),
@@ -116,7 +116,7 @@ fn device_events_are_stored_once_and_in_order() {
         send(&newer, "{}").await;
         drop(newer);
         hub.set_tags(device(), r#"{"floor":3}"#).await;
-        hub.router.delete_identity(&device().device, None).await.unwrap();
+        hub.leader.registry().delete_identity(&device().device, None).await.unwrap();
         let stored_events = events(&hub, 1);
         let operations: Vec<_> =
             stored_events.iter().map(|event| property(event, "opType").unwrap()).collect();
@@ -157,10 +157,10 @@ fn device_events_are_stored_once_and_in_order() {
 fn an_identity_that_is_imported_with_its_twin_creates_events() {
     run(|| async {
         let hub = TestHub::new().await;
-        hub.router.delete_identity(&device().device, None).await.unwrap();
+        hub.leader.registry().delete_identity(&device().device, None).await.unwrap();
         let routes =
             [("TwinChangeEvents", "true", "hot"), ("DeviceLifecycleEvents", "true", "hot")];
-        hub.router.put_routing(routing(&routes, true), None).await.unwrap();
+        hub.leader.system_records().put_routing(routing(&routes, true), None).await.unwrap();
         for (mode, floor) in [("create", 1), ("update", 2), ("update", 2), ("createOrUpdate", 3)] {
             for module in [None, Some("m")] {
                 let mut item = json!({ "id": "d", "importMode": mode, "tags": { "floor": floor } });
@@ -168,7 +168,7 @@ fn an_identity_that_is_imported_with_its_twin_creates_events() {
                     item["moduleId"] = module.into();
                 }
                 let item = ImportItem::parse(item.to_string().as_bytes());
-                assert_eq!(hub.router.bulk(vec![item]).await, [], "{mode}");
+                assert_eq!(hub.leader.registry().bulk(vec![item]).await, [], "{mode}");
             }
         }
         let stored_events = events(&hub, 1);
@@ -194,15 +194,15 @@ fn each_change_of_a_job_status_creates_an_event() {
     run(|| async {
         let hub = TestHub::new().await;
         let route = [("DeviceJobLifecycleEvents", "true", "hot")];
-        hub.router.put_routing(routing(&route, true), None).await.unwrap();
+        hub.leader.system_records().put_routing(routing(&route, true), None).await.unwrap();
         let body =
             br#"{"jobId":"d","type":"scheduleUpdateTwin","updateTwin":{"etag":"*","tags":{"a":1}},
             "queryCondition":"*","startTime":"2999-01-01T00:00:00Z"}"#;
         let id = JobId::new("d").unwrap();
         let request = JobRequest::parse(id.clone(), body, 1024).unwrap();
-        hub.router.create_job(request).await.unwrap();
-        hub.router.cancel_job(&id).await.unwrap();
-        assert!(hub.router.cancel_job(&id).await.is_err());
+        hub.leader.jobs().create_job(request).await.unwrap();
+        hub.leader.jobs().cancel_job(&id).await.unwrap();
+        assert!(hub.leader.jobs().cancel_job(&id).await.is_err());
         // The job has the same name as the device, so its events are in the same partition.
         let stored_events = events(&hub, 1);
         let operations: Vec<_> =
@@ -238,7 +238,8 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
             let unsent_event = Some(format!("correlation of {name}"));
             let job = Job { unsent_event, ..Job::new(body(name), crate::clock::now()) };
             let stored = ironhub_api::wire::encode(&job).into();
-            hub.router
+            hub.leader
+                .system_records()
                 .put_document(DocumentKind::Job, name, stored, PutMode::Create)
                 .await
                 .unwrap();
@@ -246,9 +247,9 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
         hub.stop();
 
         let hub = TestHub::start(&disks, Default::default()).await;
-        hub.router.put_routing(routing(&route, true), None).await.unwrap();
+        hub.leader.system_records().put_routing(routing(&route, true), None).await.unwrap();
         // The missing event is stored before that of the next change.
-        hub.router.cancel_job(&JobId::new("d").unwrap()).await.unwrap();
+        hub.leader.jobs().cancel_job(&JobId::new("d").unwrap()).await.unwrap();
         let stored_events = |hub: &TestHub| {
             let stored_events = events(hub, 1);
             let operation = |event: &Event| {
@@ -265,7 +266,11 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
         while stored_events(&hub).len() < 3 {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
-        hub.router.store_missing_event(&JobId::new(neighbor.as_str()).unwrap()).await.unwrap();
+        hub.leader
+            .jobs()
+            .store_missing_event(&JobId::new(neighbor.as_str()).unwrap())
+            .await
+            .unwrap();
         let all = stored_events(&hub);
         assert_eq!(all[2..], [("scheduleJob".to_owned(), format!("correlation of {neighbor}"))]);
     });

@@ -27,10 +27,10 @@ fn a_newer_session_fences_the_older_one() {
             assert_eq!(stored.await.unwrap(), Ok(()));
             assert_eq!(client.sink.close_reason(), None);
         }
-        assert!(hub.router.identity(&device().device).await.unwrap().connected);
+        assert!(hub.leader.registry().identity(&device().device).await.unwrap().connected);
         drop(newer);
-        assert!(!hub.router.identity(&device().device).await.unwrap().connected);
-        let modules = hub.router.modules(&device().device).await.unwrap();
+        assert!(!hub.leader.registry().identity(&device().device).await.unwrap().connected);
+        let modules = hub.leader.registry().modules(&device().device).await.unwrap();
         assert!(modules[0].connected, "the module has its own presence");
     });
 }
@@ -176,7 +176,7 @@ fn controls_are_not_lost_when_the_mailbox_is_full() {
         client.session.set_features(DESIRED);
         drop(client.session);
         hub.set_desired(device(), r#"{"a":1}"#).await;
-        while hub.router.identity(&device().device).await.unwrap().connected {
+        while hub.leader.registry().identity(&device().device).await.unwrap().connected {
             tokio::task::yield_now().await;
         }
     });
@@ -195,7 +195,7 @@ fn an_abandoned_connect_leaves_no_session() {
             assert!(connecting.as_mut().poll(&mut cx).is_pending());
             tokio::task::yield_now().await;
         }
-        while hub.router.identity(&device().device).await.unwrap().connected {
+        while hub.leader.registry().identity(&device().device).await.unwrap().connected {
             tokio::task::yield_now().await;
         }
     });
@@ -206,7 +206,7 @@ fn requests_and_sessions_share_the_budget_for_unfinished_telemetry() {
     run(|| async {
         let hub = TestHub::new().await;
         let auth = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
-        let send = || hub.router.send_d2c(device(), auth, vec![D2cMessage::default()]);
+        let send = || hub.leader.devices().send_d2c(device(), auth, vec![D2cMessage::default()]);
         let context = hub.state.context(&device().device);
         let all = context.budget().admit(usize::MAX / 2).unwrap();
         assert_eq!(send().await, Err(HubError::Busy));
@@ -258,7 +258,7 @@ fn a_congested_node_lets_only_busy_devices_wait() {
         }
 
         let auth = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
-        let posts = (0..12).map(|_| hub.router.send_d2c(device(), auth, large()));
+        let posts = (0..12).map(|_| hub.leader.devices().send_d2c(device(), auth, large()));
         let results = futures_util::future::join_all(posts).await;
         assert!(results.contains(&Ok(())), "requests wait for the next round");
         assert!(results.contains(&Err(HubError::Busy)), "but not forever");

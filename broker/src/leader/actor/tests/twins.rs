@@ -64,7 +64,7 @@ fn missed_changes_are_sent_once_as_a_complete_section() {
         twin(&client).await;
         assert!(client.sink.is_empty());
         client.session.saw_desired(3);
-        while hub.router.twin(device()).await.unwrap().twin.desired_seen < 3 {
+        while hub.leader.devices().twin(device()).await.unwrap().twin.desired_seen < 3 {
             tokio::task::yield_now().await;
         }
         hub.stop();
@@ -158,7 +158,7 @@ fn requests_of_a_session_keep_their_order() {
             let refused = answer.await.unwrap().unwrap_err();
             assert!(matches!(refused, HubError::InvalidArgument(_)), "{bad}: {refused}");
         }
-        let view = hub.router.twin(device()).await.unwrap();
+        let view = hub.leader.devices().twin(device()).await.unwrap();
         assert_eq!((view.twin.reported.version, view.device.connected), (3, true));
     });
 }
@@ -175,9 +175,9 @@ fn a_device_and_its_module_have_separate_twins() {
         assert_eq!(json(&of_module.next_desired().await.body)["of"], "module");
         assert!(of_device.sink.is_empty());
         drop(of_module);
-        let view = hub.router.twin(module()).await.unwrap();
+        let view = hub.leader.devices().twin(module()).await.unwrap();
         assert!(!view.device.connected && view.module.is_some());
-        assert!(hub.router.twin(device()).await.unwrap().device.connected);
+        assert!(hub.leader.devices().twin(device()).await.unwrap().device.connected);
     });
 }
 

@@ -39,7 +39,7 @@ fn counts_from_counters_and_indexes_equal_those_of_a_scan() {
     run(|| async {
         let hub = hub().await;
         let client = hub.connect(device()).await;
-        while hub.router.queries().counts().unwrap().connected == 0 {
+        while hub.leader.queries().counts().unwrap().connected == 0 {
             tokio::task::yield_now().await;
         }
         let n = "COUNT() AS n";
@@ -75,7 +75,7 @@ fn counts_from_counters_and_indexes_equal_those_of_a_scan() {
             check(&hub, "tags.floor, COUNT() AS n", "true", "tags.floor", false).await;
         }
         drop(client);
-        hub.router.delete_identity(&device().device, None).await.unwrap();
+        hub.leader.registry().delete_identity(&device().device, None).await.unwrap();
         check(&hub, n, "tags.floor > 3", "", true).await;
         check(&hub, "tags.floor, COUNT() AS n", "true", "tags.floor", true).await;
         // Long texts with the same beginning share an index entry.
@@ -89,7 +89,7 @@ fn counts_from_counters_and_indexes_equal_those_of_a_scan() {
         check(&hub, n, &format!("tags.floor = '{}a'", "x".repeat(200)), "", false).await;
         check(&hub, n, "tags.floor = 3", "", true).await;
         let target = |text: &str| Target::of_job(text).unwrap();
-        let queries = hub.router.queries();
+        let queries = hub.leader.queries();
         for (text, count) in [("*", 1202), ("status = 'disabled'", 12), ("tags.floor = 3", 60)] {
             assert_eq!(queries.count_targets(&target(text)).await.unwrap(), count, "{text}");
         }

@@ -26,11 +26,11 @@ fn queries_by_id_or_index_do_not_wait_for_scans() {
     run(|| async {
         let hub = hub().await;
         index_tags(&hub, &["floor"]).await;
-        let queries = hub.router.queries();
+        let queries = hub.leader.queries();
         let turns = queries.steps.scan_slots.available_permits() as u32;
         let held = queries.steps.scan_slots.clone().acquire_many_owned(turns).await.unwrap();
         let scan = |text: &'static str| {
-            let router = hub.router.clone();
+            let router = hub.leader.clone();
             tokio::spawn(async move { router.queries().page(POLICY, text, 1000, None).await })
         };
         let rows = scan("SELECT deviceId FROM devices WHERE tags.n = 1199");
@@ -59,11 +59,11 @@ fn the_scans_of_one_policy_do_not_delay_other_policies() {
     run(|| async {
         let hub = hub().await;
         let scan = |policy: &'static str| {
-            let router = hub.router.clone();
+            let router = hub.leader.clone();
             let text = "SELECT deviceId FROM devices WHERE tags.n = 1199";
             tokio::spawn(async move { router.queries().page(policy, text, 10, None).await })
         };
-        let queries = hub.router.queries();
+        let queries = hub.leader.queries();
         let mut running: Vec<_> =
             (0..QUERIES_MAX).map(|_| queries.policy_limits.acquire("busy").unwrap()).collect();
         assert_eq!(scan("busy").await.unwrap().err(), Some(HubError::Busy));
@@ -90,7 +90,7 @@ fn a_slow_condition_is_evaluated_in_short_steps() {
         let items: Vec<_> =
             (0..20).map(|n| json!({"id": format!("long{n}"), "tags": {"many": many}})).collect();
         let items = bulk::parse(Value::from(items).to_string().as_bytes()).unwrap();
-        assert_eq!(hub.router.bulk(items).await.len(), 0);
+        assert_eq!(hub.leader.registry().bulk(items).await.len(), 0);
         let missing = vec!["ARRAY_CONTAINS(tags.many, 'x')"; 200].join(" OR ");
         let text = format!("SELECT deviceId FROM devices WHERE {missing} OR tags.n = 1199");
         assert_eq!(names(&hub, &text, 10).await, [r#"{"deviceId":"n1199"}"#]);
@@ -106,7 +106,7 @@ pub(crate) struct Stalled {
 impl Stalled {
     pub(crate) async fn new() -> Self {
         let hub = hub().await;
-        let steps = &hub.router.queries().steps;
+        let steps = &hub.leader.queries().steps;
         let turns = steps.scan_slots.available_permits() as u32;
         let turns = steps.scan_slots.clone().acquire_many_owned(turns).await.unwrap();
         Self { _turns: turns, hub }
@@ -118,7 +118,7 @@ impl Stalled {
 
     /// The number of running and waiting queries.
     pub(crate) fn pages(&self) -> usize {
-        self.hub.router.queries().policy_limits.queries()
+        self.hub.leader.queries().policy_limits.queries()
     }
 
     /// The host name, and a token of the policy `iothubowner`.
@@ -134,7 +134,7 @@ fn queries_see_the_latest_activity_before_the_record_is_updated() {
         let hub = TestHub::new().await;
         let client = hub.connect(device()).await;
         let text = "SELECT lastActivityTime AS at FROM devices WHERE deviceId = 'd'";
-        let view = || async { hub.router.identity(&device().device).await.unwrap() };
+        let view = || async { hub.leader.registry().identity(&device().device).await.unwrap() };
         let connected = view().await.last_activity;
         let mut last = connected;
         for _ in 0..3 {

@@ -172,7 +172,7 @@ fn reports_lost_locks_to_clients_that_wait_for_it() {
         let mut client = receiver(&amqp, ReceiverSettleMode::Second).await;
         client.grant(2, 0, 1).await;
         let delivery = transfer(&mut client).await.0.delivery_id.unwrap();
-        amqp.hub.router.purge_c2d(&id("dev1")).await.unwrap();
+        amqp.hub.leader.devices().purge_c2d(&id("dev1")).await.unwrap();
         tell(&mut client, delivery, false, Some(DeliveryState::Accepted)).await;
         let DeliveryState::Rejected(Some(error)) = confirmed(&mut client, delivery).await else {
             panic!("rejected");

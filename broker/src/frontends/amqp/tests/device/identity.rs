@@ -188,7 +188,7 @@ fn detaches_closed_sessions_with_the_reason() {
             match reason {
                 CloseReason::Disabled => disable(hub, "dev1").await,
                 CloseReason::Rekeyed => update(hub, "dev1", OTHER_KEY, DeviceStatus::Enabled).await,
-                _ => hub.router.delete_identity(&id("dev1").device, None).await.unwrap(),
+                _ => hub.leader.registry().delete_identity(&id("dev1").device, None).await.unwrap(),
             }
             for _ in 0..2 {
                 assert_eq!(client.fault().await, ("detach", expected.to_owned()), "{reason:?}");

@@ -43,7 +43,7 @@ fn call(amqp: &Frontend, number: i32) -> JoinHandle<MethodAnswer> {
         response_timeout: Duration::from_secs(300),
         connect_timeout: Duration::ZERO,
     };
-    let leader = amqp.hub.router.clone();
+    let leader = amqp.hub.leader.clone();
     actix_rt::spawn(async move { leader.invoke_method(&id("dev1"), call).await.unwrap() })
 }
 

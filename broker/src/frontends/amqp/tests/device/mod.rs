@@ -41,14 +41,14 @@ pub async fn register_devices(hub: &TestHub) {
             authentication: AuthenticationRequest::Sas(keys(KEY)),
             managed_by: None,
         };
-        hub.router.put_module(PutMode::Create, module).await.unwrap();
+        hub.leader.registry().put_module(PutMode::Create, module).await.unwrap();
     }
     hub.create("off").await;
     disable(hub, "off").await;
     let mut cert = DeviceRequest::new(id("cert").device);
     let thumbprints = Thumbprints { primary: Some(SHA1.into()), secondary: None };
     cert.authentication = AuthenticationRequest::SelfSigned(thumbprints);
-    hub.router.put(PutMode::Create, cert).await.unwrap();
+    hub.leader.registry().put(PutMode::Create, cert).await.unwrap();
 }
 
 async fn disable(hub: &TestHub, device: &str) {
@@ -59,7 +59,7 @@ async fn update(hub: &TestHub, device: &str, key: &str, status: DeviceStatus) {
     let mut request = DeviceRequest::new(id(device).device);
     request.authentication = AuthenticationRequest::Sas(keys(key));
     request.status = status;
-    hub.router.put(PutMode::Update(IfMatch::Any), request).await.unwrap();
+    hub.leader.registry().put(PutMode::Update(IfMatch::Any), request).await.unwrap();
 }
 
 fn id(device: &str) -> IdentityId {

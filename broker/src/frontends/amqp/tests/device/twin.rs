@@ -82,7 +82,7 @@ fn check(
             assert!(answered(&body), "{annotations:?}: {}", String::from_utf8_lossy(&body));
         }
         if let Some(first) = version {
-            let twin = amqp.hub.router.twin(&id("dev1")).await.unwrap().twin;
+            let twin = amqp.hub.leader.devices().twin(&id("dev1")).await.unwrap().twin;
             assert_eq!(twin.reported.version, first + 3);
         }
     });
