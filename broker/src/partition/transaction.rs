@@ -1,19 +1,22 @@
 //! Gives the rules access to a partition's records, including the changes of the entry that is being applied.
 
 mod blobs;
-mod index;
-mod notices;
 
-use ironhub_api::records::{DeliveryCursor, Record};
+use std::ops::ControlFlow;
+
+use ironhub_api::records::{DeliveryCursor, NoticeCounters, Record};
 use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateTx, StorageError};
 use ironhub_domain::auth::{Authority, PolicySet};
 use ironhub_domain::blob::{BlobRecords, FileChange};
 use ironhub_domain::c2d::{C2dMessage, Queue};
-use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence, StoredSession};
+use ironhub_domain::device::{
+    DeviceIdentity, DeviceStatus, ModuleIdentity, Presence, StoredSession,
+};
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
-use ironhub_domain::job::{DeviceJob, JobId};
+use ironhub_domain::job::{DeviceJob, DeviceJobStatus, JobId, JobStatistics};
+use ironhub_domain::limits::NOTICES_MAX;
 use ironhub_domain::notice::{Notice, NoticeKind};
 use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Records, Stream};
 use ironhub_domain::time::RunningMs;
@@ -24,6 +27,8 @@ use super::keys::{self, Key};
 use super::machine::Logs;
 use super::record_source::RecordSource;
 use super::records::decode_device_job;
+use crate::partition::index::{self, Entry, RegistryCounts};
+use crate::partition::record_source::{damage_error, decode};
 
 pub(super) struct Transaction<'t, 's> {
     pub(super) group: GroupId,
@@ -334,5 +339,219 @@ impl Records for Transaction<'_, '_> {
 
     fn blobs(&mut self) -> &mut dyn BlobRecords<Error = StorageError> {
         self
+    }
+}
+
+/// Updates counters and indexes together with the records that they describe.
+impl Transaction<'_, '_> {
+    /// Updates the index for a device that will be stored as `after`, or deleted.
+    fn update_device_index(
+        &mut self,
+        id: &DeviceId,
+        after: Option<&DeviceIdentity>,
+    ) -> Result<(), StorageError> {
+        let before = self.device(id)?;
+        let mut counts = self.counts()?;
+        counts.devices -= before.iter().count() as u64;
+        counts.devices += after.iter().count() as u64;
+        counts.disabled -= u64::from(before.as_ref().is_some_and(is_disabled));
+        counts.disabled += u64::from(after.is_some_and(is_disabled));
+        self.put_counts(&counts);
+        let old = index::of_device(before.as_ref());
+        let new = index::of_device(after);
+        self.move_entries(&id.clone().into(), old, new);
+        Ok(())
+    }
+
+    /// Updates the index for a presence record that will be stored as `after`, or deleted.
+    fn update_presence_index(
+        &mut self,
+        identity: &IdentityId,
+        after: Option<&Presence>,
+    ) -> Result<(), StorageError> {
+        let before = self.presence(identity)?;
+        let old = index::of_presence(before.as_ref());
+        let new = index::of_presence(after);
+        if old.len() != new.len() && identity.module.is_none() {
+            let mut counts = self.counts()?;
+            counts.connected -= old.len() as u64;
+            counts.connected += new.len() as u64;
+            self.put_counts(&counts);
+        }
+        self.move_entries(identity, old, new);
+        Ok(())
+    }
+
+    /// Updates the index for a twin that will be stored as `after`, or deleted.
+    fn update_tag_index(
+        &mut self,
+        identity: &IdentityId,
+        after: Option<&Twin>,
+    ) -> Result<(), StorageError> {
+        let paths = self.indexed_tags()?;
+        if !paths.is_empty() {
+            let before = self.twin(identity)?;
+            let old = index::of_twin(before.as_ref(), &paths);
+            let new = index::of_twin(after, &paths);
+            self.move_entries(identity, old, new);
+        }
+        Ok(())
+    }
+
+    /// Updates the counters for a result that will get this status, or be deleted.
+    fn count_device_job(
+        &mut self,
+        row: &DeviceJob,
+        after: Option<DeviceJobStatus>,
+    ) -> Result<(), StorageError> {
+        let before = self.device_job(&row.job, &row.identity)?.map(|row| row.status);
+        if before == after {
+            return Ok(());
+        }
+        let key = keys::jobs::counts(self.group, &row.job);
+        let counts = self.tx.read(&key)?.unwrap_or_default();
+        let counts =
+            counts.plus(JobStatistics::of_rows(after)).minus(JobStatistics::of_rows(before));
+        if counts == JobStatistics::default() {
+            self.delete(key);
+        } else {
+            self.put(key, &counts);
+        }
+        Ok(())
+    }
+
+    fn move_entries(&mut self, identity: &IdentityId, old: Vec<Entry>, new: Vec<Entry>) {
+        for entry in old.iter().filter(|entry| !new.contains(entry)) {
+            self.tx.delete(keys::index::entry(self.group, &entry.0, &entry.1, identity));
+        }
+        for entry in new.iter().filter(|entry| !old.contains(entry)) {
+            self.tx.put(keys::index::entry(self.group, &entry.0, &entry.1, identity), Vec::new());
+        }
+    }
+
+    fn indexed_tags(&self) -> Result<Vec<String>, StorageError> {
+        Ok(self.tx.read(&keys::indexed_tags(self.group))?.unwrap_or_default())
+    }
+
+    fn counts(&self) -> Result<RegistryCounts, StorageError> {
+        Ok(self.tx.read(&keys::counts(self.group))?.unwrap_or_default())
+    }
+
+    /// A partition without devices has no counters.
+    fn put_counts(&mut self, counts: &RegistryCounts) {
+        let key = keys::counts(self.group);
+        if *counts == RegistryCounts::default() {
+            self.delete(key);
+        } else {
+            self.put(key, counts);
+        }
+    }
+
+    /// Changes the set of indexed tags. Deletes the entries of removed paths, and reads all twins to add the entries of
+    /// new paths.
+    fn change_indexed_tags(&mut self, paths: &[String]) -> Result<(), StorageError> {
+        let before = self.indexed_tags()?;
+        for path in before.iter().filter(|path| !paths.contains(path)) {
+            let range = keys::index::of_name(self.group, &index::tag(path));
+            for key in self.tx.list(&range, usize::MAX, |key, _| Ok(Some(key.to_vec())))? {
+                self.tx.delete(key);
+            }
+        }
+        let new: Vec<String> =
+            paths.iter().filter(|path| !before.contains(path)).cloned().collect();
+        if !new.is_empty() {
+            let mut entries = Vec::new();
+            self.tx.try_scan(&keys::twins(self.group), |key, value| {
+                let twin = decode(value)?;
+                if let Some(identity) = keys::key_identity(key) {
+                    for (name, value) in index::of_twin(Some(&twin), &new) {
+                        entries.push(keys::index::entry(self.group, &name, &value, &identity));
+                    }
+                }
+                Ok(ControlFlow::Continue(()))
+            })?;
+            entries.into_iter().for_each(|key| self.tx.put(key, Vec::new()));
+        }
+        self.put(keys::indexed_tags(self.group), &paths.to_vec());
+        Ok(())
+    }
+}
+
+fn is_disabled(device: &DeviceIdentity) -> bool {
+    device.status == DeviceStatus::Disabled
+}
+
+/// The queues of notices. An additional index finds the feedback of a device.
+impl Transaction<'_, '_> {
+    fn append_notice(&mut self, new: &Notice) -> Result<(), StorageError> {
+        let kind = new.kind();
+        let mut counters = self.notice_counters(kind)?;
+        self.put(keys::c2d::notice(self.group, kind, counters.next), new);
+        if let Notice::Feedback { identity, .. } = new {
+            let by_device = keys::c2d::feedback_of(self.group, &identity.device, counters.next);
+            self.tx.put(by_device, Vec::new());
+        }
+        counters.next += 1;
+        counters.count += 1;
+        while counters.count > NOTICES_MAX {
+            let Some(oldest) = self.oldest_notice(kind, counters)? else { break };
+            self.remove_notice(kind, oldest)?;
+            counters.first = oldest + 1;
+            counters.count -= 1;
+        }
+        self.put(keys::c2d::notice_counters(self.group, kind), &counters);
+        Ok(())
+    }
+
+    fn remove_notices(&mut self, kind: NoticeKind, sequences: &[u64]) -> Result<(), StorageError> {
+        let mut counters = self.notice_counters(kind)?;
+        let before = counters;
+        for sequence in sequences {
+            if self.remove_notice(kind, *sequence)? {
+                counters.count = counters.count.saturating_sub(1);
+            }
+        }
+        if counters != before {
+            // Readers then skip the deleted range.
+            counters.first = self.oldest_notice(kind, counters)?.unwrap_or(counters.next);
+            self.put(keys::c2d::notice_counters(self.group, kind), &counters);
+        }
+        Ok(())
+    }
+
+    fn remove_feedback_of(&mut self, device: &DeviceId) -> Result<(), StorageError> {
+        let range = keys::c2d::all_feedback_of(self.group, device);
+        let sequences =
+            self.tx.list(&range, usize::MAX, |key, _| Ok(keys::c2d::sequence_of(key)))?;
+        self.remove_notices(NoticeKind::Feedback, &sequences)
+    }
+
+    fn notice_counters(&self, kind: NoticeKind) -> Result<NoticeCounters, StorageError> {
+        Ok(self.tx.read(&keys::c2d::notice_counters(self.group, kind))?.unwrap_or_default())
+    }
+
+    fn oldest_notice(
+        &self,
+        kind: NoticeKind,
+        counters: NoticeCounters,
+    ) -> Result<Option<u64>, StorageError> {
+        let range = keys::c2d::notices(self.group, kind, counters.first..counters.next);
+        let mut oldest = self.tx.list(&range, 1, |key, _| {
+            keys::c2d::sequence_of(key)
+                .map(Some)
+                .ok_or_else(|| damage_error("key of a notice", "too short"))
+        })?;
+        Ok(oldest.pop())
+    }
+
+    /// Returns whether the notice existed.
+    fn remove_notice(&mut self, kind: NoticeKind, sequence: u64) -> Result<bool, StorageError> {
+        let key = keys::c2d::notice(self.group, kind, sequence);
+        let Some(found) = self.tx.read(&key)? else { return Ok(false) };
+        self.delete(key);
+        if let Notice::Feedback { identity, .. } = found {
+            self.tx.delete(keys::c2d::feedback_of(self.group, &identity.device, sequence));
+        }
+        Ok(true)
     }
 }

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use ironhub_domain::blob::Blob;
 
 use super::Container;
-use super::leasing::LEASE_BLOB;
+use super::registry::LEASE_BLOB;
 use crate::blocking;
 use crate::error::BlobError;
 

@@ -4,7 +4,6 @@
 //! command, and the state decides about its conditions. Content that is not small is written to [`Files`] first.
 //! Read next: `writing.rs`, `registry.rs`.
 
-mod leasing;
 pub mod listing;
 mod registry;
 #[cfg(test)]

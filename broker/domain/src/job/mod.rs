@@ -14,7 +14,6 @@
 pub mod admit;
 pub mod device;
 pub mod id;
-pub mod lifecycle;
 pub mod record;
 pub mod request;
 pub mod status;

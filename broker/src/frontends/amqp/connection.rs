@@ -11,26 +11,29 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use ironhub_domain::auth::PeerCertificate;
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::amqp::limits::OUTPUT_BYTES_HIGH;
-use ironhub_wire::amqp::{self, Connection, Error, condition};
+use ironhub_wire::amqp::{self, Attach, AttachReply, Connection, Error, LinkId, Role, condition};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::device::Devices;
+use super::device::address::DeviceAddress;
 use super::grants::Grants;
 use super::link_map::LinkMap;
-use super::links::Link;
+use super::links::{Link, REQUEST_BYTES_MAX};
 use super::listener::CloseCause;
 use super::replies::Replies;
 use super::service::Services;
 use super::socket::{Socket, SocketEnd};
 use super::token_validator::TokenValidator;
 use super::tokens::Revocations;
-use super::{AmqpContext, OPEN_TIME_FACTOR, millis};
+use super::{AMQPS_PORT, AmqpContext, OPEN_TIME_FACTOR, address, eventhub, millis};
 use crate::clock;
 use crate::device_log::{Cause, Event, Report};
 use crate::net::{Login, Peer, RawSocket, budget, turns};
+use crate::router::request::{CloseReason, Credentials};
 
 /// Maximum sleep, because the AMQP engine may return "never" as its deadline.
 const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -38,6 +41,8 @@ const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Limit for events that the receivers of a connection have read but not sent. Receivers above it discard their events
 /// and read them again later.
 const READ_AHEAD_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Time for which a redirected receiver waits for credit.
+const REDIRECT_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct ClientConnection<S> {
     pub(super) socket: Socket<S>,
@@ -387,5 +392,111 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     /// Milliseconds since the connection was accepted.
     pub(super) fn now(&self) -> u64 {
         millis(self.started.elapsed())
+    }
+}
+
+/// Attaches device links, and closes the connection when its only device was removed.
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
+    /// Attaches a link of a device or module, if the client has credentials for it.
+    pub(super) fn attach_device(
+        &mut self,
+        link: LinkId,
+        attach: &Attach,
+        address: DeviceAddress,
+    ) -> Result<(), Error> {
+        let DeviceAddress { identities, node } = address;
+        let (identity, credentials) = self.credentials(identities).ok_or_else(|| {
+            let text = "no token or certificate of this connection is valid for this identity";
+            Error::new(condition::UNAUTHORIZED_ACCESS, text)
+        })?;
+        self.devices.attach(link, attach, identity, node, credentials, &mut self.connection)
+    }
+
+    /// Returns the identity among these candidates for which the client has a token or certificate. The device actor
+    /// verifies the credentials.
+    fn credentials(&self, identities: Vec<IdentityId>) -> Option<(IdentityId, Credentials)> {
+        let now = clock::now();
+        let certificate = &self.certificate;
+        let at = identities.iter().position(|id| self.grants.token_of(id, now).is_some());
+        // The certificate does not replace an expired token: it was not verified for the open session.
+        if at.is_none()
+            && (certificate.is_none()
+                || identities.iter().any(|id| self.grants.keep_links_of(id, now)))
+        {
+            return None;
+        }
+        let identity = identities.into_iter().nth(at.unwrap_or(0))?;
+        let credentials = Credentials {
+            token: self.grants.token_of(&identity, now).map(str::to_owned),
+            certificate: certificate.clone(),
+            client: Some(self.devices.client),
+        };
+        Some((identity, credentials))
+    }
+
+    /// Processes the devices of the connection. If the only device was replaced by a newer connection
+    /// (device-protocols.md 3.12), was disconnected by an operator, or lost its credentials, the connection closes as well.
+    pub(super) fn work_devices(&mut self) {
+        self.devices.work(&mut self.connection);
+        if self.token_due.is_some()
+            && let Some((identity, connected)) = self.devices.first_open()
+        {
+            self.token_due = None;
+            if self.login.complete_in(identity.into(), connected.group).is_err() {
+                self.record_too_many(identity.clone());
+                let text = format!("too many connections of {identity}");
+                return self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
+            }
+        }
+        let Some(reason) = self.devices.take_last_removal() else { return };
+        if self.grants.len() > 1 || !self.links.values().all(Link::is_cbs) {
+            return;
+        }
+        let (condition, text) = match reason {
+            CloseReason::TakenOver => {
+                (condition::STOLEN, "replaced by a newer connection of this device")
+            }
+            CloseReason::Operator => (condition::CONNECTION_FORCED, "disconnected by an operator"),
+            CloseReason::Disabled | CloseReason::Deleted | CloseReason::Rekeyed => {
+                (condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked")
+            }
+            CloseReason::Slow | CloseReason::ShuttingDown | CloseReason::NodeLost => return,
+        };
+        self.close_with(Error::new(condition, text));
+    }
+}
+
+/// Redirects clients that know only the address of the hub to the event hub (service-protocols.md 4.9).
+impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
+    /// Refuses a link with the address of the event hub. Receivers are detached when the client grants credit, or after
+    /// [`REDIRECT_TIME_MAX`]. Clients with rhea-promise, such as Azure IoT Explorer, miss an error that arrives
+    /// together with the attach.
+    pub(super) fn redirect(&mut self, link: LinkId, attach: &Attach, text: &str) {
+        let options = &self.context.options;
+        let below = address::relative(text).splitn(3, '/').nth(2).unwrap_or_default();
+        let path = format!("{}/{below}", options.events.entity_name());
+        let error = eventhub::redirect(options.router.hub_host(), AMQPS_PORT, &path);
+        match attach.role {
+            Role::Sender => self.connection.refuse(link, attach, error),
+            Role::Receiver => {
+                let refused = true;
+                let max_message_size = REQUEST_BYTES_MAX;
+                let reply = AttachReply { refused, max_message_size, ..AttachReply::default() };
+                self.connection.accept(link, attach, reply);
+                self.links.insert(link, Link::Redirected(Box::new(error)));
+                self.redirect_due = Some(Instant::now() + REDIRECT_TIME_MAX);
+            }
+        }
+    }
+
+    /// Detaches the redirected receivers that have not granted credit.
+    pub(super) fn redirect_all(&mut self) {
+        let redirected = self.links.iter().filter_map(|(id, link)| match link {
+            Link::Redirected(error) => Some((id, (**error).clone())),
+            _ => None,
+        });
+        for (link, error) in redirected.collect::<Vec<_>>() {
+            self.detach(link, error);
+        }
     }
 }

@@ -11,8 +11,6 @@
 //! ```
 //! A closing session passes everything that it has received to the device actor before a newer session starts.
 
-mod close;
-
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -22,10 +20,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::event::D2cMessage;
+use ironhub_domain::fault_injection::MqttFault;
 use ironhub_domain::ids::IdentityId;
 use ironhub_wire::mqtt::framer::PACKET_BYTES_MAX;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, Sleep, sleep_until, timeout};
 
 use super::connect::SessionParts;
 use super::d2c_message::Identity;
@@ -51,6 +50,8 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(10);
 /// devices wait here while the disk is full, or nearly full and they exceed their share. The client can end the connection earlier with its
 /// own keep alive.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(300);
+/// Time limit for closing the socket, because a TLS client may have stopped reading.
+const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// An open connection. It is boxed by its creator, and has no buffers while idle.
 pub(super) struct MqttSession<S> {
@@ -371,6 +372,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             }
             timer.as_mut().reset(due);
         }
+    }
+}
+
+/// The end of a session, after its last request.
+impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
+    /// Publishes the will, ends the session and closes the socket. A newer session of the identity starts after the
+    /// will, so that its messages have later positions.
+    pub(crate) async fn close(self: Box<Self>, cause: &Cause) {
+        let Self { mut stream, device, will, .. } = *self;
+        let will = will.filter(|_| cause.publishes_will());
+        let end = async move {
+            match will {
+                Some(will) => {
+                    if let Err(error) = device.publish_will(*will).await {
+                        tracing::debug!(%error, "failed to store will message");
+                    }
+                }
+                None => drop(device),
+            }
+        };
+        let shutdown = async move {
+            if !matches!(cause, Cause::Fault(MqttFault::DropTcp)) {
+                let _ = timeout(SHUTDOWN_TIME_MAX, stream.shutdown()).await;
+            }
+        };
+        tokio::join!(end, shutdown);
     }
 }
 

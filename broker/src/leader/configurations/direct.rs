@@ -12,7 +12,7 @@ use ironhub_domain::registry::{AuthenticationRequest, IfMatch, ModuleRequest, Pu
 use ironhub_domain::twin::merge::difference;
 use ironhub_domain::twin::{SectionChange, TwinUpdate};
 
-use super::{ATTEMPTS_MAX, Configurator, };
+use super::{ATTEMPTS_MAX, Configurator};
 
 impl Configurator<'_> {
     /// Writes the content to the twins of a device and its modules, and notifies those that are connected. Missing

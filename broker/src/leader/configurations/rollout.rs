@@ -17,7 +17,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::query::{Condition, Dialect, Source, Target};
 use ironhub_domain::registry::IfMatch;
 
-use super::{ConfigurationDocument, Configurator, };
+use super::{ConfigurationDocument, Configurator};
 use crate::leader::context::configuration_target;
 use crate::leader::{internal_error, run_blocking};
 use crate::metrics::configurations as meters;

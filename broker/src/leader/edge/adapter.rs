@@ -5,7 +5,7 @@ use ironhub_api::views::{Credentials, EdgeDeviceLogin};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
-use super::{Gateways, };
+use super::Gateways;
 use crate::device_log::{self, Cause, Event, Report};
 use crate::leader::actor::{GatewayKey, GatewayLogin};
 

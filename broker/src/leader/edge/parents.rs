@@ -7,7 +7,7 @@ use ironhub_domain::registry::scope::{edge_device, parent};
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode, RegistryOperation};
 use tokio::sync::MutexGuard;
 
-use super::{Gateways, };
+use super::Gateways;
 
 impl<'a> Gateways<'a> {
     /// Lets gateways get their parents one after the other. Otherwise, two concurrent changes could each pass

@@ -14,7 +14,7 @@ use ironhub_api::requests::steps::ReviewChildren;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
-use super::{Gateways, };
+use super::Gateways;
 use crate::leader::actor::GatewayKey;
 use crate::leader::context::GatewayChange;
 use crate::leader::dispatch::calls::{LEADER_TIME, RETRY_PAUSE};

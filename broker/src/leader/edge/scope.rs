@@ -9,7 +9,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::limits::SCOPE_PAGE_MAX;
 use serde_json::Value;
 
-use super::{Gateways,  not_below};
+use super::{Gateways, not_below};
 use crate::partition::reader::hub_error;
 use crate::partition::{index, records};
 

@@ -1,18 +1,18 @@
 //! Jobs on many devices. The job is a document in the system partition, and the results for its targets are records in
 //! their partitions.
 
-mod events;
 pub(super) mod transfers;
 
 use std::collections::BTreeMap;
 
-use ironhub_api::requests::steps::ChangeJobRows;
+use ironhub_api::requests::steps::{ChangeJobRows, StoreJobEvent};
 use ironhub_api::requests::tasks::ReleaseDevice;
 use ironhub_cluster::GroupId;
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::event::MessageSource;
+use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::job::{
-    DeviceJob, Job, JobEvent, JobId, JobRequest, JobStatistics, JobStatus, JobType, TwinJob, admit,
+    Job, JobEvent, JobId, JobRequest, JobStatistics, JobStatus, JobType, TwinJob, admit,
 };
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::partition::{Command, DeviceJobUpdate, JobCommand, JobRowsAction, Outcome};
@@ -230,11 +230,12 @@ impl Jobs<'_> {
     }
 
     /// The result of a job for one identity.
+    #[cfg(test)]
     pub(crate) fn device_job(
         self,
         job: &JobId,
         identity: &IdentityId,
-    ) -> Result<Option<DeviceJob>, HubError> {
+    ) -> Result<Option<ironhub_domain::job::DeviceJob>, HubError> {
         let group = group(&self.leader.state.directory(&identity.device));
         records::device_job(self.leader.state.store(), group, job, identity).map_err(hub_error)
     }
@@ -335,4 +336,58 @@ fn group(directory: &Directory) -> GroupId {
 
 fn unexpected_outcome(outcome: &Outcome) -> HubError {
     HubError::Internal(format!("unexpected outcome: {outcome:?}"))
+}
+
+/// Lifecycle events of jobs.
+///
+/// A job is a document of the system partition, and its events are in the partition that belongs to its id. One command
+/// cannot change both. The command that changes the status therefore marks in the document that an event is missing
+/// ([`Job::unsent_event`]). When the event is stored, the mark is removed. If the node stops in between, it stores the
+/// event after the restart, before any other change of the job. An event can therefore be stored twice with the same
+/// correlation id, but it is never lost.
+impl Jobs<'_> {
+    /// The correlation id for a new event, if a route selects job events.
+    fn new_job_event(self) -> Option<String> {
+        let routes = self.leader.facts().routes.load();
+        routes
+            .table()
+            .is_routed(MessageSource::JobLifecycle)
+            .then(|| format!("{:032x}", rand::random::<u128>()))
+    }
+
+    /// Stores the missing event of a job. If this fails, the event is stored before the next change of the job.
+    async fn try_store_event(self, job: &Job) {
+        if job.unsent_event.is_none() {
+            return;
+        }
+        if let Err(error) = self.store_missing_event(&job.id).await {
+            tracing::warn!(job = %job.id, %error, "failed to store a job event; it will be retried");
+        }
+    }
+
+    /// Stores the missing event of a job, if there is one. Returns `JobNotFound` if the job does not exist.
+    pub(crate) async fn store_missing_event(self, id: &JobId) -> Result<(), HubError> {
+        let _one_at_a_time = self.leader.system()?.job_events.lock().await;
+        for _ in 0..CHANGES_MAX {
+            let document = self.leader.system_records().document(DocumentKind::Job, id.as_str())?;
+            let job: Job = read(&document)?;
+            let Some(correlation_id) = &job.unsent_event else { return Ok(()) };
+            // Job ids follow the rules of device ids.
+            let key = DeviceId::new(id.as_str())?;
+            let correlation_id = correlation_id.clone();
+            self.leader.call(StoreJobEvent { key, job: job.clone(), correlation_id }).await?;
+            let unchanged = PutMode::Update(IfMatch::Tags(vec![document.etag]));
+            match self
+                .leader
+                .system_records()
+                .put_body(&Job { unsent_event: None, ..job }, unchanged)
+                .await
+            {
+                // The change did not affect the status, so the event is still correct.
+                Err(HubError::PreconditionFailed { .. }) => {}
+                other => return other,
+            }
+        }
+        Err(HubError::Busy)
+    }
 }

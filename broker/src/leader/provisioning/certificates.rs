@@ -19,7 +19,7 @@ use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
 
 use super::Provisioner;
 use super::registry::{Identity, Registry};
-use crate::leader::{ internal_error};
+use crate::leader::internal_error;
 use crate::net::certificates::devices::{
     CertificateOrder, DeviceIssuer, create_authority, renew_authority,
 };

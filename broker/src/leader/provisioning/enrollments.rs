@@ -16,7 +16,7 @@ use super::Provisioner;
 use super::records::decode;
 use super::registry::LinkedRegistry;
 use crate::clock;
-use crate::leader::{ random_values, run_blocking};
+use crate::leader::{random_values, run_blocking};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 

@@ -12,7 +12,7 @@ use ironhub_domain::registry::{IfMatch, PutMode};
 
 use super::Provisioner;
 use crate::clock;
-use crate::leader::{ random_values};
+use crate::leader::random_values;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 

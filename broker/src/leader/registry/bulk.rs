@@ -17,7 +17,7 @@ use ironhub_domain::registry::{
 
 use super::IdentityRegistry;
 use crate::clock;
-use crate::leader::{ random_values};
+use crate::leader::random_values;
 
 /// Maximum attempts to replace a key if the identity is changed concurrently.
 const ROTATE_ATTEMPTS_MAX: usize = 3;

@@ -10,7 +10,7 @@ use ironhub_domain::twin::Twin;
 
 use super::IdentityRegistry;
 use crate::leader::actor::Directory;
-use crate::leader::{ run_blocking};
+use crate::leader::run_blocking;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 

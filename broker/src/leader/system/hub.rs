@@ -3,14 +3,14 @@
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, Policy};
 use ironhub_domain::device::Authentication;
-use ironhub_domain::document::{ DocumentKind};
+use ironhub_domain::document::DocumentKind;
 use ironhub_domain::partition::hub::DEFAULT_CONSUMER_GROUP;
 use ironhub_domain::partition::{Command, ConsumerGroup, Outcome};
-use ironhub_domain::registry::{IfMatch, PolicyKey, };
+use ironhub_domain::registry::{IfMatch, PolicyKey};
 
 use super::SystemRecords;
 use crate::clock;
-use crate::leader::{ random_values};
+use crate::leader::random_values;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 

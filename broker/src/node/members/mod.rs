@@ -1,6 +1,5 @@
 //! Reads and changes the list of members.
 
-pub(super) mod first_step;
 pub(super) mod identity;
 pub(super) mod membership;
 pub(super) mod recover;

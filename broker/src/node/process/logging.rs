@@ -3,21 +3,30 @@
 //! Fields can contain text from clients that have not logged in, such as AMQP addresses. This module escapes all fields,
 //! so that they cannot start a new line, move the cursor or color a terminal.
 
+use std::collections::HashMap;
 use std::fmt::{self, Debug, Write};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::IsTerminal;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::Layer;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{Writer, debug_fn};
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::log_level;
-use super::log_repeats::RepeatFilter;
 
 /// Maximum length of a field. Longer fields are truncated.
 const VALUE_BYTES_MAX: usize = 4096;
+/// Time after which the same line is logged again.
+const REPEAT_AFTER: Duration = Duration::from_secs(10);
+/// Maximum number of lines that are remembered. Further ones are always logged.
+const LINES_MAX: usize = 1024;
 
 /// Installs the subscriber. `IRONHUB_LOG` sets filters such as `info,ironhub::frontends::mqtt=debug`. With
 /// `IRONHUB_LOG_FORMAT=json`, each event is a JSON object.
@@ -96,6 +105,34 @@ impl Write for Escaped<'_, '_> {
 fn is_harmless(c: char) -> bool {
     !c.is_control()
         && !matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Drops warnings and errors that repeat a recent line. Many tasks retry several times a second, for example on a full disk,
+/// and the log may be on that disk.
+///
+/// The hashes of the recent lines, and when they were logged.
+#[derive(Default)]
+pub(crate) struct RepeatFilter(Mutex<HashMap<u64, Instant>>);
+
+impl<S: Subscriber> Layer<S> for RepeatFilter {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let metadata = event.metadata();
+        // Each line of the audit log stands for a request.
+        if *metadata.level() > Level::WARN || metadata.target() == "ironhub::audit" {
+            return true;
+        }
+        let mut hasher = DefaultHasher::new();
+        metadata.callsite().hash(&mut hasher);
+        event.record(&mut |_: &Field, value: &dyn Debug| format!("{value:?}").hash(&mut hasher));
+        let line = hasher.finish();
+        let mut recent = self.0.lock();
+        recent.retain(|_, logged| logged.elapsed() < REPEAT_AFTER);
+        let is_new = !recent.contains_key(&line);
+        if is_new && recent.len() < LINES_MAX {
+            recent.insert(line, Instant::now());
+        }
+        is_new
+    }
 }
 
 #[cfg(test)]

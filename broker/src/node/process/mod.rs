@@ -2,7 +2,6 @@
 
 pub(super) mod data_dir;
 pub(super) mod log_level;
-pub(super) mod log_repeats;
 pub mod logging;
 pub(super) mod reclaim;
 pub(super) mod storage;

@@ -1,14 +1,13 @@
 //! Device and module links (device-protocols.md 3): telemetry, cloud-to-device messages, twins and direct methods.
 //!
 //! A connection can carry thousands of identities. [`Devices`] stores all of them and processes only those whose
-//! [`inbox`] was woken. [`session`] is the state of one identity, [`link`] defines the purposes of links,
-//! [`transfers`] handles their messages, and [`telemetry`] holds D2C messages until they are stored. [`handover`]
+//! [`inbox`] was woken. [`session`] is the state of one identity and handles its messages, [`link`] defines the purposes of links,
+//! and [`telemetry`] holds D2C messages until they are stored. [`handover`]
 //! passes on the remaining messages of disconnected clients. [`d2c_message`], [`c2d`], [`twin`] and [`methods`] encode and
 //! decode messages.
 
 pub(super) mod address;
 mod c2d;
-mod credentials;
 mod d2c_message;
 mod faults;
 mod handover;
@@ -17,10 +16,8 @@ mod link;
 mod methods;
 mod opening;
 mod operation;
-mod reports;
 mod session;
 mod telemetry;
-mod transfers;
 mod twin;
 
 use std::sync::Arc;
@@ -29,10 +26,13 @@ use bytes::Bytes;
 use ironhub_api::views::Connected;
 use ironhub_domain::ids::IdentityId;
 use ironhub_wire::amqp::{Attach, Connection, DeliveryState, Error, LinkId, condition};
+use operation::Operation;
+use session::Device;
 use tokio::time::Instant;
 
 use super::link_map::LinkMap;
-use crate::device_log::{Client, Event, Report, close_cause};
+use crate::device_log::{self, Client, Event, Report, close_cause};
+use crate::frontends::amqp::reports::report_close;
 use crate::net::{DeliveryTracker, RawSocket};
 use crate::router::Router;
 use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionStart};
@@ -40,7 +40,7 @@ use address::Node;
 use inbox::{DeviceInbox, WakeQueue};
 use link::{DeviceLink, purpose};
 use opening::Opening;
-use session::{Device, LINKS_MAX, RemovalReason};
+use session::{LINKS_MAX, RemovalReason};
 use telemetry::IncomingDelivery;
 
 pub(super) use faults::DueFault;
@@ -368,5 +368,80 @@ impl Devices {
         if self.timers.is_empty() {
             self.timers = Vec::new();
         }
+    }
+}
+
+/// Renewal and expiry of the credentials of a connection's identities.
+impl Devices {
+    /// Passes new credentials to the device actors of all identities for which `is_renewed` is true.
+    pub(crate) fn renew(
+        &mut self,
+        is_renewed: impl Fn(&IdentityId) -> bool,
+        credentials: &Credentials,
+    ) {
+        for (number, device) in self.devices.iter_mut().enumerate() {
+            let Some(device) = device else { continue };
+            if device.session().is_some() && is_renewed(&device.identity) {
+                device.operations.retain(|operation| !matches!(operation, Operation::Renew { .. }));
+                let credentials = credentials.clone();
+                device.operations.push(Operation::Renew { credentials, pending: None });
+                self.touched.push(number as u32);
+            }
+        }
+    }
+
+    /// Detaches the identities that logged in with a token, except those for which `may_stay` is true.
+    pub(crate) fn expire(
+        &mut self,
+        may_stay: impl Fn(&IdentityId) -> bool,
+        connection: &mut Connection,
+    ) {
+        let error = Error::new(condition::UNAUTHORIZED_ACCESS, "the token has expired");
+        for number in 0..self.devices.len() {
+            let device = self.devices[number].as_ref();
+            if let Some(device) =
+                device.filter(|device| device.has_token() && !may_stay(&device.identity))
+            {
+                device.record(report_close(Some(&error)));
+                self.remove(number as u32, Some(&error), connection);
+            }
+        }
+    }
+}
+
+/// Writes to the device log for identities that have logged in.
+impl Device {
+    /// Does nothing before the login, because the identity is then only a claim.
+    fn record(&self, report: Report) {
+        if self.session().is_some() {
+            device_log::record(
+                report.with_identity(self.identity.clone()).with_client(self.client),
+            );
+        }
+    }
+}
+
+impl Devices {
+    /// Removes a link, and the identity if this was its last link.
+    pub(crate) fn on_detached(&mut self, link: LinkId, error: Option<&Error>) {
+        let Some(device) = self.touch(link) else { return };
+        device.on_detached(link);
+        if error.is_some() || device.is_unused() {
+            device.record(report_close(error));
+        }
+        if let Some(number) = self.links.remove(link) {
+            self.remove_if_unused(number);
+        }
+    }
+
+    /// Ends all sessions, because the connection has ended.
+    pub(crate) fn clear(&mut self, report: &Report) {
+        for device in self.devices.drain(..).flatten() {
+            device.record(report.clone());
+            device.leave();
+        }
+        self.links.clear();
+        self.held = 0;
+        self.timers.clear();
     }
 }

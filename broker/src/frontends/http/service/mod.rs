@@ -14,7 +14,6 @@ pub mod digital_twins;
 pub mod feedback;
 pub mod inspection;
 pub mod jobs;
-mod key_users;
 pub mod keys;
 pub mod messages;
 pub(super) mod module_json;

@@ -28,7 +28,7 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
         return Err(missing);
     };
     if parameter(call.head, "force").is_none_or(|force| force != "true") {
-        super::key_users::check_signed_urls(context, None).await?;
+        super::keys::check_signed_urls(context, None).await?;
     }
     let renewal = storage.endpoint().renew_key(false).await;
     renewal.map_err(|error| HubError::Internal(format!("renewing the storage key: {error}")))?;

@@ -1,7 +1,6 @@
 //! The handles through which all other code reaches a device actor.
 
 mod device;
-mod method;
 mod session;
 
 pub(crate) use device::DeviceHandle;

@@ -15,26 +15,32 @@
 //!    \---AMQP----------------------------------------------------------^             \--> CloseSent --^
 //! ```
 
-mod clock;
-mod commands;
-mod handshake;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 use super::budget::{SESSION_BYTES, shrink_unused};
-use super::codec::Text;
+use super::codec::{Symbol, Text};
 use super::condition;
-use super::event::Event;
-use super::frame::{FrameKind, next_frame};
-use super::limits::{CHANNEL_MAX, FRAME_BYTES_MAX, OUTPUT_BYTES_HIGH, REASSEMBLY_POOL_BYTES};
-use super::performative::{Begin, Close, End, Error, Performative};
+use super::event::{AttachReply, Event, LinkId, SendError};
+use super::frame::{AMQP_HEADER, FrameKind, SASL_HEADER, next_frame, put_frame};
+use super::limits::{
+    CHANNEL_MAX, FRAME_BYTES_MAX, FRAME_BYTES_MIN, IDLE_TIMEOUT_MS_MIN, OUTPUT_BYTES_HIGH,
+    REASSEMBLY_POOL_BYTES, TAG_BYTES_MAX,
+};
+use super::performative::{Attach, Begin, Close, DeliveryState, End, Error, Open, Performative};
 use super::reassembly::ReassemblyPool;
+use super::sasl::{SaslCode, SaslFrame};
 use super::session::{Fault, Session};
 use super::shared::SharedState;
+
+/// The SASL mechanisms. With all except PLAIN, the client authenticates later with `$cbs` or with its TLS certificate.
+const MECHANISMS: [&str; 4] = ["MSSBCBS", "PLAIN", "ANONYMOUS", "EXTERNAL"];
+/// Time that the peer has to reply to `close`.
+const CLOSE_TIMEOUT_MS: u64 = 5_000;
 
 /// Settings that the connections of a listener share.
 #[derive(Clone, Debug)]
@@ -392,4 +398,323 @@ impl Connection {
 
 fn not_allowed(text: &str) -> Fault {
     Fault::Connection(Error::new(condition::NOT_ALLOWED, text.to_owned()))
+}
+
+/// Protocol headers, SASL and `open` (OASIS AMQP 1.0 2.2, 5.3; service-protocols.md 3.2).
+impl Connection {
+    fn read_header(&mut self, input: &mut BytesMut) -> bool {
+        let Some(header) = input.first_chunk::<8>().copied() else {
+            return false;
+        };
+        input.advance(header.len());
+        match (header, self.state) {
+            (AMQP_HEADER, _) => {
+                self.shared.output.extend_from_slice(&AMQP_HEADER);
+                self.state = State::AwaitingOpen;
+            }
+            (SASL_HEADER, State::Start) => {
+                self.shared.output.extend_from_slice(&SASL_HEADER);
+                self.sasl_frame(&SaslFrame::Mechanisms(
+                    MECHANISMS.iter().map(|name| Symbol::from_static(name)).collect(),
+                ));
+                self.state = State::SaslInit;
+            }
+            _ => {
+                // The specification requires a reply with a supported protocol header. The header for TLS is not
+                // supported, because the listener has already completed the TLS handshake.
+                self.shared.output.extend_from_slice(&SASL_HEADER);
+                self.fail(Error::new(condition::NOT_IMPLEMENTED, "unknown protocol header"));
+            }
+        }
+        true
+    }
+
+    fn on_sasl_frame(&mut self, body: &Bytes) {
+        if self.state != State::SaslInit {
+            return self.fail(Error::new(condition::FRAMING_ERROR, "unexpected sasl frame"));
+        }
+        match SaslFrame::decode(body) {
+            Ok(SaslFrame::Init { mechanism, initial_response, .. }) => {
+                self.on_sasl_init(&mechanism, &initial_response.unwrap_or_default());
+            }
+            Ok(_) => self.refuse_sasl(SaslCode::System, "unexpected sasl frame"),
+            Err(_) => self.refuse_sasl(SaslCode::System, "malformed sasl frame"),
+        }
+    }
+
+    fn on_sasl_init(&mut self, mechanism: &Symbol, response: &Bytes) {
+        match mechanism.as_str() {
+            "PLAIN" => match parse_plain(response) {
+                Some((user, password)) => {
+                    self.state = State::SaslOutcome;
+                    self.shared.events.push_back(Event::SaslPlain { user, password });
+                }
+                None => self.refuse_sasl(SaslCode::Auth, "malformed PLAIN response"),
+            },
+            "MSSBCBS" | "ANONYMOUS" | "EXTERNAL" => self.accept_sasl(),
+            _ => self.refuse_sasl(SaslCode::Auth, "sasl mechanism is not supported"),
+        }
+    }
+
+    /// Replies to [`Event::SaslPlain`]. The connection closes if `accepted` is false.
+    pub fn sasl_outcome(&mut self, accepted: bool) {
+        match (self.state, accepted) {
+            (State::SaslOutcome, true) => self.accept_sasl(),
+            (State::SaslOutcome, false) => self.refuse_sasl(SaslCode::Auth, "invalid credentials"),
+            _ => {}
+        }
+    }
+
+    /// Like [`Self::sasl_outcome`], if the credentials could not be checked. The client may retry with the same ones.
+    pub fn sasl_unavailable(&mut self) {
+        if matches!(self.state, State::SaslOutcome) {
+            self.refuse_sasl(SaslCode::SystemTemporary, "the credentials could not be checked");
+        }
+    }
+
+    fn accept_sasl(&mut self) {
+        self.sasl_frame(&SaslFrame::Outcome { code: SaslCode::Ok, additional_data: None });
+        self.state = State::AmqpHeader;
+    }
+
+    fn refuse_sasl(&mut self, code: SaslCode, why: &'static str) {
+        self.sasl_frame(&SaslFrame::Outcome { code, additional_data: None });
+        self.fail(Error::new(condition::UNAUTHORIZED_ACCESS, Text::from_static(why)));
+    }
+
+    fn sasl_frame(&mut self, frame: &SaslFrame) {
+        put_frame(&mut self.shared.output, FrameKind::Sasl, 0, |out| frame.encode(out));
+    }
+
+    fn on_open(&mut self, open: Box<Open>) {
+        self.shared.frame_max = open.max_frame_size.unwrap_or(u32::MAX).max(FRAME_BYTES_MIN);
+        self.peer_idle_ms = match open.idle_time_out {
+            None | Some(0) => 0,
+            Some(ms) => ms.max(IDLE_TIMEOUT_MS_MIN),
+        };
+        self.send_open();
+        self.state = State::Opened;
+        self.shared.events.push_back(Event::Opened(open));
+    }
+
+    fn send_open(&mut self) {
+        let open = Open {
+            container_id: self.config.container_id.clone(),
+            max_frame_size: Some(FRAME_BYTES_MAX),
+            channel_max: Some(CHANNEL_MAX),
+            idle_time_out: Some(self.config.idle_timeout_ms),
+            properties: Some(Default::default()),
+            ..Open::default()
+        };
+        self.shared.write_frame(0, &Performative::Open(Box::new(open)));
+    }
+}
+
+/// Parses `authzid NUL authcid NUL password` (RFC 4616). Ignores the authorization identity.
+fn parse_plain(response: &Bytes) -> Option<(Text, Text)> {
+    let mut parts = response.split(|byte| *byte == 0);
+    let _ = parts.next()?;
+    let user = parts.next()?;
+    let password = parts.next()?;
+    if parts.next().is_some() || user.is_empty() {
+        return None;
+    }
+    let user = Text::from_utf8(response.slice_ref(user)).ok()?;
+    let password = Text::from_utf8(response.slice_ref(password)).ok()?;
+    Some((user, password))
+}
+
+/// Methods with which the caller controls the connection. Calls for links or sessions that no longer exist do nothing.
+impl Connection {
+    /// Accepts a link. `attach` is the value from [`crate::amqp::Event::Attach`].
+    pub fn accept(&mut self, link: LinkId, attach: &Attach, reply: AttachReply) {
+        if let Some((session, shared)) = self.session(link) {
+            session.accept(link, attach, reply, shared);
+        }
+    }
+
+    /// Refuses a link. `attach` is the value from [`crate::amqp::Event::Attach`].
+    pub fn refuse(&mut self, link: LinkId, attach: &Attach, error: Error) {
+        if let Some((session, shared)) = self.session(link) {
+            session.refuse(link, attach, error, shared);
+        }
+    }
+
+    /// Detaches and closes a link. No [`crate::amqp::Event::Detached`] follows.
+    pub fn detach(&mut self, link: LinkId, error: Option<Error>) {
+        if let Some((session, shared)) = self.session(link) {
+            session.detach(link, error, shared);
+        }
+    }
+
+    /// Settles a delivery from the client. Consecutive accepted deliveries are settled with one disposition.
+    pub fn settle(&mut self, link: LinkId, delivery: u32, state: DeliveryState) {
+        if let Some((session, shared)) = self.session(link) {
+            session.settle(link, delivery, state, shared);
+        }
+    }
+
+    /// Returns the credit of a delivery that the client sent settled.
+    pub fn return_credit(&mut self, link: LinkId) {
+        if let Some((session, shared)) = self.session(link) {
+            session.return_credit(link, shared);
+        }
+    }
+
+    /// Whether a message can be sent immediately: the link has credit, and the session window is open.
+    pub fn can_send(&mut self, link: LinkId) -> bool {
+        self.session(link).is_some_and(|(session, _)| session.can_send(link))
+    }
+
+    /// The link credit that the client granted. 0 if the link is detached.
+    pub fn credit(&mut self, link: LinkId) -> u32 {
+        self.session(link).map_or(0, |(session, _)| session.credit(link))
+    }
+
+    /// Sends an encoded message and returns its delivery-id.
+    ///
+    /// If the session window closes, the rest of the message waits until the window opens again. If too many messages
+    /// wait, this returns [`SendError::Busy`]. Tags are truncated to 32 bytes, the limit of the specification.
+    pub fn send(
+        &mut self,
+        link: LinkId,
+        tag: Bytes,
+        settled: bool,
+        message: Bytes,
+    ) -> Result<u32, SendError> {
+        let tag = tag.slice(..tag.len().min(TAG_BYTES_MAX));
+        let (session, shared) = self.session(link).ok_or(SendError::NotAttached)?;
+        session.send(link, tag, settled, message, shared)
+    }
+
+    /// Settles a delivery to the client, after the client has reported its outcome without settling it. This is how
+    /// links with receiver settle mode `second` work.
+    pub fn settle_outgoing(&mut self, link: LinkId, delivery: u32, state: Option<DeliveryState>) {
+        if let Some((session, shared)) = self.session(link) {
+            session.settle_outgoing(link, delivery, state, shared);
+        }
+    }
+
+    /// Tells a client that drains the link that no more messages are available.
+    pub fn finish_drain(&mut self, link: LinkId) {
+        if let Some((session, shared)) = self.session(link) {
+            session.finish_drain(link, shared);
+        }
+    }
+
+    /// Ends the session on a channel. [`crate::amqp::Event::Detached`] follows for each of its links.
+    pub fn end_session(&mut self, channel: u16, error: Option<Error>) {
+        let Some(index) = self.session_index(channel) else { return };
+        let session = &mut self.sessions[index];
+        let shared = &mut self.shared;
+        if session.ended {
+            return;
+        }
+        session.ended = true;
+        session.flush_accepts(shared);
+        session.drop_links(error.as_ref(), shared);
+        shared.write_frame(channel, &Performative::End(End { error: error.map(Box::new) }));
+    }
+
+    /// Closes the connection. [`Connection::is_closed`] returns true after the peer has replied, or after a time-out.
+    pub fn close(&mut self, error: Option<Error>) {
+        self.end_sessions();
+        self.drop_sessions();
+        match self.state {
+            State::Opened => {
+                self.shared
+                    .write_frame(0, &Performative::Close(Close { error: error.map(Box::new) }));
+                self.state = State::CloseSent { until: self.now.saturating_add(CLOSE_TIMEOUT_MS) };
+            }
+            State::CloseSent { .. } | State::Closed => {}
+            State::Start
+            | State::SaslInit
+            | State::SaslOutcome
+            | State::AmqpHeader
+            | State::AwaitingOpen => {
+                self.state = State::Closed;
+            }
+        }
+    }
+
+    fn session(&mut self, link: LinkId) -> Option<(&mut Session, &mut SharedState)> {
+        let index = self.session_index(link.channel)?;
+        let session = &mut self.sessions[index];
+        (!session.ended).then_some((session, &mut self.shared))
+    }
+}
+
+/// Idle time-outs and heartbeats (OASIS AMQP 1.0 2.4.5).
+impl Connection {
+    /// Sends a heartbeat if it is due, and closes the connection if the peer has been silent for too long.
+    pub fn tick(&mut self, now: u64) {
+        self.now = now;
+        match self.state {
+            State::Closed => {}
+            State::CloseSent { until } => {
+                if now >= until {
+                    self.state = State::Closed;
+                }
+            }
+            State::Start
+            | State::SaslInit
+            | State::SaslOutcome
+            | State::AmqpHeader
+            | State::AwaitingOpen => {
+                if now >= self.peer_deadline() {
+                    self.fail(Error::new(
+                        condition::CONNECTION_FORCED,
+                        "no open frame received in time",
+                    ));
+                }
+            }
+            State::Opened => self.tick_opened(now),
+        }
+    }
+
+    /// The time at which [`Connection::tick`] must be called next.
+    pub fn next_deadline(&self) -> u64 {
+        match self.state {
+            State::Closed => u64::MAX,
+            State::CloseSent { until } => until,
+            State::Opened => self.peer_deadline().min(self.next_heartbeat()),
+            State::Start
+            | State::SaslInit
+            | State::SaslOutcome
+            | State::AmqpHeader
+            | State::AwaitingOpen => self.peer_deadline(),
+        }
+    }
+
+    fn tick_opened(&mut self, now: u64) {
+        if now >= self.peer_deadline() {
+            let text = "no frame received for twice the idle time-out";
+            return self.fail(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
+        }
+        if now >= self.next_heartbeat() {
+            if self.shared.output.is_empty() {
+                put_frame(&mut self.shared.output, FrameKind::Amqp, 0, |_| {});
+            }
+            // Otherwise the pending output serves as the heartbeat.
+            self.last_output = now;
+        }
+    }
+
+    /// Heartbeats are sent after half of the peer's idle time-out (device-protocols.md 3.1).
+    fn next_heartbeat(&self) -> u64 {
+        match self.peer_idle_ms {
+            0 => u64::MAX,
+            ms => self.last_output.saturating_add(u64::from(ms / 2)),
+        }
+    }
+
+    /// The time until which the peer must send something.
+    fn peer_deadline(&self) -> u64 {
+        match self.state {
+            State::Opened => {
+                self.last_input.saturating_add(2 * u64::from(self.config.idle_timeout_ms))
+            }
+            _ => self.started.saturating_add(self.config.handshake_ms),
+        }
+    }
 }

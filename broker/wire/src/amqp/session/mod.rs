@@ -3,20 +3,22 @@
 //! Both sides could choose channels and handles independently. The hub uses those of the client, which are always free,
 //! because only the client begins sessions and attaches links.
 
-mod incoming;
-mod outgoing;
-
 use std::collections::VecDeque;
+
+use bytes::{BufMut, Bytes};
 
 use super::budget::{LINK_BYTES, SESSION_BYTES, shrink_unused};
 use super::codec::Text;
 use super::condition;
-use super::delivery::{PendingDelivery, UnsettledDelivery};
-use super::event::{AttachReply, Event, LinkId};
-use super::limits::{HANDLE_MAX, LINK_NAME_BYTES_MAX, LINKS_MAX, SESSION_WINDOW};
+use super::delivery::{PartialDelivery, PendingDelivery, UnsettledDelivery, in_range};
+use super::event::{AttachReply, Event, LinkId, SendError};
+use super::frame::{FRAME_HEADER_BYTES, FrameKind, put_frame};
+use super::limits::{
+    HANDLE_MAX, LINK_NAME_BYTES_MAX, LINKS_MAX, PENDING_MAX, SESSION_WINDOW, UNSETTLED_MAX,
+};
 use super::link::{Link, Phase};
 use super::performative::{
-    Attach, Begin, DeliveryState, Detach, Disposition, Error, Flow, Performative, Role,
+    Attach, Begin, DeliveryState, Detach, Disposition, Error, Flow, Performative, Role, Transfer,
 };
 use super::shared::SharedState;
 
@@ -394,4 +396,416 @@ fn refusal(name: Text, handle: u16, role: Role) -> Attach {
         properties: Some(Default::default()),
         ..Attach::default()
     }
+}
+
+/// Messages from the client: session window, link credit, and reassembly of messages with several transfers.
+impl Session {
+    pub(in crate::amqp) fn on_transfer(
+        &mut self,
+        transfer: Transfer,
+        payload: Bytes,
+        shared: &mut SharedState,
+    ) -> Result<(), Fault> {
+        self.consume_window(shared)?;
+        let (handle, link) = self.link_by_handle(transfer.handle)?;
+        let phase = link.phase;
+        let role = link.role;
+        let serial = link.serial;
+        let id = self.link_id(handle, serial);
+        match (phase, role) {
+            (Phase::DetachSent, _) => Ok(()),
+            (_, Role::Sender) => {
+                let text = "transfer on a link of which the client is the receiver";
+                Err(Fault::Session(Error::new(condition::NOT_ALLOWED, text)))
+            }
+            (Phase::Attaching | Phase::Attached, Role::Receiver) => {
+                self.receive(id, transfer, payload, shared);
+                Ok(())
+            }
+        }
+    }
+
+    fn consume_window(&mut self, shared: &mut SharedState) -> Result<(), Fault> {
+        if self.incoming_window == 0 {
+            let text = "transfer exceeds the session window";
+            return Err(Fault::Session(Error::new(condition::WINDOW_VIOLATION, text)));
+        }
+        self.incoming_window -= 1;
+        self.next_incoming_id = self.next_incoming_id.wrapping_add(1);
+        // Link credit and the limits for partial deliveries bound the memory, so the window can always be reopened.
+        if self.incoming_window <= SESSION_WINDOW / 2 {
+            self.incoming_window = SESSION_WINDOW;
+            self.send_flow(None, shared);
+        }
+        Ok(())
+    }
+
+    fn receive(
+        &mut self,
+        id: LinkId,
+        transfer: Transfer,
+        payload: Bytes,
+        shared: &mut SharedState,
+    ) {
+        let Some(link) = self.link(id) else { return };
+        let Some(partial) = link.partial.as_deref() else {
+            return self.receive_first(id, transfer, payload, shared);
+        };
+        if transfer.delivery_id.is_some_and(|delivery| delivery != partial.delivery) {
+            let text = "delivery started before the previous one was complete";
+            self.detach_with_error(id, Error::new(condition::INVALID_FIELD, text), shared);
+            return;
+        }
+        if transfer.aborted {
+            shared.release_partial(link.partial_bytes());
+            link.partial = None;
+            self.renew_credit(id, shared);
+            return;
+        }
+        self.append(id, &transfer, &payload, shared);
+    }
+
+    fn receive_first(
+        &mut self,
+        id: LinkId,
+        transfer: Transfer,
+        payload: Bytes,
+        shared: &mut SharedState,
+    ) {
+        let Some(link) = self.link(id) else { return };
+        let Some(delivery) = transfer.delivery_id else {
+            let text = "first transfer of a delivery has no delivery-id";
+            self.detach_with_error(id, Error::new(condition::INVALID_FIELD, text), shared);
+            return;
+        };
+        if link.credit == 0 {
+            let text = "delivery exceeds the link credit";
+            self.detach_with_error(
+                id,
+                Error::new(condition::TRANSFER_LIMIT_EXCEEDED, text),
+                shared,
+            );
+            return;
+        }
+        link.credit -= 1;
+        link.delivery_count = link.delivery_count.wrapping_add(1);
+        if transfer.aborted {
+            self.renew_credit(id, shared);
+            return;
+        }
+        if transfer.more {
+            link.partial = Some(Box::new(PartialDelivery::new(delivery, &transfer)));
+            return self.append(id, &transfer, &payload, shared);
+        }
+        if payload.len() > link.message_bytes_max as usize {
+            self.detach_oversize(id, shared);
+            return;
+        }
+        link.unprocessed += 1;
+        shared.events.push_back(Event::Transfer {
+            link: id,
+            delivery,
+            tag: transfer.delivery_tag.unwrap_or_default(),
+            settled: transfer.settled.unwrap_or(false),
+            format: transfer.message_format.unwrap_or(0),
+            message: payload,
+        });
+    }
+
+    /// Appends a transfer to the partial delivery of a link.
+    fn append(
+        &mut self,
+        id: LinkId,
+        transfer: &Transfer,
+        payload: &[u8],
+        shared: &mut SharedState,
+    ) {
+        let Some(link) = self.link(id) else { return };
+        let Some(partial) = link.partial.as_deref_mut() else { return };
+        if partial.data.len() + payload.len() > link.message_bytes_max as usize {
+            self.detach_oversize(id, shared);
+            return;
+        }
+        if !shared.reserve_partial(payload.len()) {
+            let text = "too many partial deliveries";
+            self.detach_with_error(
+                id,
+                Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text),
+                shared,
+            );
+            return;
+        }
+        partial.data.extend_from_slice(payload);
+        partial.settled |= transfer.settled.unwrap_or(false);
+        if transfer.more {
+            return;
+        }
+        let Some(partial) = link.partial.take() else { return };
+        shared.release_partial(partial.data.len());
+        link.unprocessed += 1;
+        let PartialDelivery { delivery, tag, format, settled, data } = *partial;
+        let message = data.freeze();
+        let event = Event::Transfer { link: id, delivery, tag, settled, format, message };
+        shared.events.push_back(event);
+    }
+
+    fn detach_oversize(&mut self, id: LinkId, shared: &mut SharedState) {
+        let text = "message exceeds the max-message-size of the link";
+        self.detach_with_error(id, Error::new(condition::MESSAGE_SIZE_EXCEEDED, text), shared);
+    }
+
+    pub(in crate::amqp) fn settle(
+        &mut self,
+        id: LinkId,
+        delivery: u32,
+        state: DeliveryState,
+        shared: &mut SharedState,
+    ) {
+        let Some(link) = self.link(id) else { return };
+        if link.phase != Phase::Attached {
+            return;
+        }
+        link.finish_one();
+        match (state, self.accepts) {
+            (DeliveryState::Accepted, Some((first, last))) if delivery == last.wrapping_add(1) => {
+                self.accepts = Some((first, delivery));
+            }
+            (DeliveryState::Accepted, _) => {
+                self.flush_accepts(shared);
+                self.accepts = Some((delivery, delivery));
+            }
+            (state, _) => {
+                self.flush_accepts(shared);
+                self.send_disposition(Role::Receiver, delivery, delivery, Some(state), shared);
+            }
+        }
+        self.renew_credit(id, shared);
+    }
+
+    pub(in crate::amqp) fn return_credit(&mut self, id: LinkId, shared: &mut SharedState) {
+        if let Some(link) = self.link(id) {
+            link.finish_one();
+            self.renew_credit(id, shared);
+        }
+    }
+
+    /// Grants new credit when half of it is used, so that not every message causes a `flow`.
+    fn renew_credit(&mut self, id: LinkId, shared: &mut SharedState) {
+        if self.link(id).is_some_and(|link| link.renew_credit()) {
+            self.send_flow(Some(id.handle), shared);
+        }
+    }
+}
+
+/// Messages to the client: link credit, session window, splitting into transfers, and settlement.
+impl Session {
+    pub(in crate::amqp) fn on_flow(
+        &mut self,
+        flow: Flow,
+        shared: &mut SharedState,
+    ) -> Result<(), Fault> {
+        let seen = flow.next_incoming_id.unwrap_or(0);
+        let in_flight = self.next_outgoing_id.wrapping_sub(seen);
+        let was_closed = self.remote_incoming_window == 0;
+        self.remote_incoming_window = flow.incoming_window.saturating_sub(in_flight);
+        self.send_pending(shared);
+        if let Some(handle) = flow.handle {
+            self.link_flow(handle, &flow, shared)?;
+        } else if flow.echo {
+            self.send_flow(None, shared);
+        }
+        if was_closed && self.remote_incoming_window > 0 {
+            self.notify_senders(shared);
+        }
+        Ok(())
+    }
+
+    fn link_flow(
+        &mut self,
+        handle: u32,
+        flow: &Flow,
+        shared: &mut SharedState,
+    ) -> Result<(), Fault> {
+        let (handle, link) = self.link_by_handle(handle)?;
+        let role = link.role;
+        let serial = link.serial;
+        let phase = link.phase;
+        if phase == Phase::DetachSent {
+            return Ok(());
+        }
+        if role == Role::Sender {
+            if let Some(credit) = flow.link_credit {
+                link.update_credit(flow.delivery_count, credit);
+            }
+            link.drain = flow.drain;
+            // A client may grant credit before it gets the reply to its `attach`. In this case, `accept` sends the
+            // event.
+            if phase == Phase::Attached {
+                let link = self.link_id(handle, serial);
+                shared.events.push_back(Event::Sendable { link, drain: flow.drain });
+            }
+        }
+        if flow.echo && phase == Phase::Attached {
+            self.send_flow(Some(handle), shared);
+        }
+        Ok(())
+    }
+
+    /// Notifies the caller that all links with credit can send, because the session window opened.
+    fn notify_senders(&self, shared: &mut SharedState) {
+        for link in &self.links {
+            if link.role == Role::Sender && link.phase == Phase::Attached && link.credit > 0 {
+                let link = self.link_id(link.handle, link.serial);
+                shared.events.push_back(Event::Sendable { link, drain: false });
+            }
+        }
+    }
+
+    pub(in crate::amqp) fn on_disposition(
+        &mut self,
+        disposition: Disposition,
+        shared: &mut SharedState,
+    ) {
+        let Disposition { role, first, last, settled, state, .. } = disposition;
+        if role == Role::Sender {
+            // The hub settles incoming deliveries itself, so the client has nothing to settle.
+            return;
+        }
+        if !settled && !state.as_ref().is_some_and(DeliveryState::is_outcome) {
+            return;
+        }
+        let last = last.unwrap_or(first);
+        let state = state.and_then(DeliveryState::without_details);
+        let channel = self.channel;
+        // Deliveries that are not in the list are already settled. Some clients send each disposition twice.
+        self.unsettled.retain(|unsettled| {
+            if !in_range(unsettled.delivery, first, last) {
+                return true;
+            }
+            shared.events.push_back(Event::Disposition {
+                link: LinkId { channel, handle: unsettled.handle, serial: unsettled.serial },
+                delivery: unsettled.delivery,
+                settled,
+                state: state.clone(),
+            });
+            !settled
+        });
+    }
+
+    pub(in crate::amqp) fn can_send(&mut self, id: LinkId) -> bool {
+        self.pending.is_empty()
+            && self.remote_incoming_window > 0
+            && self.link(id).is_some_and(|link| {
+                link.role == Role::Sender && link.phase == Phase::Attached && link.credit > 0
+            })
+    }
+
+    pub(in crate::amqp) fn credit(&mut self, id: LinkId) -> u32 {
+        let sender = self.link(id).filter(|link| link.role == Role::Sender);
+        sender.filter(|link| link.phase == Phase::Attached).map_or(0, |link| link.credit)
+    }
+
+    pub(in crate::amqp) fn send(
+        &mut self,
+        id: LinkId,
+        tag: Bytes,
+        settled: bool,
+        message: Bytes,
+        shared: &mut SharedState,
+    ) -> Result<u32, SendError> {
+        let full = self.pending.len() >= PENDING_MAX
+            || (!settled && self.unsettled.len() >= UNSETTLED_MAX);
+        let delivery = self.next_delivery;
+        let link = self.link(id).ok_or(SendError::NotAttached)?;
+        if link.role != Role::Sender || link.phase != Phase::Attached {
+            return Err(SendError::NotAttached);
+        }
+        if link.credit == 0 {
+            return Err(SendError::NoCredit);
+        }
+        if full {
+            return Err(SendError::Busy);
+        }
+        link.credit -= 1;
+        link.delivery_count = link.delivery_count.wrapping_add(1);
+        self.next_delivery = delivery.wrapping_add(1);
+        let LinkId { handle, serial, .. } = id;
+        if !settled {
+            self.unsettled.push_back(UnsettledDelivery { delivery, handle, serial });
+        }
+        // Clients expect the disposition of a request before its response (service-protocols.md 3.1 E12).
+        self.flush_accepts(shared);
+        shared.budget.add(message.len());
+        self.pending.push_back(PendingDelivery {
+            handle,
+            delivery,
+            tag,
+            settled,
+            format: 0,
+            remaining: message,
+            is_first: true,
+        });
+        self.send_pending(shared);
+        Ok(delivery)
+    }
+
+    /// Writes pending messages until the client's session window is closed.
+    fn send_pending(&mut self, shared: &mut SharedState) {
+        while self.remote_incoming_window > 0 {
+            let Some(pending) = self.pending.front_mut() else { return };
+            self.remote_incoming_window -= 1;
+            self.next_outgoing_id = self.next_outgoing_id.wrapping_add(1);
+            if write_transfer(self.channel, pending, shared) {
+                self.pending.pop_front();
+            }
+        }
+    }
+
+    pub(in crate::amqp) fn settle_outgoing(
+        &mut self,
+        id: LinkId,
+        delivery: u32,
+        state: Option<DeliveryState>,
+        shared: &mut SharedState,
+    ) {
+        let before = self.unsettled.len();
+        self.unsettled.retain(|u| (u.delivery, u.serial) != (delivery, id.serial));
+        if self.unsettled.len() < before {
+            self.flush_accepts(shared);
+            self.send_disposition(Role::Sender, delivery, delivery, state, shared);
+        }
+    }
+
+    /// Uses up the remaining credit, as the specification requires for a drained link.
+    pub(in crate::amqp) fn finish_drain(&mut self, id: LinkId, shared: &mut SharedState) {
+        let Some(link) = self.link(id) else { return };
+        if link.role == Role::Sender && link.phase == Phase::Attached {
+            link.delivery_count = link.delivery_count.wrapping_add(link.credit);
+            link.credit = 0;
+            self.send_flow_with_drain(Some(id.handle), true, shared);
+        }
+    }
+}
+
+/// Writes one transfer of a message. Returns true if it was the last one.
+fn write_transfer(channel: u16, pending: &mut PendingDelivery, shared: &mut SharedState) -> bool {
+    let frame_max = shared.frame_max as usize;
+    let mut last = true;
+    let mut written = 0;
+    put_frame(&mut shared.output, FrameKind::Amqp, channel, |out| {
+        let start = out.len();
+        pending.transfer(false).encode(out);
+        let room = frame_max.saturating_sub(FRAME_HEADER_BYTES + out.len() - start);
+        if pending.remaining.len() > room {
+            last = false;
+            out.truncate(start);
+            // The encoded size does not depend on `more`, so `room` remains valid.
+            pending.transfer(true).encode(out);
+        }
+        written = room.min(pending.remaining.len());
+        out.put_slice(&pending.remaining.split_to(written));
+    });
+    shared.budget.release(written);
+    pending.is_first = false;
+    last
 }
